@@ -41,10 +41,11 @@ pub fn init(config: &LogConfig) -> Result<(), LogSetupError> {
 
 /// What is logged at a configured level. openraft warns of every heartbeat that took longer than its
 /// own share of the interval, which on a busy host is noise: at `info` and `warn` only its errors are
-/// shown. Whoever names a filter, or asks for `debug`, gets what it says.
+/// shown. rustls would let any stranger write a line with each handshake.
+/// Whoever names a filter, or asks for `debug`, gets what it says.
 fn directives(level: &str) -> String {
     match level.trim() {
-        plain @ ("info" | "warn") => format!("{plain},openraft=error"),
+        plain @ ("info" | "warn") => format!("{plain},openraft=error,rustls=off"),
         other => other.to_owned(),
     }
 }
@@ -55,7 +56,7 @@ mod tests {
 
     #[test]
     fn only_plain_levels_quieten_openraft() {
-        assert_eq!(directives("info"), "info,openraft=error");
+        assert_eq!(directives("info"), "info,openraft=error,rustls=off");
         assert_eq!(directives("debug"), "debug");
         assert_eq!(directives("info,openraft=warn"), "info,openraft=warn");
     }

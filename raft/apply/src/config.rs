@@ -31,6 +31,7 @@ pub(crate) fn set<S: State>(
         }
     }
     state.put_config(new)?;
+    crate::access::audit_config(state, new)?;
     if let Some(old) = named.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {
         state.delete_config(old)?;
     }

@@ -18,6 +18,7 @@
     clippy::iter_over_hash_type
 )]
 
+mod access;
 mod admit;
 mod admit_node;
 mod answer;
@@ -134,6 +135,7 @@ pub fn apply<S: LimitState>(
         Command::SetTokenKey(command) => set_token_key::apply(state, position, *command)?,
         Command::SetConfig(command) => config::set(state, position, command, actions)?,
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
+        Command::Access(command) => access::apply(state, position, command)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))
 }

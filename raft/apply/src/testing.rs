@@ -7,8 +7,8 @@ use std::sync::Arc;
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, LocationRecord, Millis, NodeId, NodeRecord, RegistrarTotals, SlotId, SlotRecord, State,
-    TokenKey, UserRecord,
+    Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis, NodeId, NodeRecord,
+    RegistrarTotals, SlotId, SlotRecord, State, TokenKey, UserRecord,
 };
 
 /// All tables of a group.
@@ -34,6 +34,8 @@ pub struct MapState {
     pub token_key: Option<TokenKey>,
     /// The configuration that all nodes share, by version.
     pub configs: BTreeMap<u64, Arc<ConfigVersion>>,
+    /// Keyed records, encoded.
+    pub keyed: BTreeMap<(Keyspace, Vec<u8>), Vec<u8>>,
     /// When tombstones are swept.
     pub expiry: BTreeSet<(Millis, CallId)>,
     /// By address of record.
@@ -80,6 +82,31 @@ impl State for MapState {
 
     fn delete_config(&mut self, version: u64) -> Result<(), Infallible> {
         self.configs.remove(&version);
+        Ok(())
+    }
+
+    fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, Infallible> {
+        Ok(self.keyed.get(&(R::KEYSPACE, key.to_vec())).map(|value| decoded(value)))
+    }
+
+    fn scan_keyed<R: Keyed>(
+        &self,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<KeyedRecords<R>, Infallible> {
+        let later = self.keyed.range((R::KEYSPACE, from.to_vec())..);
+        let found = later.take_while(|((keyspace, _), _)| *keyspace == R::KEYSPACE).take(limit);
+        Ok(found.map(|((_, key), value)| (key.clone(), decoded(value))).collect())
+    }
+
+    fn put_keyed<R: Keyed>(&mut self, key: &[u8], record: &R) -> Result<(), Infallible> {
+        let value = holdline_codec::encode(record).expect("records are bounded");
+        self.keyed.insert((R::KEYSPACE, key.to_vec()), value);
+        Ok(())
+    }
+
+    fn delete_keyed<R: Keyed>(&mut self, key: &[u8]) -> Result<(), Infallible> {
+        self.keyed.remove(&(R::KEYSPACE, key.to_vec()));
         Ok(())
     }
 
@@ -235,4 +262,8 @@ impl LimitState for MapState {
     fn limits<T>(&mut self, act: impl FnOnce(&mut LimitTable) -> T) -> Result<T, Infallible> {
         Ok(act(&mut self.limits))
     }
+}
+
+fn decoded<R: Keyed>(value: &[u8]) -> R {
+    holdline_codec::decode(value).expect("a keyspace has one type")
 }

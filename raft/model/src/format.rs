@@ -6,7 +6,7 @@
 //! | 3 | 0.1.0 | [`LocationRecord::former`](crate::LocationRecord::former); [`SetFormat`](crate::SetFormat) |
 //! | 4 | 0.1.0 | [`SetTokenKey`](crate::SetTokenKey); the [`Seal`](crate::Seal) of a call, in its admission and in its record |
 //! | 5 | 0.1.0 | snapshots without call detail records; nodes fetch from each other those that they lack |
-//! | 6 | 0.1.0 | an answer that nobody confirmed is billed without a duration; [`CallAdditions::otherwise`](crate::CallAdditions::otherwise); [`SetConfig`](crate::Command::SetConfig) |
+//! | 6 | 0.1.0 | an answer that nobody confirmed is billed without a duration; [`CallAdditions::otherwise`](crate::CallAdditions::otherwise); [`SetConfig`](crate::Command::SetConfig); [`Keyed`](crate::Keyed) records |
 //!
 //! The format is part of the replicated state: every node changes it at the same entry. What a format adds
 //! may be written from that entry on, and not before.
@@ -32,6 +32,8 @@ impl Format {
     pub const RECORDS_APART: Self = Self(5);
     /// Nodes share a configuration.
     pub const SHARED_CONFIG: Self = Self(6);
+    /// The admin API has tokens with roles, and an audit log.
+    pub const ACCESS: Self = Self(6);
     /// A call whose answer the caller never confirmed has no duration.
     pub const UNCONFIRMED_CALLS: Self = Self(6);
     /// A redirected call keeps the contacts that are left.

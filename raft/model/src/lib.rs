@@ -8,6 +8,7 @@
 //! Invariant: the order of fields and of enum variants is the persisted format. New variants go to
 //! the end; a changed field is a new format version with an upgrade file in `storage`.
 
+pub mod access;
 mod aor;
 mod certified;
 mod cidr;
@@ -15,6 +16,7 @@ pub mod command;
 mod format;
 mod hop;
 mod ids;
+mod keyed;
 pub mod limit;
 pub mod limits;
 pub mod mutant;
@@ -39,6 +41,7 @@ pub use command::{
 pub use format::Format;
 pub use hop::{Hop, Transport};
 pub use ids::{CallId, CdrId, ClusterId, Epoch, GroupId, Incarnation, NodeId, SlotId, Step};
+pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use name::Name;
 pub use record::{
     Admission, AnswerState, Binding, BranchFailure, Branches, CallAdditions, CallRecord,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, LocationRecord, Millis, NodeId, NodeRecord, Phase, RegistrarTotals, SlotId, SlotRecord,
-    TokenKey, UserRecord,
+    Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    RegistrarTotals, SlotId, SlotRecord, TokenKey, UserRecord,
 };
 
 /// The tables of one Raft group.
@@ -43,6 +43,19 @@ pub trait State {
     fn put_config(&mut self, record: &ConfigVersion) -> Result<(), Self::Error>;
     /// Removes an old version.
     fn delete_config(&mut self, version: u64) -> Result<(), Self::Error>;
+
+    /// The record of this type under a key.
+    fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, Self::Error>;
+    /// The first `limit` records of this type with the key `from` or a later one.
+    fn scan_keyed<R: Keyed>(
+        &self,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<KeyedRecords<R>, Self::Error>;
+    /// Writes a record under a key.
+    fn put_keyed<R: Keyed>(&mut self, key: &[u8], record: &R) -> Result<(), Self::Error>;
+    /// Removes the record of this type under a key; there need not be one.
+    fn delete_keyed<R: Keyed>(&mut self, key: &[u8]) -> Result<(), Self::Error>;
 
     /// One node.
     fn node(&self, node: NodeId) -> Result<Option<NodeRecord>, Self::Error>;

@@ -34,11 +34,11 @@ pub use data_dir::{
     DataDir, DataDirError, DiskRoom, FolderIdentity, NumberFile, Space, note_damage,
 };
 pub use engine::{
-    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, SealedEngine, Table,
+    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, SealedEngine, Table,
 };
 pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites, WakeFlusher};
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
 pub use tables::{
-    CallCounts, CallPage, CdrLot, CdrPage, CdrQuery, CdrRange, CdrReadError, IndexState, LotError,
-    OldestCdrs, StateBatch, StateError, StateReader, StateStore,
+    AuditSpool, CallCounts, CallPage, CdrLot, CdrPage, CdrQuery, CdrRange, CdrReadError,
+    IndexState, LotError, OldestCdrs, StateBatch, StateError, StateReader, StateStore,
 };

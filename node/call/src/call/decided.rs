@@ -94,6 +94,7 @@ impl Call {
             | Rejection::NodeRemoved { .. }
             | Rejection::StillOwner { .. }
             | Rejection::CdrRetention { .. }
+            | Rejection::Token(_)
             | Rejection::CdrHeld { .. }
             | Rejection::CursorGoesBack { .. }
             | Rejection::CdrsPurged { .. }

@@ -375,6 +375,7 @@ fn rejected(
         | Rejection::NodeRemoved { .. }
         | Rejection::StillOwner { .. }
         | Rejection::CdrRetention { .. }
+        | Rejection::Token(_)
         | Rejection::CdrHeld { .. }
         | Rejection::CursorGoesBack { .. }
         | Rejection::CdrsPurged { .. }

@@ -2,7 +2,7 @@ use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, limits};
 
 use super::*;
 
-fn version(version: u64) -> ConfigVersion {
+pub(super) fn version(version: u64) -> ConfigVersion {
     ConfigVersion {
         version,
         text: format!("# {version}"),

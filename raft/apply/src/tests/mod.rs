@@ -1,5 +1,6 @@
 //! Input → exact output, on tables that are maps.
 
+mod access;
 mod calls;
 mod cdrs;
 mod config;

@@ -34,6 +34,7 @@ pub use trunk::SetTrunk;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::AccessCommand;
 use crate::limit::LeaseTokens;
 use crate::record::{CallAdditions, ConfigVersion};
 
@@ -90,6 +91,8 @@ pub enum Command {
     SetConfig(Box<ConfigVersion>),
     /// A version of it is not to be taken back.
     ConfirmConfig(ConfirmConfig),
+    /// Changes the tokens of the admin API, or its audit log.
+    Access(Box<AccessCommand>),
 }
 
 impl Command {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::access::TokenFault;
 use crate::limit::{LimitFault, LimitRefusal, Passage, TokenGrant};
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
@@ -236,4 +237,7 @@ pub enum Rejection {
         /// The present one.
         current: u64,
     },
+    /// A token of the admin API was not changed.
+    #[error(transparent)]
+    Token(TokenFault),
 }

@@ -40,6 +40,9 @@ fn records_have_golden_bytes() {
     check("config", &config_version(), golden("record/config"));
     check("cdr", &cdr(4711, 3), golden("record/cdr"));
     check("call", &call(call_id(7, 0xfeed), Phase::Finished), golden("record/call"));
+    check("token", &super::samples::access::token(), golden("record/token"));
+    check("audit_entry", &super::samples::access::audit_entry(), golden("record/audit_entry"));
+    check("audit_log", &super::samples::access::audit_log(), golden("record/audit_log"));
     check("user", &user(), golden("record/user"));
     check("cdr_keeping", &cdr_keeping(), golden("record/cdr_keeping"));
     check("registrar", &RegistrarTotals { users: 3, bindings: 4 }, golden("record/registrar"));

@@ -1,6 +1,7 @@
 //! One value of every persisted record and command variant, with every field set to something
 //! that tells it from its neighbours.
 
+pub(crate) mod access;
 mod changes;
 
 use std::net::SocketAddr;
@@ -461,6 +462,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(membership_commands(at));
     all.extend(registrar_commands());
     all.extend(cdr_commands(at));
+    all.extend(access::commands());
     all
 }
 

@@ -50,6 +50,11 @@ pub(super) fn store_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(5)
 }
 
+/// The key of an event in the spool of the audit log.
+pub(crate) fn spool_key(group: GroupId, number: u64) -> TableKey {
+    TableKey::new(group).u8(6).u64(number)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -12,12 +12,13 @@ use holdline_codec as codec;
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, LocationRecord, Millis, NodeId, NodeRecord, Phase, RegistrarTotals, SlotId, SlotRecord,
-    State, TokenKey, UserRecord,
+    Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    RegistrarTotals, SlotId, SlotRecord, State, TokenKey, UserRecord,
 };
 use serde::Serialize;
 
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
+use crate::tables::keyed::KeyedWrites;
 use crate::tables::reader::{read_phase, read_written_call};
 use crate::tables::registrar::RegistrarWrites;
 use crate::tables::store::StateShared;
@@ -41,6 +42,7 @@ pub struct StateBatch {
     token_key: Option<TokenKey>,
     /// Written or removed, by version.
     configs: BTreeMap<u64, Option<Arc<ConfigVersion>>>,
+    keyed: KeyedWrites,
     /// Stored records before this one go.
     purge: Option<CdrId>,
     /// No stored note sorts before this one, as the first scan has found.
@@ -64,6 +66,7 @@ impl StateBatch {
             format: None,
             token_key: None,
             configs: BTreeMap::new(),
+            keyed: KeyedWrites::default(),
             purge: None,
             first_note: OnceLock::new(),
             registrar: RegistrarWrites::default(),
@@ -194,6 +197,7 @@ impl StateBatch {
                 None => batch.delete(Table::Meta, key),
             }
         }
+        self.keyed.encode(&mut batch);
         if let Some(membership) = &self.membership {
             batch.put(Table::Meta, membership_key(group), membership.clone());
         }
@@ -236,6 +240,26 @@ impl State for StateBatch {
     fn delete_config(&mut self, version: u64) -> Result<(), StateError> {
         self.configs.insert(version, None);
         Ok(())
+    }
+
+    fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
+        self.keyed.get(&self.shared, key)
+    }
+
+    fn scan_keyed<R: Keyed>(
+        &self,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<KeyedRecords<R>, StateError> {
+        self.keyed.scan(&self.shared, from, ScanOrder::Forward, limit)
+    }
+
+    fn put_keyed<R: Keyed>(&mut self, key: &[u8], record: &R) -> Result<(), StateError> {
+        self.keyed.set(self.shared.group, key, Some(record))
+    }
+
+    fn delete_keyed<R: Keyed>(&mut self, key: &[u8]) -> Result<(), StateError> {
+        self.keyed.set::<R>(self.shared.group, key, None)
     }
 
     fn node(&self, node: NodeId) -> Result<Option<NodeRecord>, StateError> {

@@ -11,6 +11,7 @@
 //! | group, `0x06` | [`holdline_model::Format`]; not there: the oldest |
 //! | group, `0x07` | [`holdline_model::TokenKey`], since format 4 |
 //! | group, `0x08`, version (u64) | [`holdline_model::ConfigVersion`], since format 6 |
+//! | group, `0x09`, keyspace (u8), key | [`holdline_model::Keyed`] records, since format 6 |
 
 use holdline_model::GroupId;
 
@@ -59,4 +60,9 @@ pub(crate) fn token_key_key(group: GroupId) -> TableKey {
 /// The key of a version of the configuration that all nodes share.
 pub(crate) fn config_key(group: GroupId, version: u64) -> TableKey {
     TableKey::new(group).u8(8).u64(version)
+}
+
+/// What the keys of a keyspace begin with.
+pub(crate) fn keyspace(group: GroupId, number: u8) -> TableKey {
+    TableKey::new(group).u8(9).u8(number)
 }

@@ -8,6 +8,7 @@
 //!
 //! Invariant: a batch and the applied mark that it brings are written as one.
 
+mod audit_spool;
 mod batch;
 mod binding_ends;
 mod cache;
@@ -18,6 +19,7 @@ mod cdrs;
 mod error;
 mod expiry;
 mod key;
+mod keyed;
 mod limits;
 pub(crate) mod locations;
 mod meta;
@@ -31,6 +33,7 @@ mod store;
 mod unwritten;
 mod users;
 
+pub use audit_spool::AuditSpool;
 pub use batch::StateBatch;
 pub use calls::CallCounts;
 pub use cdr_gaps::{CdrLot, CdrRange, LotError};

@@ -9,8 +9,8 @@ use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::{
     Aor, CallId, CallRecord, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
-    Format, LocationRecord, Millis, NodeId, NodeRecord, Phase, RegistrarTotals, SlotId, SlotRecord,
-    State as _, TokenKey, UserRecord,
+    Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
+    RegistrarTotals, SlotId, SlotRecord, State as _, TokenKey, UserRecord,
 };
 
 use crate::backup::{self, BackupError, BackupFacts};
@@ -18,12 +18,13 @@ use crate::engine::{KeyRange, ScanOrder, Table};
 use crate::tables::cache::{scan, scan_by};
 use crate::tables::calls::CallHead;
 use crate::tables::cdr_gaps::{self, CdrLot, CdrRange, LotError};
+use crate::tables::keyed::KeyedWrites;
 use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
 use crate::tables::store::StateShared;
 use crate::tables::{
-    CallCounts, CdrReadError, IndexState, OldestCdrs, StateBatch, StateError, calls, cdr_index,
-    cdrs, group_range, locations, users,
+    AuditSpool, CallCounts, CdrReadError, IndexState, OldestCdrs, StateBatch, StateError, calls,
+    cdr_index, cdrs, group_range, locations, users,
 };
 
 /// Reads one group's state as it was last committed. Cheap to clone.
@@ -185,6 +186,34 @@ impl StateReader {
     #[must_use]
     pub fn configs(&self) -> Vec<Arc<ConfigVersion>> {
         self.shared.cache().configs.values().cloned().collect()
+    }
+
+    /// The record of this type under a key. May block on the disk, as scans do.
+    pub fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, StateError> {
+        KeyedWrites::default().get(&self.shared, key)
+    }
+
+    /// The first `limit` records of this type with the key `from` or a later one.
+    pub fn scan_keyed<R: Keyed>(
+        &self,
+        from: &[u8],
+        limit: usize,
+    ) -> Result<KeyedRecords<R>, StateError> {
+        KeyedWrites::default().scan(&self.shared, from, ScanOrder::Forward, limit)
+    }
+
+    /// The last `limit` records of this type with a key before `to`, the last first.
+    pub fn scan_keyed_back<R: Keyed>(
+        &self,
+        to: &[u8],
+        limit: usize,
+    ) -> Result<KeyedRecords<R>, StateError> {
+        KeyedWrites::default().scan(&self.shared, to, ScanOrder::Backward, limit)
+    }
+
+    /// Opens this node's spool of audit events: once. Blocks on the disk.
+    pub fn audit_spool(&self) -> Result<AuditSpool, StateError> {
+        AuditSpool::open(Arc::clone(&self.shared))
     }
 
     /// How call detail records are kept.

@@ -1,5 +1,7 @@
 //! The tables on the memory engine, for they ask nothing of an engine that its suite does not.
 
+mod keyed;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

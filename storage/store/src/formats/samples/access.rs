@@ -1,0 +1,55 @@
+//! Tokens and the audit log.
+
+use holdline_model::access::*;
+use holdline_model::{Command, Millis, NodeId};
+
+pub(crate) fn token() -> ApiToken {
+    ApiToken {
+        name: "a".into(),
+        role: AccessRole::Billing,
+        tenant: Some("b".into()),
+        digest: [7; 32],
+        is_certificate: true,
+        created_at: Millis(3),
+        created_by: "c".into(),
+        expires_at: Some(Millis(4)),
+    }
+}
+
+pub(crate) fn audit_entry() -> AuditEntry {
+    let event = AuditEvent {
+        kind: AuditKind::Read,
+        at: Millis(2),
+        node: Some(NodeId(3)),
+        request: 4,
+        actor: "a".into(),
+        tenant: "b".into(),
+        source: "c".into(),
+        action: "d".into(),
+        status: Some(200),
+        count: 5,
+        details: vec!["e".into()],
+    };
+    AuditEntry { seq: 6, previous: [7; 32], hash: event.hash(6, &[7; 32]), event }
+}
+
+pub(crate) fn audit_log() -> AuditLog {
+    let (anchor, head) = ([7; 32], [8; 32]);
+    AuditLog {
+        last: 9,
+        chains: [AuditChain { purged: 1, anchor, head, entries: 2, bytes: 3, evicted: 4 }; 3],
+        retention: AuditRetention { keep_ms: 5, max_bytes: 6 },
+        spooled: [(NodeId(3), (4, Some(200)))].into(),
+    }
+}
+
+pub(super) fn commands() -> [(&'static str, Command); 4] {
+    let events = vec![audit_entry().event];
+    [
+        ("put_token", AccessCommand::PutToken { token: token(), replaces: Some([8; 32]) }),
+        ("revoke_token", AccessCommand::RevokeToken([8; 32])),
+        ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
+        ("retain_audit", AccessCommand::RetainAudit(audit_log().retention)),
+    ]
+    .map(|(name, command)| (name, Command::Access(Box::new(command))))
+}

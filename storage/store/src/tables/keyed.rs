@@ -1,0 +1,94 @@
+//! [`Keyed`] records: in table `meta` under group, `0x09`, the keyspace's number and their own key.
+//!
+//! They are written with each commit and not cached.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use holdline_model::{GroupId, Keyed, KeyedRecords};
+
+use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
+use crate::tables::batch::encode;
+use crate::tables::cache::decode;
+use crate::tables::store::StateShared;
+use crate::tables::{StateError, meta};
+
+/// What a batch has written or removed, by the whole key.
+#[derive(Debug, Default)]
+pub(super) struct KeyedWrites(BTreeMap<Vec<u8>, Option<Bytes>>);
+
+impl KeyedWrites {
+    pub(super) fn set<R: Keyed>(
+        &mut self,
+        group: GroupId,
+        key: &[u8],
+        record: Option<&R>,
+    ) -> Result<(), StateError> {
+        let value = record.map(|record| encode(Table::Meta, record)).transpose()?;
+        self.0.insert(whole::<R>(group, key), value.map(Bytes::from));
+        Ok(())
+    }
+
+    pub(super) fn get<R: Keyed>(
+        &self,
+        shared: &StateShared,
+        key: &[u8],
+    ) -> Result<Option<R>, StateError> {
+        let key = whole::<R>(shared.group, key);
+        let value = match self.0.get(&key) {
+            Some(written) => written.clone(),
+            None => shared.engine_as_is().get(Table::Meta, &key)?.map(Bytes::from),
+        };
+        value.map(|value| decode(Table::Meta, &key, &value)).transpose()
+    }
+
+    /// Forward: from `bound` on. Backward: what is before it, the nearest first.
+    pub(super) fn scan<R: Keyed>(
+        &self,
+        shared: &StateShared,
+        bound: &[u8],
+        order: ScanOrder,
+        limit: usize,
+    ) -> Result<KeyedRecords<R>, StateError> {
+        let group = shared.group;
+        let (start, bound) = (whole::<R>(group, &[]), whole::<R>(group, bound));
+        let prefix = start.len();
+        let (from, to) = match order {
+            ScanOrder::Forward => (bound, meta::keyspace(group, R::KEYSPACE as u8 + 1).to_vec()),
+            ScanOrder::Backward => (start, bound),
+        };
+        let mut found = Vec::new();
+        let range = KeyRange { from: &from, to: &to };
+        shared.engine_as_is().scan(Table::Meta, range, order, &mut |key, value| {
+            if !self.0.contains_key(key) {
+                found.push((key.to_vec(), Bytes::copy_from_slice(value)));
+            }
+            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        let written = self.0.range(from..to);
+        found.extend(written.filter_map(|(key, value)| Some((key.clone(), value.clone()?))));
+        found.sort();
+        if order == ScanOrder::Backward {
+            found.reverse();
+        }
+        let decoded = found.into_iter().take(limit).map(|(mut key, value)| {
+            let record = decode(Table::Meta, &key, &value)?;
+            Ok((key.split_off(prefix), record))
+        });
+        decoded.collect()
+    }
+
+    pub(super) fn encode(&self, batch: &mut EngineBatch) {
+        for (key, value) in &self.0 {
+            match value {
+                Some(value) => batch.put(Table::Meta, key.clone(), value.clone()),
+                None => batch.delete(Table::Meta, key.clone()),
+            }
+        }
+    }
+}
+
+fn whole<R: Keyed>(group: GroupId, key: &[u8]) -> Vec<u8> {
+    [&*meta::keyspace(group, R::KEYSPACE as u8), key].concat()
+}

@@ -1,0 +1,40 @@
+use holdline_model::access::{ApiToken, AuditEvent, AuditLog};
+
+use super::*;
+use crate::formats::samples::access::token;
+
+fn keys(found: Result<Vec<(Vec<u8>, ApiToken)>, StateError>) -> Vec<u8> {
+    found.unwrap().into_iter().flat_map(|(key, _)| key).collect()
+}
+
+#[test]
+fn a_scan_sees_its_own_batch_over_what_is_stored_and_no_other_keyspace() {
+    let engine = MemoryEngine::default();
+    let (store, _folder) = open(&engine);
+    let (reader, mut batch) = (store.reader(), store.batch());
+    [1, 3, 5, 255].iter().for_each(|key| batch.put_keyed(&[*key], &token()).unwrap());
+    batch.put_keyed(&[], &AuditLog::default()).unwrap();
+    batch.commit(b"one").unwrap();
+    assert!(engine.get(Table::Meta, &[1, 2, 9, 0, 3]).unwrap().is_some(), "the key is pinned");
+
+    let mut batch = store.batch();
+    batch.delete_keyed::<ApiToken>(&[1]).unwrap();
+    batch.put_keyed(&[4], &token()).unwrap();
+    assert_eq!(batch.keyed::<ApiToken>(&[1]).unwrap(), None);
+    assert_eq!(reader.keyed(&[1]).unwrap(), Some(token()));
+    assert_eq!(keys(batch.scan_keyed(&[], 3)), [3, 4, 5]);
+    batch.commit(b"two").unwrap();
+    assert_eq!(keys(reader.scan_keyed(&[4], 9)), [4, 5, 255]);
+    assert_eq!(keys(reader.scan_keyed_back(&[5], 9)), [4, 3]);
+}
+
+#[test]
+fn the_spool_is_found_again_in_order() {
+    let (store, _folder) = open(&MemoryEngine::default());
+    let spool = || store.reader().audit_spool().unwrap();
+    let push = |request| spool().push(AuditEvent { request, ..AuditEvent::default() }).unwrap();
+    [7, 5, 9].into_iter().for_each(push);
+    spool().pop(2).unwrap();
+    push(1);
+    assert_eq!(spool().waiting().map(|event| event.request).collect::<Vec<_>>(), [9, 1]);
+}
