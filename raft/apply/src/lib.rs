@@ -28,6 +28,7 @@ mod call;
 mod cdr;
 mod cdrs;
 mod config;
+mod deck;
 mod early;
 mod end;
 mod fail;
@@ -97,6 +98,8 @@ pub enum Action {
     HomesChanged,
     /// The configuration that all nodes share has this version.
     ConfigChanged(u64),
+    /// The rates of a deck are about to come into force.
+    RatesPinned,
 }
 
 /// Applies one command; `actions` are appended to.
@@ -136,6 +139,7 @@ pub fn apply<S: LimitState>(
         Command::SetConfig(command) => config::set(state, position, command, actions)?,
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,
+        Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))
 }

@@ -13,6 +13,7 @@ mod aor;
 mod certified;
 mod cidr;
 pub mod command;
+pub mod deck;
 mod format;
 mod hop;
 mod ids;

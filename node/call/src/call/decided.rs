@@ -82,6 +82,7 @@ impl Call {
             | Rejection::AlreadyFormed
             | Rejection::NotFormed
             | Rejection::UnknownUser
+            | Rejection::UnknownRates(_)
             | Rejection::UserExists
             | Rejection::OldCSeq { .. }
             | Rejection::TooManyBindings { .. }

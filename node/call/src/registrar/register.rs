@@ -373,6 +373,7 @@ fn rejected(
         | Rejection::NodeUsed { .. }
         | Rejection::AddressTaken { .. }
         | Rejection::NodeRemoved { .. }
+        | Rejection::UnknownRates(_)
         | Rejection::StillOwner { .. }
         | Rejection::CdrRetention { .. }
         | Rejection::Token(_)

@@ -365,7 +365,7 @@ impl AppliedConcerns {
                         | Action::HomesChanged
                         | Action::Formed => self.ownership = true,
                         Action::LimitsChanged(_) => self.limits = true,
-                        Action::ConfigChanged(_) => self.config = true,
+                        Action::ConfigChanged(_) | Action::RatesPinned => self.config = true,
                         Action::CallEnded(..) => {}
                     }
                 }

@@ -4,6 +4,7 @@ mod access;
 mod calls;
 mod cdrs;
 mod config;
+mod deck;
 mod fencing;
 mod members;
 mod properties;

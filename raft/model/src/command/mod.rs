@@ -35,6 +35,7 @@ pub use trunk::SetTrunk;
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessCommand;
+use crate::deck::DeckCommand;
 use crate::limit::LeaseTokens;
 use crate::record::{CallAdditions, ConfigVersion};
 
@@ -93,6 +94,8 @@ pub enum Command {
     ConfirmConfig(ConfirmConfig),
     /// Changes the tokens of the admin API, or its audit log.
     Access(Box<AccessCommand>),
+    /// Changes the stored rates of rate decks.
+    Deck(Box<DeckCommand>),
 }
 
 impl Command {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::access::TokenFault;
+use crate::deck::RatesId;
 use crate::limit::{LimitFault, LimitRefusal, Passage, TokenGrant};
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
@@ -240,4 +241,7 @@ pub enum Rejection {
     /// A token of the admin API was not changed.
     #[error(transparent)]
     Token(TokenFault),
+    /// The rates of a deck were never staged whole, or have been dropped.
+    #[error("the rates {0} are not kept")]
+    UnknownRates(RatesId),
 }

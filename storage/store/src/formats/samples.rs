@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 mod changes;
+mod deck;
 
 use std::net::SocketAddr;
 
@@ -463,6 +464,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(registrar_commands());
     all.extend(cdr_commands(at));
     all.extend(access::commands());
+    all.extend(deck::commands());
     all
 }
 

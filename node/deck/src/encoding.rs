@@ -1,0 +1,132 @@
+//! The bytes of a [`RateTable`], as they are replicated. They are part of format 6.
+//!
+//! All numbers are LEB128; a text is its length and UTF-8. In order: the version, whether there are jurisdictions, the
+//! currency, the destinations, the tariffs and the rows, each of the last two after their count.
+
+use holdline_model::Millis;
+use holdline_model::deck::RatesId;
+use sha2::{Digest as _, Sha256};
+
+use crate::table::RateRow;
+use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff};
+
+/// Bytes are no rate table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("they are damaged, or a newer program has written them")]
+pub struct DamagedRates;
+
+/// What names these bytes: the first half of their SHA-256.
+#[must_use]
+pub fn rates_id(bytes: &[u8]) -> RatesId {
+    RatesId(Sha256::digest(bytes).first_chunk().copied().unwrap_or_default())
+}
+
+impl RateTable {
+    /// Its bytes: some ten for each rate.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(self.rows.len() * 12);
+        put(&mut out, [VERSION, self.has_jurisdictions.into()]);
+        for text in [self.currency().map_or("", Currency::as_str), &self.destinations] {
+            put(&mut out, [text.len() as u64]);
+            out.extend(text.as_bytes());
+        }
+        put(&mut out, [self.tariffs.len() as u64]);
+        for tariff in &self.tariffs {
+            let Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status } =
+                *tariff;
+            put(&mut out, rates.map(|rate| rate.0));
+            put(&mut out, [connect_fee.0, minimum_s.into(), increment_s.into()]);
+            put(&mut out, [from.0, until.0.wrapping_add(1), status as u64]);
+        }
+        put(&mut out, [self.rows.len() as u64]);
+        for row in &self.rows {
+            put(&mut out, [row.prefix.0.swap_bytes(), row.tariff.into(), row.destination.into()]);
+        }
+        out
+    }
+
+    /// The table that has these bytes.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DamagedRates> {
+        RatesDecoder(bytes).table().map(Self::linked).ok_or(DamagedRates)
+    }
+}
+
+fn put<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
+    for mut number in numbers {
+        while number >= 0x80 {
+            out.push((number & 0x7f) as u8 | 0x80);
+            number >>= 7;
+        }
+        out.push((number & 0x7f) as u8);
+    }
+}
+
+/// What is left to read.
+struct RatesDecoder<'a>(&'a [u8]);
+
+impl<'a> RatesDecoder<'a> {
+    fn table(&mut self) -> Option<RateTable> {
+        self.number::<u64>().filter(|version| *version == VERSION)?;
+        let table = RateTable {
+            has_jurisdictions: self.number::<u8>()? != 0,
+            currency: self.text()?.parse().ok(),
+            destinations: self.text()?.to_owned(),
+            tariffs: self.list(Self::tariff)?,
+            rows: self.list(Self::row)?,
+            index: Vec::new(),
+        };
+        let is_whole = self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
+        (is_whole && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)
+    }
+
+    fn tariff(&mut self) -> Option<Tariff> {
+        let statuses = [RateStatus::Priced, RateStatus::Blocked, RateStatus::Deleted];
+        Some(Tariff {
+            rates: [self.number()?, self.number()?, self.number()?].map(Price),
+            connect_fee: Price(self.number()?),
+            minimum_s: self.number()?,
+            increment_s: self.number()?,
+            from: Millis(self.number()?),
+            until: Millis(self.number::<u64>()?.wrapping_sub(1)),
+            status: *statuses.get(self.number::<usize>()?)?,
+        })
+    }
+
+    fn row(&mut self) -> Option<RateRow> {
+        let prefix = DialPrefix(self.number::<u64>()?.swap_bytes());
+        let (tariff, destination) = (self.number()?, self.number()?);
+        Some(RateRow { prefix, tariff, destination, parent: 0, line: 0 })
+    }
+
+    fn list<T>(&mut self, item: impl Fn(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+        let count = self.number().filter(|count: &usize| *count <= self.0.len())?;
+        let mut list = Vec::with_capacity(count);
+        for _ in 0..count {
+            list.push(item(self)?);
+        }
+        Some(list)
+    }
+
+    fn text(&mut self) -> Option<&'a str> {
+        let length: usize = self.number()?;
+        str::from_utf8(self.0.split_off(..length)?).ok()
+    }
+
+    fn number<T: TryFrom<u64>>(&mut self) -> Option<T> {
+        let (mut number, mut shift) = (0, 0);
+        loop {
+            let byte = *self.0.split_off_first()?;
+            number |= u64::from(byte & 0x7f).checked_shl(shift)?;
+            if byte < 0x80 {
+                return number.try_into().ok();
+            }
+            shift += 7;
+        }
+    }
+}
+
+const VERSION: u64 = 1;

@@ -1,0 +1,66 @@
+//! Cells with prices and with billing increments.
+
+use super::{RowProblem, vocabulary};
+use crate::{InvalidPrice, Price};
+
+/// `0.0042`, `0,0042 €` or `USD 1,234.50`. `mark`: the decimal mark of most prices in the file.
+pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem> {
+    let number = if has_unit(cell) && vocabulary::currency(cell).is_some() {
+        // Only the currency goes: the O of "$O.5" stays.
+        let is_unit = |part: &&str| part.len() == 3 && vocabulary::currency(part).is_some();
+        let cell = cell.trim_start_matches("US$").trim_matches(['$', '€', '£', '₹', '₽']);
+        let ends = [cell.get(..3), cell.get(cell.len().saturating_sub(3)..)];
+        let units = ends.into_iter().flatten().filter(is_unit);
+        units.fold(cell, |cell, unit| cell.trim_start_matches(unit).trim_end_matches(unit)).trim()
+    } else {
+        cell
+    };
+    let Some((whole, fraction)) = number.rsplit_once(['.', ',']) else {
+        return Ok(number.parse()?);
+    };
+    let (own, other) = if decimal_mark(number) == Some(',') { (',', '.') } else { ('.', ',') };
+    if mark == Some(other) && fraction.len() == 3 && whole.starts_with(|c| matches!(c, '1'..='9')) {
+        return Err(RowProblem::AmbiguousPrice);
+    }
+    if own == '.' && !whole.contains(other) {
+        return Ok(number.parse()?);
+    }
+    if whole.split(other).skip(1).any(|group| group.len() != 3 || whole.starts_with('0')) {
+        return Err(InvalidPrice::Malformed.into());
+    }
+    Ok(format!("{}.{fraction}", whole.replace(other, "")).parse()?)
+}
+
+/// Whether something stands before or after the number.
+pub(super) fn has_unit(cell: &str) -> bool {
+    let is_other = |c: char| !c.is_ascii_digit() && c != '.';
+    cell.starts_with(is_other) || cell.ends_with(is_other)
+}
+
+pub(super) fn decimal_mark(cell: &str) -> Option<char> {
+    cell.chars().rfind(|c| matches!(c, '.' | ','))
+}
+
+/// `6`, `60s`, or with the minimum before it: `30/6`, `60+1`, `1-1`.
+pub(super) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
+    let one = |text: &str| {
+        let text = text.trim();
+        let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
+        let number = number.parse::<u16>().ok().filter(|seconds| *seconds <= MAX_SECONDS);
+        match (number, unit.trim().to_ascii_lowercase().as_str()) {
+            (Some(seconds), "" | ".0" | ".00" | "s" | "sec" | "secs" | "second" | "seconds") => {
+                Ok(seconds)
+            }
+            (None, "per second") => Ok(1),
+            (None, "per minute") | (Some(1), "min" | "minute") => Ok(60),
+            _ => Err(RowProblem::Increment),
+        }
+    };
+    match cell.split_once(['/', '+', '-', ':', 'x', '*', '\\', ',']) {
+        Some((minimum, step)) => Ok((Some(one(minimum)?), one(step)?)),
+        None => Ok((None, one(cell)?)),
+    }
+}
+
+/// Of a minimum or an increment. A date that a spreadsheet has counted in days is above it.
+const MAX_SECONDS: u16 = 3_600;

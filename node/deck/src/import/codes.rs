@@ -1,0 +1,117 @@
+//! Cells with prefixes: `+49`, `44 7`, `1-268`, `15, 160, 170-179`.
+
+use super::RowProblem;
+use crate::DialPrefix;
+use crate::prefix::international;
+
+/// Whether a cell is one plain prefix.
+pub(super) fn is_code(cell: &str) -> bool {
+    is_digits(cell.trim_start_matches('+'))
+}
+
+/// Whether a cell has a hyphen after its country code that cannot mean a range.
+pub(super) fn is_hyphenated(cell: &str) -> bool {
+    international(cell).split_once('-').is_some_and(|(country, rest)| {
+        is_country(country) && is_digits(rest) && (rest.len() != country.len() || rest < country)
+    })
+}
+
+/// Each of `heads` followed by each code of a cell. `hyphens_join`: `44-77` is 4477 in this file.
+pub(super) fn extended(
+    heads: &[DialPrefix],
+    cell: &str,
+    hyphens_join: bool,
+) -> Result<Vec<DialPrefix>, RowProblem> {
+    if matches!(cell, "" | "*" | "-") || cell.eq_ignore_ascii_case("default") {
+        return Ok(heads.to_vec());
+    }
+    let is_first = heads == [DialPrefix::default()];
+    let mut all = Vec::new();
+    let mut add = |code: &str| {
+        if is_first && code.starts_with('0') {
+            return Err(RowProblem::NoCountry);
+        }
+        for head in heads {
+            all.push(
+                head.followed_by(code).filter(|_| !code.is_empty()).ok_or(RowProblem::Prefix)?,
+            );
+        }
+        if all.len() > MAX_CODES { Err(RowProblem::Range) } else { Ok(()) }
+    };
+    if is_digits(cell) {
+        add(if is_first { international(cell) } else { cell })?;
+        return Ok(all);
+    }
+    check_unformatted(cell, is_first)?;
+    let cell = cell.replace(['–', '—', '~'], "-").replace("..", "-").replace(" to ", "-");
+    let items = cell.split([',', ';', '|', '\n', '\r']).map(str::trim);
+    for item in items.filter(|item| !item.is_empty()) {
+        expand(item, is_first, hyphens_join, &mut add)?;
+    }
+    if all.is_empty() { Err(RowProblem::Prefix) } else { Ok(all) }
+}
+
+/// A spreadsheet that took it for a number has written `4.9152E+12`, `49,152` or `4915,00`.
+fn check_unformatted(cell: &str, is_first: bool) -> Result<(), RowProblem> {
+    if cell.contains(['e', 'E']) && cell.replace(',', ".").parse::<f64>().is_ok() {
+        return Err(RowProblem::Scientific);
+    }
+    let is_grouped = cell.split_once(',').is_some_and(|(head, rest)| {
+        head.len() < 3 && rest.split(',').all(|group| group.len() == 3 && is_digits(group))
+    });
+    if is_first && is_grouped { Err(RowProblem::AmbiguousPrefix) } else { Ok(()) }
+}
+
+/// One item of a list.
+fn expand(
+    item: &str,
+    is_first: bool,
+    hyphens_join: bool,
+    add: &mut dyn FnMut(&str) -> Result<(), RowProblem>,
+) -> Result<(), RowProblem> {
+    let digits = |text: &str| {
+        let text = text.trim().trim_end_matches(['*', '%', 'x', 'X']).replace("(0)", "");
+        let text = text.strip_suffix(".0").or_else(|| text.strip_suffix(".00")).unwrap_or(&text);
+        let text = text.replace(|c: char| c.is_whitespace() || "().-".contains(c), "");
+        if is_first { international(&text).to_owned() } else { text }
+    };
+    let Some((from, to)) = item.split_once('-') else {
+        let groups: Vec<_> = item.split_whitespace().collect();
+        let shortest = groups.iter().map(|group| international(group).len()).min().unwrap_or(0);
+        return match groups.len() {
+            2.. if is_first && shortest > 3 => groups.iter().try_for_each(|it| add(&digits(it))),
+            3.. if !is_first => groups.iter().try_for_each(|it| add(&digits(it))),
+            2 if !is_first => Err(RowProblem::AmbiguousPrefix),
+            _ => add(&digits(item)),
+        };
+    };
+    let (first, last) = (digits(from), digits(to));
+    let is_range = first.len() == last.len() && first <= last && !to.contains('-');
+    if is_first && is_country(&first) && (hyphens_join || !is_range) {
+        return add(&digits(item));
+    }
+    let ends = first.parse::<u64>().ok().zip(last.parse().ok()).ok_or(RowProblem::Prefix)?;
+    if !is_range || ends.0.abs_diff(ends.1) >= MAX_CODES as u64 {
+        return Err(RowProblem::Range);
+    }
+    (ends.0..=ends.1)
+        .try_for_each(|code| add(&format!("{code:0width$}", width = first.len().min(16))))
+}
+
+/// Whether digits are as long as the country code that they begin with (E.164).
+fn is_country(digits: &str) -> bool {
+    let length = match digits.get(..2).unwrap_or(digits).parse::<u8>() {
+        Ok(1 | 7 | 10..=19 | 70..=79) => 1,
+        Ok(20 | 27 | 30..=34 | 36 | 39..=41 | 43..=49 | 51..=58 | 60..=66) => 2,
+        Ok(81 | 82 | 84 | 86 | 90..=95 | 98) => 2,
+        _ => 3,
+    };
+    is_digits(digits) && digits.len() == length
+}
+
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Of one row.
+const MAX_CODES: usize = 100_000;

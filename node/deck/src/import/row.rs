@@ -1,0 +1,241 @@
+//! One row of a file: its prefixes and their tariff, or what is wrong with it.
+
+use std::collections::BTreeMap;
+
+use holdline_model::Millis;
+
+use super::habits::SheetHabits;
+use super::header::SheetHeader;
+use super::sheet::SheetRow;
+use super::vocabulary::{self, BLOCKED, CellWords, ENABLED, TOTAL};
+use super::{ImportReport, MAX_KNOWN_CELLS, RowFault, RowProblem, cells, codes, dates};
+use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
+
+/// Reads the rows of one file.
+pub(super) struct RowParser<'a> {
+    header: &'a SheetHeader,
+    habits: &'a SheetHabits,
+    /// The fraction that makes whole units per minute of a column's prices.
+    scales: BTreeMap<Column, (u64, u64)>,
+    /// Cells that were read before: a million rows have few dates and few statuses.
+    dates: BTreeMap<(Column, String), Option<Millis>>,
+    statuses: BTreeMap<(usize, String), Option<RateStatus>>,
+}
+
+impl<'a> RowParser<'a> {
+    pub(super) fn new(
+        header: &'a SheetHeader,
+        habits: &'a SheetHabits,
+        report: &mut ImportReport,
+    ) -> Self {
+        let mut scales = BTreeMap::new();
+        for column in RATES.into_iter().chain([Column::ConnectFee]) {
+            let words = CellWords::of(&header.heading(column).replace('¢', " cent "));
+            let mut scale = (1, 1);
+            if words.has("cent cents ct eurocent* pence") {
+                report.guesses.push(format!("the {column} is in hundredths"));
+                scale.1 = 100;
+            }
+            if words.has("sec second sekunde")
+                && !words.has("60 min minute")
+                && column != Column::ConnectFee
+            {
+                report.guesses.push(format!("the {column} is per second"));
+                scale.0 = 60;
+            }
+            scales.insert(column, scale);
+        }
+        Self { header, habits, scales, dates: BTreeMap::new(), statuses: BTreeMap::new() }
+    }
+
+    /// `None`: it is prose, a total or a heading.
+    pub(super) fn read(
+        &mut self,
+        row: &SheetRow,
+    ) -> Result<Option<(Vec<DialPrefix>, Tariff)>, RowFault> {
+        let whole = |problem| Err(RowFault::new(row.line, &row.text(), problem));
+        let width = self.header.headings.len();
+        let is_row = |line: &str| line.split(char::from(self.header.delimiter)).count() >= width;
+        let mut texts = row.record.iter().enumerate();
+        let prefixes = self.header.places(Column::Prefix);
+        if row.record.as_slice().contains(['\n', '\r'])
+            && texts.any(|(at, cell)| {
+                !prefixes.contains(&at) && cell.split(['\n', '\r']).skip(1).any(is_row)
+            })
+        {
+            return whole(RowProblem::OpenQuote);
+        }
+        if self.is_no_rate(row) {
+            return Ok(None);
+        }
+        if (width..row.record.len()).any(|place| !row.cell(place).is_empty()) {
+            return whole(RowProblem::TooManyCells);
+        }
+        if row.is_unterminated && row.record.len() < width {
+            return whole(RowProblem::CutOff);
+        }
+        Ok(Some((self.prefixes(row)?, self.tariff(row)?)))
+    }
+
+    /// A row that has a prefix or a price is never passed over, unless it says why.
+    fn is_no_rate(&mut self, row: &SheetRow) -> bool {
+        if row.cell(0).starts_with("# ")
+            || self.header.cell(row, Column::Direction).eq_ignore_ascii_case("inbound")
+        {
+            return true;
+        }
+        let is_coded = |cell: &str| {
+            cell.chars().filter(char::is_ascii_digit).count()
+                > cell.chars().filter(|c| c.is_alphabetic()).count()
+        };
+        let first = row.filled().next().unwrap_or_default();
+        let is_price = |column| cells::price(self.header.cell(row, column), None).is_ok();
+        let is_total = || CellWords::of(first).has(TOTAL);
+        let has_price = || RATES.into_iter().any(is_price);
+        if self.header.places(Column::Prefix).iter().any(|place| is_coded(row.cell(*place))) {
+            return row.filled().nth(2).is_none() && !has_price() && is_total();
+        }
+        let has_digit =
+            self.header.cell(row, Column::Prefix).contains(|c: char| c.is_ascii_digit());
+        is_total() || !(has_price() || (has_digit && self.status(row) != RateStatus::Priced))
+    }
+
+    fn prefixes(&self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowFault> {
+        let (mut all, places) = (vec![self.habits.country], self.header.places(Column::Prefix));
+        let end = self.header.cell(row, Column::RangeEnd);
+        for (part, place) in places.iter().enumerate() {
+            let mut cell = row.cell(*place);
+            if part == 0
+                && self.habits.country.len() > 0
+                && self.habits.country.to_string() != ITALY
+            {
+                cell = cell.strip_prefix('0').unwrap_or(cell);
+            }
+            let range =
+                (part + 1 == places.len() && !end.is_empty()).then(|| format!("{cell}-{end}"));
+            let joined =
+                (self.habits.is_npa_nxx && cell.len() == 7).then(|| cell.replace(['-', ' '], ""));
+            let cell = range.as_deref().or(joined.as_deref()).unwrap_or(cell);
+            let fault = |problem| RowFault::new(row.line, cell, problem);
+            if part > 0 && all == [DialPrefix::default()] && !cell.is_empty() {
+                return Err(fault(RowProblem::NoCountry));
+            }
+            all = codes::extended(&all, cell, self.habits.hyphens_join).map_err(fault)?;
+        }
+        Ok(all)
+    }
+
+    fn tariff(&mut self, row: &SheetRow) -> Result<Tariff, RowFault> {
+        let status = self.status(row);
+        let (mut rates, mut connect_fee, mut steps) = ([Price(0); 3], None, (0, 0));
+        if status == RateStatus::Priced {
+            self.check_currency(row, self.header.cell(row, Column::Currency))?;
+            let [flat, inter, intra, neither] = RATES.map(|column| self.price(row, column));
+            let (flat, inter, intra, neither) = (flat?, inter?, intra?, neither?);
+            // What the deck does not say costs as much as the dearest that it does.
+            let dearest = flat.or(inter.max(intra).max(neither));
+            let dearest =
+                dearest.ok_or_else(|| RowFault::new(row.line, &row.text(), RowProblem::NoPrice))?;
+            rates = [inter, intra, neither].map(|rate| rate.unwrap_or(dearest));
+            (connect_fee, steps) = (self.price(row, Column::ConnectFee)?, self.steps(row)?);
+        }
+        let from = self.date(row, Column::Effective)?.unwrap_or_default();
+        let until = self.date(row, Column::Expires)?.unwrap_or(Tariff::NO_END);
+        if until <= from {
+            let end = self.header.cell(row, Column::Expires);
+            return Err(RowFault::new(row.line, end, RowProblem::EndsEarly));
+        }
+        let (connect_fee, (minimum_s, increment_s)) = (connect_fee.unwrap_or_default(), steps);
+        Ok(Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status })
+    }
+
+    fn status(&mut self, row: &SheetRow) -> RateStatus {
+        let header = self.header;
+        let prices = RATES.iter().flat_map(|column| header.places(*column));
+        let worded = prices.filter(|place| row.cell(**place).starts_with(char::is_alphabetic));
+        let said = header.places(Column::Status).iter().chain(worded).find_map(|place| {
+            let cell = row.cell(*place);
+            remembered(&mut self.statuses, (*place, cell.to_owned()), || {
+                let (heading, words) = (CellWords::of(&header.name(*place)), CellWords::of(cell));
+                let is_flagged = (heading.has(BLOCKED) && words.has("yes y true 1 x ja"))
+                    || (heading.has(ENABLED) && words.has("no n false 0 nein"));
+                // "Calls without CLI are blocked" is a remark.
+                let said = words.status().filter(|_| cell.split_whitespace().count() <= 3);
+                is_flagged.then_some(RateStatus::Blocked).or(said)
+            })
+        });
+        said.unwrap_or(RateStatus::Priced)
+    }
+
+    fn price(&self, row: &SheetRow, column: Column) -> Result<Option<Price>, RowFault> {
+        let cell = self.header.cell(row, column);
+        if is_blank(cell) {
+            return Ok(None);
+        }
+        let price = cells::price(cell, Some(self.habits.decimal_mark));
+        let price = price.map_err(|problem| RowFault::new(row.line, cell, problem))?;
+        self.check_currency(row, cell)?;
+        let (times, over) = self.scales.get(&column).copied().unwrap_or((1, 1));
+        Ok(Some(price.scaled(times, over)))
+    }
+
+    fn check_currency(&self, row: &SheetRow, cell: &str) -> Result<(), RowFault> {
+        let Some(ours) = &self.habits.currency else { return Ok(()) };
+        let is_dollars = ours.as_str().ends_with('D') && cell.contains('$');
+        if is_dollars || !cells::has_unit(cell) {
+            return Ok(());
+        }
+        match cell.parse().ok().or_else(|| vocabulary::currency(cell)) {
+            Some(found) if found != *ours => {
+                Err(RowFault::new(row.line, cell, RowProblem::Currency(ours.clone())))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The minimum and the increment. Where one is missing it is as the other.
+    fn steps(&self, row: &SheetRow) -> Result<(u16, u16), RowFault> {
+        let [minimum, increment] = [Column::Minimum, Column::Increment].map(|column| {
+            let cell = self.header.cell(row, column);
+            let seconds = (!is_blank(cell)).then(|| cells::seconds(cell));
+            seconds.transpose().map_err(|problem| RowFault::new(row.line, cell, problem))
+        });
+        let (minimum, increment) = (minimum?, increment?);
+        let first = minimum.or(increment).map_or(60, |(first, step)| first.unwrap_or(step));
+        Ok((first, increment.or(minimum).map_or(60, |(_, step)| step.max(1))))
+    }
+
+    fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowFault> {
+        let (habits, is_end) = (self.habits, column == Column::Expires);
+        let parts: Vec<_> = self.header.places(column).iter().map(|at| row.cell(*at)).collect();
+        let cell =
+            if parts.is_empty() && !is_end { habits.effective.clone() } else { parts.join(" ") };
+        let cell = cell.trim();
+        if is_blank(cell) || UNDATED.iter().any(|word| cell.eq_ignore_ascii_case(word)) {
+            return Ok(None);
+        }
+        let read = || dates::read(cell, habits.dates, habits.zone, is_end);
+        let date = remembered(&mut self.dates, (column, cell.to_owned()), read);
+        date.map(Some).ok_or_else(|| RowFault::new(row.line, cell, RowProblem::Date))
+    }
+}
+
+fn remembered<K: Ord, V: Copy>(known: &mut BTreeMap<K, V>, key: K, read: impl FnOnce() -> V) -> V {
+    if known.len() >= MAX_KNOWN_CELLS {
+        known.clear();
+    }
+    *known.entry(key).or_insert_with(read)
+}
+
+fn is_blank(cell: &str) -> bool {
+    matches!(cell, "" | "-" | "–" | "N/A" | "n/a" | "NA" | "NULL" | "null")
+}
+
+const RATES: [Column; 4] =
+    [Column::Rate, Column::Interstate, Column::Intrastate, Column::Indeterminate];
+
+const UNDATED: [&str; 7] =
+    ["immediate", "immediately", "now", "current", "sofort", "never", "open"];
+
+/// Its numbers keep their 0 after the country code.
+const ITALY: &str = "39";

@@ -1,0 +1,179 @@
+//! The words of carriers: for columns, for what becomes of a prefix, for currencies.
+
+use crate::{Column, Currency, RateStatus};
+
+/// A text as its words, in lower case; `RatePerMin` has three.
+pub(super) struct CellWords(Vec<String>);
+
+/// What a heading says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HeadingKind {
+    Holds(Column),
+    /// The first part of a prefix.
+    CountryCode,
+    /// Its second part.
+    AreaCode,
+    /// Its third part (NXX).
+    Exchange,
+    /// The time of day beside a date.
+    Time,
+}
+
+impl CellWords {
+    pub(super) fn of(text: &str) -> Self {
+        let (mut spaced, mut last) = (String::new(), ' ');
+        for c in text.chars().take(MAX_CHARS) {
+            if c.is_uppercase() && last.is_lowercase() {
+                spaced.push(' ');
+            }
+            spaced.extend(if c.is_alphanumeric() { c } else { ' ' }.to_lowercase());
+            last = c;
+        }
+        Self(spaced.split_whitespace().map(str::to_owned).collect())
+    }
+
+    /// Whether it has one of these words. `a*` is any word that begins so, `*a` one that has it anywhere.
+    pub(super) fn has(&self, words: &str) -> bool {
+        words.split(' ').any(|wanted| {
+            self.0.iter().any(|word| match (wanted.strip_suffix('*'), wanted.strip_prefix('*')) {
+                (Some(head), _) => word.starts_with(head),
+                (None, Some(part)) => word.contains(part),
+                (None, None) => word == wanted,
+            })
+        })
+    }
+
+    /// What stands under such a heading, and how sure that is.
+    pub(super) fn heading(&self) -> Option<(HeadingKind, u8)> {
+        if self.0.len() > 8 || self.has(NOT_OURS) {
+            return None;
+        }
+        let fits = |(_, _, all): &&(_, _, &[&str])| all.iter().all(|words| self.has(words));
+        let (kind, rank, _) = HEADINGS.iter().find(fits)?;
+        let is_lesser = self.has("current off offpeak weekend night internal");
+        let is_better = self.has("new neu* nouveau nuev*");
+        Some(((*kind)?, rank * 3 + u8::from(is_better) - u8::from(is_lesser)))
+    }
+
+    /// What such a cell says of its prefix.
+    pub(super) fn status(&self) -> Option<RateStatus> {
+        if self.has("not no non nicht") {
+            return self.has("available offered supported service").then_some(RateStatus::Blocked);
+        }
+        let deleted = || self.has(DELETED).then_some(RateStatus::Deleted);
+        self.has(BLOCKED).then_some(RateStatus::Blocked).or_else(deleted)
+    }
+
+    /// The currency that it names by its letters.
+    pub(super) fn currency(&self) -> Option<Currency> {
+        let code = CURRENCIES.split(' ').find(|code| self.has(code));
+        code.or_else(|| self.has("euro euros eurocent*").then_some("eur"))?.parse().ok()
+    }
+}
+
+/// The currency that a text names, by letters or by a sign.
+pub(super) fn currency(text: &str) -> Option<Currency> {
+    let signed = || SIGNS.iter().find(|(sign, _)| text.contains(*sign))?.1.parse().ok();
+    CellWords::of(text).currency().or_else(signed)
+}
+
+const SIGNS: [(char, &str); 5] =
+    [('€', "EUR"), ('£', "GBP"), ('$', "USD"), ('₹', "INR"), ('₽', "RUB")];
+const CURRENCIES: &str = "usd eur gbp chf cad aud nzd sek nok dkk pln czk huf rub uah jpy cny hkd \
+    sgd inr brl mxn zar aed ils";
+
+pub(super) const BLOCKED: &str = "block blocked barred banned forbidden disabled inactive suspended \
+    unavailable gesperrt bloqu* bloccat* geblokkeerd заблок*";
+pub(super) const ENABLED: &str = "enabled active aktiv";
+const DELETED: &str =
+    "delete* remove* closed terminated discontinued gelöscht entfällt supprim* eliminad* удал*";
+pub(super) const TOTAL: &str = "total totals totale subtotal sum summe gesamt* average итого";
+
+/// Of the deck before, or of the caller.
+const NOT_OURS: &str =
+    "old prev* prior alt alter bisher* ancien anterior origin* ani iso lata ocn id";
+const PRICE: &str = "rate* *price cost* charge* fee tarif* *preis *gebühr prix precio prezzo preço tarief \
+    pris cena цена тариф стоимость";
+const CODE: &str = "code* *prefix préfixe* präfix* prefijo* prefiss* prefiks *vorwahl indicatif* código* codigo* \
+    dialcode* dialstring digits e164 164 npanxx* код* префикс*";
+const DATE: &str = "date* datum day fecha data valid* gültig* effective дата";
+
+/// The first line decides of which a heading has a word of each list. Of two columns that with the higher number wins.
+const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
+    use Column as C;
+    use HeadingKind::{AreaCode, CountryCode, Exchange, Time};
+    const fn is(column: Column) -> Option<HeadingKind> {
+        Some(HeadingKind::Holds(column))
+    }
+    &[
+        (is(C::Expires), 2, &["expir* enddate validto until till"]),
+        (is(C::Expires), 2, &["end to through thru stop bis fin hasta", DATE]),
+        (None, 1, &["issue* created modified updated sent nocharge center centre type version"]),
+        (is(C::Effective), 4, &["effective* eff start* valid* effet", "date*"]),
+        (Some(Time), 1, &["effective eff", "time"]),
+        (
+            is(C::Effective),
+            3,
+            &["effective* eff valid* gültig* gueltig* startdate vigencia decorrenza"],
+        ),
+        (is(C::Effective), 2, &["date* datum fecha data дата"]),
+        (
+            is(C::Status),
+            1,
+            &["status statut estado stato change* action indicator änderung статус"],
+        ),
+        (
+            is(C::Status),
+            1,
+            &["comment* remark* note notes bemerkung* blocked barred forbidden enabled active"],
+        ),
+        (
+            is(C::ConnectFee),
+            2,
+            &["connect* conn setup surcharge flagfall verbindungs* connexion conexión"],
+        ),
+        (is(C::ConnectFee), 1, &["set", "up"]),
+        (is(C::ConnectFee), 1, &["per", "call"]),
+        (None, 1, &["minimum", "charge cost price fee"]),
+        (
+            is(C::Minimum),
+            2,
+            &["minimum initial init first mcd mindest* mindur* mintime initblock interval1"],
+        ),
+        (is(C::Minimum), 2, &["min 1 1st", "duration dur time sec* interval increment billing"]),
+        (
+            is(C::Increment),
+            3,
+            &["*increment inc incr incrément interval* subsequent pulse *takt step rounding"],
+        ),
+        (is(C::Indeterminate), 2, &["ij ijrate indet* undet* *jurisdictional nonjur* unknown"]),
+        (is(C::Intrastate), 2, &["intra intrastate* intrarate"]),
+        (is(C::Interstate), 2, &["inter interstate* interrate"]),
+        (is(C::Destination), 3, &["name description", "rate dest* code prefix"]),
+        (is(C::Currency), 2, &["currency", "code rate"]),
+        (is(C::RangeEnd), 1, &["end to last bis", CODE]),
+        (Some(CountryCode), 2, &["country pays país pais", CODE]),
+        (Some(CountryCode), 2, &["cc countrycode ländervorwahl landesvorwahl ländercode"]),
+        (is(C::Prefix), 3, &["npa", "nxx"]),
+        (Some(AreaCode), 2, &["area city network", CODE]),
+        (Some(AreaCode), 2, &["npa ndc areacode* citycode* ortsvorwahl"]),
+        (Some(Exchange), 2, &["nxx"]),
+        (is(C::Prefix), 3, &["*prefix dial*"]),
+        (is(C::Prefix), 2, &[CODE]),
+        (is(C::Rate), 3, &[PRICE]),
+        (is(C::Rate), 2, &["peak minute ppm cpm buy buyrate euro cents"]),
+        (is(C::Rate), 2, &[CURRENCIES]),
+        (is(C::Rate), 2, &["per", "min"]),
+        (is(C::Currency), 2, &["currency curr cur ccy währung devise moneda valuta валюта"]),
+        (is(C::Direction), 2, &["direction"]),
+        (is(C::Increment), 2, &["billing* next additional"]),
+        (is(C::Minimum), 1, &["duration min"]),
+        (is(C::Effective), 1, &["from start ab since"]),
+        (Some(Time), 1, &["time uhrzeit"]),
+        (is(C::Destination), 2, &["dest* desc* name ziel* bestemming направление"]),
+        (is(C::Destination), 1, &["country region zone location land pays país"]),
+    ]
+};
+
+/// Of a cell that are looked at.
+const MAX_CHARS: usize = 200;

@@ -1,0 +1,153 @@
+//! One kind of habit after the other.
+
+use super::*;
+
+#[test]
+fn the_same_rate_is_found_however_it_is_written() {
+    let mut wrong = Vec::new();
+    for file in [
+        "prefix,iso_country_code,rate_name,rate_cost,rate_increment,rate_minimum,rate_surcharge\n4915,DE,DE-M,0.018,6,30,0",
+        "prefix,rate_cost,internal_rate_cost,direction,billing\n4915,0.018,0.01,outbound,30/6\n4915,0,0,inbound,1/1",
+        "4915,DE,\"Germany, mobile\",0.01,0.018,30/6\n33,FR,France,0.1,0.2,1/1",
+        "Our prices\n4915;Germany;0,018;30/6;01.11.2026",
+        "Dial Code\tOld Rate\tCurrent Rate\tNew Rate\tBilling Terms\n004915\t1\t2\t$0.018\t30+6",
+        "DESTINATION | CODES | USD/MIN | PULSE\n------|----|----|---\nGermany | 0114914;0114915 | .018 | 30-6",
+        "sep=;\nZiel;Vorwahl;Preis (ct/min);Taktung;gültig ab\nMobil;=\"+49 (0)15\";1,8;30/6;1. März 2026",
+        "Pays;Indicatif;Tarif;Incrément;Date d'effet\nAllemagne;'4915;0,018 €;30s/6s;1 août 2026",
+        "Country Code,Prefix,Price,First Interval,Next Interval\nDE,4915.0,0.017999999999999999,30,6",
+        "Country Code,Dial Code,Price,Min Duration,Increment\n49,4915,EUR 0.018,30,6",
+        "CountryCode,CityCodes,RatePerMin,InitialIncrement,SubsequentIncrement\n49,14 15 16,1.8e-2,30,6",
+        "CC,Code,Off-Peak Rate,Peak Rate,Rounding\n49,\"14\n15–17\",\"0,01\",\"0,018\",30/6",
+        "Code From,Code To,Rate per second,Increment\n4910,4919,0.0003,30/6",
+        "Destination,Description,Interval 1,Interval N,Price 1,Price N,Forbidden\n4915,DE,30,6,0.018,0.018,N",
+        "Code,Rate,Increment,Notes\n49-15,0.018,30/6,calls without CLI are blocked\n49-50,0.1,1/1,",
+        "Rate notice, prefix 1234#\nAccount,4711,Balance,10.50\n\nName,Code,Rate,Step\nEurope,,,\nName,Code,Rate,Step\nDE,4915*,0.018,30/6,,\nTotal,,0.018,\n",
+    ] {
+        let found = read(file)
+            .map(|deck| ["+491511", "+81"].map(|to| said(&deck.table, to, TODAY)).join(", "));
+        if found.as_deref() != Ok("4915 0.0180 30/6, none") {
+            wrong.push(format!("{file}\n→ {found:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn north_american_decks_get_their_country_code() {
+    for file in [
+        "NPANXX,Inter,Intra\n205201,0.002,0.01",
+        "NPA,NXX,LATA,OCN,Rate Center,Interstate Rate,Intrastate Rate\n205,201,476,9419,X,0.002,0.01",
+        "NPA-NXX,rate_inter,rate_intra\n205-201,0.002,0.01",
+        "NPA-NXX,rate_inter,rate_intra\n205-201,0.002,0.01\n205-300,0.1,0.1",
+        "Prefix,Inter,Intra,Non-Jurisdictional\n1-205-201,0.002,0.003,0.01",
+    ] {
+        let table = read(file).expect(file).table;
+        assert_eq!(table.prefixes(), file.lines().count() - 1, "{file}");
+        assert_eq!(said(&table, "+12052010123", TODAY), "1205201 0.0020 60/60", "{file}");
+        let tariff = lookup(&table, "+12052010123", TODAY).unwrap().tariff;
+        assert_eq!(tariff.rate(Indeterminate).to_string(), "0.0100", "{file}");
+    }
+}
+
+#[test]
+fn encodings_are_told_apart() {
+    let (western, russian) =
+        ("Name\tCode\tPrice €\r\nCôte\t225\t0,3\r\n", "Направление;Код;Цена\nКот;225;0,3");
+    let utf16 =
+        |text: &str, bytes: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(bytes).collect();
+    for (file, name) in [
+        (encoding_rs::WINDOWS_1252.encode(western).0.into_owned(), "Côte"),
+        (encoding_rs::WINDOWS_1251.encode(russian).0.into_owned(), "Кот"),
+        (utf16(&format!("\u{feff}{western}"), u16::to_le_bytes), "Côte"),
+        (utf16(western, u16::to_be_bytes), "Côte"),
+    ] {
+        assert_eq!(lookup(&read(file).unwrap().table, "225", TODAY).unwrap().destination(), name);
+    }
+    assert!(matches!(read(b"PK\x03\x04"), Err(ImportError::NotText(_))));
+}
+
+#[test]
+fn dates_are_read_in_all_their_forms() {
+    let start = |file: String| {
+        lookup(&read(&file).expect(&file).table, "49", "2030-01-01").unwrap().tariff.from
+    };
+    let dates = "2026-10-13|2026/10/13|20261013|13.10.26|13/10/2026|10/13/2026 12:00:00 AM|13-Oct-26|46308|\
+        Tuesday, October 13th, 2026|2026-10-13T02:00:00.000+02:00|2026-10-12 7:00 PM GMT-5|1791849600|13OCT2026";
+    for date in dates.split('|') {
+        assert_eq!(start(format!("code;rate;effective\n49;1;{date}")), at("2026-10-13"), "{date}");
+        assert_eq!(
+            start(format!("Effective date:;{date}\ncode;rate\n49;1")),
+            at("2026-10-13"),
+            "{date}"
+        );
+    }
+    let apart = "code,rate,Effective Date,Effective Time\n49,1,2026-10-13,14:30";
+    assert_eq!(start(apart.to_owned()), at("2026-10-13T14:30"));
+}
+
+#[test]
+fn what_one_file_proves_counts_for_the_next() {
+    let next = "code,rate,date\n49,1,2/1/2027";
+    assert!(
+        read(next).unwrap().report.warnings.iter().any(|it| it.contains("--dates month_first"))
+    );
+    let with =
+        |file: &str| import(file.as_bytes(), read(US).unwrap().report.layout, None, at(TODAY));
+    let table = with(next).unwrap().table;
+    assert_eq!(lookup(&table, "49", "2030-01-01").unwrap().tariff.from, at("2027-02-01"));
+    assert!(matches!(with(AZ), Err(ImportError::OtherCurrency { .. })));
+}
+
+#[test]
+fn columns_that_nobody_can_guess_are_named() {
+    let file = "A,B,Gold,Silver,Date\n030,1,0.2,0.1,2026-12-18";
+    assert!(matches!(read(file), Err(ImportError::NoColumn { column: Column::Prefix, .. })));
+    let with = |rate| {
+        let layout = json!({"columns": {"prefix": ["a", "2"], "rate": rate}, "country_code": 49, "utc_offset": "+01:00"});
+        import(file.as_bytes(), serde_json::from_value(layout).unwrap(), None, at(TODAY))
+    };
+    assert_eq!(
+        said(&with("Silver").unwrap().table, "493012", "2026-12-17T23:00"),
+        "49301 0.1000 60/60"
+    );
+    assert!(matches!(with("Bronze"), Err(ImportError::UnknownHeading { .. })));
+}
+
+#[test]
+fn prefixes_end_are_deleted_and_are_blocked() {
+    let file = "Code,Rate,Start Date,End Date,Change,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
+        42,,2026-12-19,,Deleted,\n43,BLOCKED,,,,\n44,0.4,,,,yes\n";
+    let table = read(file).unwrap().table;
+    let all = |time| ["41", "42", "43", "44"].map(|number| said(&table, number, time)).join(", ");
+    assert_eq!(all("2026-12-18T23:59"), "41 0.1000 60/60, 42 0.2000 60/60, 43 blocked, 44 blocked");
+    assert_eq!(all("2026-12-19"), "4 0.5000 60/60, 4 0.5000 60/60, 43 blocked, 44 blocked");
+}
+
+#[test]
+fn damage_is_never_taken_for_a_rate() {
+    for (row, problem) in [
+        ("49,0,018,1/1,,x", RowProblem::TooManyCells),
+        ("49,0.0", RowProblem::CutOff),
+        ("49,0.1,1/1,,\"x\n39,0.1,1/1,,y\n", RowProblem::OpenQuote),
+        ("49,0.1,1-Jan,,", RowProblem::Increment),
+        ("49,0.1,,31/02/2026,", RowProblem::Date),
+        ("49,,,,", RowProblem::NoPrice),
+        ("49,#REF!,,,", InvalidPrice::Letter('R').into()),
+        ("49,\"1,234\",,,", RowProblem::AmbiguousPrice),
+        ("49,$0.1,,,", RowProblem::Currency("EUR".parse().unwrap())),
+        ("\"49,152\",0.1,,,", RowProblem::AmbiguousPrefix),
+        ("\"4,9152E+12\",0.1,,,", RowProblem::Scientific),
+        ("4919-4915,0.1,,,", RowProblem::Range),
+        ("4900000000-4999999999,0.1,,,", RowProblem::Range),
+        ("030,0.1,,,", RowProblem::NoCountry),
+        ("5-Jan,0.1,,,", RowProblem::Prefix),
+        ("5-Jan,blocked,,,", RowProblem::Prefix),
+        ("4915123456789012,0.1,,,", RowProblem::Prefix),
+    ] {
+        let refused = read(format!("code,EUR,increment,date,name\n\n33,0.1,,,\"a\nb\"\n{row}"));
+        let Err(ImportError::Rows { faults, .. }) = refused else { panic!("{row}: {refused:?}") };
+        let found: Vec<_> = faults.into_iter().map(|fault| (fault.line, fault.problem)).collect();
+        assert_eq!(found, [(5, problem)], "{row}");
+    }
+    assert_eq!(read("code,rate\n").unwrap_err(), ImportError::Empty);
+}

@@ -1,0 +1,172 @@
+//! Decks as carriers send them. `files/expected.json` says what is to come of the files beside it.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod fuzz;
+mod habits;
+
+use std::fmt::Write as _;
+
+use holdline_deck::Jurisdiction::{Indeterminate, Interstate, Intrastate};
+use holdline_deck::*;
+use holdline_model::Millis;
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+const US: &str = include_str!("files/us-jurisdiction.csv");
+const AZ: &str = include_str!("files/az-spreadsheet.csv");
+const DAMAGED: &str = include_str!("files/damaged-by-a-spreadsheet.csv");
+const TODAY: &str = "2026-12-18";
+
+fn at(time: &str) -> Millis {
+    let time = if time.len() == 10 { format!("{time}T00:00:00Z") } else { format!("{time}:00Z") };
+    Millis(OffsetDateTime::parse(&time, &Rfc3339).unwrap().unix_timestamp().cast_unsigned() * 1_000)
+}
+
+fn read(file: impl AsRef<[u8]>) -> Result<DeckImport, ImportError> {
+    import(file.as_ref(), DeckLayout::default(), None, at(TODAY))
+}
+
+fn lookup<'a>(table: &'a RateTable, number: &str, time: &str) -> Option<DeckRate<'a>> {
+    table.lookup(DialPrefix::of_number(number).unwrap(), at(time))
+}
+
+/// Prefix, rate and increments.
+fn said(table: &RateTable, number: &str, time: &str) -> String {
+    let Some(DeckRate { prefix, tariff, .. }) = lookup(table, number, time) else {
+        return "none".to_owned();
+    };
+    match tariff.status {
+        RateStatus::Priced => format!(
+            "{prefix} {} {}/{}",
+            tariff.rate(Interstate),
+            tariff.minimum_s,
+            tariff.increment_s
+        ),
+        _ => format!("{prefix} blocked"),
+    }
+}
+
+#[test]
+fn decks_answer_what_is_expected_of_them() {
+    let all: Value = serde_json::from_str(include_str!("files/expected.json")).unwrap();
+    for (name, file) in [("us-jurisdiction.csv", US), ("az-spreadsheet.csv", AZ)] {
+        let (expected, deck) = (&all[name], read(file).unwrap());
+        let table = RateTable::decode(&deck.table.encode()).unwrap();
+        assert_eq!(table.currency().unwrap().as_str(), expected["currency"]);
+        assert_eq!(table.has_jurisdictions(), expected["jurisdictions"].is_array());
+        for case in ["lookups", "prices"].iter().flat_map(|it| expected[it].as_array().unwrap()) {
+            let rate = lookup(&table, case["to"].as_str().unwrap(), case["at"].as_str().unwrap());
+            let seconds = case["seconds"].as_u64().unwrap_or(0).try_into().unwrap();
+            let found = rate.map_or(Value::Null, |DeckRate { prefix, tariff, .. }| {
+                json!({
+                    "prefix": prefix.to_string(), "barred": tariff.status == RateStatus::Blocked,
+                    "rate": tariff.rate(Indeterminate).to_string(),
+                    "interstate": tariff.rate(Interstate).to_string(),
+                    "intrastate": tariff.rate(Intrastate).to_string(),
+                    "minimum_s": tariff.minimum_s, "increment_s": tariff.increment_s,
+                    "billed_seconds": tariff.billed_s(seconds),
+                    "price": tariff.price(Interstate, seconds).to_string(),
+                })
+            });
+            for (key, value) in case.as_object().unwrap() {
+                let is_given = ["to", "at", "why", "seconds"].contains(&key.as_str())
+                    || (key == "interstate" && value.is_boolean());
+                assert!(is_given || found[key] == *value, "{key} of {case}: {found}");
+            }
+        }
+    }
+    let report = read(AZ).unwrap().report;
+    assert_eq!((report.rows, report.prefixes, report.blocked, report.later), (6, 25, 2, 1));
+    let guesses = [
+        "UTF-8 with semicolons, the header on line 4",
+        "prices have a decimal comma",
+        "prices are in EUR",
+        "dates have the day first",
+        "line 12 is no rate: \"Total: 6 destinations\"",
+    ];
+    assert_eq!(report.guesses, guesses);
+}
+
+#[test]
+fn each_damaged_row_is_named_and_the_mended_deck_is_taken() {
+    let expected = "4 rows are damaged\n\
+        line 2: \"4.9152E+12\": a prefix in scientific notation has lost its digits: format the column as text\n\
+        line 4: \"33\": 33 twice from the same day at different prices (first on line 3)\n\
+        line 7: \"-0.01\": a price below zero\n\
+        line 8: \"0.0O5\": not a number: there is a letter O in it";
+    for end in ["\n", "\r\n", "\r"] {
+        assert_eq!(read(DAMAGED.replace('\n', end)).unwrap_err().to_string(), expected);
+    }
+    let mends = [("4.9152E+12", "49152"), ("0.0049", "0.0041"), ("-0.01", "0.01"), ("O5", "05")];
+    let deck =
+        read(mends.iter().fold(DAMAGED.to_owned(), |file, (a, b)| file.replace(a, b))).unwrap();
+    assert_eq!(said(&deck.table, "+447700", TODAY), "447 0.0150 60/60");
+    assert_eq!(said(&deck.table, "+81", TODAY), " 0.5000 60/60");
+    assert!(deck.report.warnings.iter().any(|it| it.starts_with("line 6: an empty prefix")));
+}
+
+#[test]
+fn an_announced_price_leaves_the_old_one_in_force_until_it_begins() {
+    let old = read("code,rate\n49,0.01\n4915,0.02\n33,0.03\n34,0.04\n").unwrap().table;
+    let file = b"code,rate,date\n49,0.01,\n4915,0.05,2027-01-01\n33,0.02,\n39,0.1,2027-01-01\n";
+    let after = |old| import(file, DeckLayout::default(), Some(old), at(TODAY)).unwrap().table;
+    let new = after(&old);
+    assert_eq!(said(&new, "+49151", "2026-12-31T23:59"), "4915 0.0200 60/60");
+    assert_eq!(said(&new, "+49151", "2027-01-01"), "4915 0.0500 60/60");
+    assert_eq!([said(&new, "+34", TODAY), said(&new, "+39", TODAY)], ["none", "none"]);
+    assert_eq!(old.changes(&new), RateChanges { added: 1, removed: 1, increased: 1, decreased: 1 });
+    assert_eq!(after(&new), new, "the same file again changes nothing");
+}
+
+#[test]
+fn area_codes_tell_the_jurisdiction() {
+    let callers = ["+12515550100", "13125550100", "+18005550100", "anonymous", "+4930123"];
+    let found = callers.map(|caller| Jurisdiction::of(caller, "+12052010123"));
+    assert_eq!(found, [Intrastate, Interstate, Indeterminate, Indeterminate, Indeterminate]);
+}
+
+/// If this fails, stored decks cannot be read any more.
+#[test]
+fn rates_have_golden_bytes() {
+    let file = "code,name,inter,intra,ij,setup,increment,date\n12,x,1e-12,2e-12,3e-12,4e-12,30/6,1970-01-01 0:00:01";
+    let golden = b"\x01\x01\x03USD\x02x\n\x01\x01\x02\x03\x04\x1e\x06\xe8\x07\0\0\x01\x23\0\0";
+    assert_eq!(read(file).unwrap().table.encode(), golden);
+}
+
+#[test]
+#[ignore = "needs an optimised program: make chaos"]
+#[expect(clippy::disallowed_methods, reason = "it measures")]
+fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
+    let mut seed = 1_u64;
+    let mut number = || {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        format!("{}{:09}", 30 + (seed >> 20) % 20, (seed >> 30) % 1_000_000_000)
+    };
+    let mut codes: std::collections::BTreeSet<_> = (30..50).map(|code| code.to_string()).collect();
+    let mut lengths = [5, 6, 7, 8, 8, 9].into_iter().cycle();
+    while codes.len() < 1_000_000 {
+        codes.insert(number()[..lengths.next().unwrap()].to_owned());
+    }
+    let numbers: Vec<_> = (0..1_000_000).map(|_| number()).collect();
+    // As carriers price, and the worst case: no two prefixes share a price.
+    for prices in [36_000, 1_000_000] {
+        let mut file = "prefix,destination,rate,increment,effective_date\n".to_owned();
+        for (row, code) in codes.iter().enumerate() {
+            writeln!(file, "{code},Zone {code:.3},0.{:06},30/6,2026-11-01", row * 7_919 % prices)
+                .unwrap();
+        }
+        let (now, start) = (at(TODAY), std::time::Instant::now());
+        let (bytes, imported) = (read(file).unwrap().table.encode(), start.elapsed());
+        let (table, loaded) = (RateTable::decode(&bytes).unwrap(), start.elapsed());
+        let found = numbers.iter().filter_map(|it| table.lookup(DialPrefix::of_number(it)?, now));
+        assert_eq!(found.count(), numbers.len());
+        let (each, mib) = ((start.elapsed() - loaded) / 1_000_000, table.memory_bytes() >> 20);
+        let (load, stored) = (loaded - imported, bytes.len() >> 20);
+        println!(
+            "{prices} prices: import {imported:.1?}, load {load:.0?}, lookup {each:?}, {mib} MiB, {stored} MiB stored"
+        );
+        assert!(each.as_nanos() < 1_000 && mib < 100);
+    }
+}

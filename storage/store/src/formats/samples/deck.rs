@@ -1,0 +1,19 @@
+//! The rates of rate decks. The commands hold both records.
+
+use holdline_model::deck::*;
+use holdline_model::{Command, Millis};
+
+pub(super) fn commands() -> [(&'static str, Command); 3] {
+    let (id, at, chunk) = (RatesId([7; 16]), Millis(5), RatesChunk("b".into()));
+    let seen =
+        StoredRates { id, deck: "a".into(), chunks: 3, staged: 2, pinned_for: 4, touched_at: at };
+    [
+        (
+            "stage_rates",
+            DeckCommand::Stage { id, deck: "a".into(), chunks: 3, index: 2, chunk, at },
+        ),
+        ("pin_rates", DeckCommand::Pin { id, version: 4, at }),
+        ("drop_rates", DeckCommand::Drop { seen, version: 6 }),
+    ]
+    .map(|(name, command)| (name, Command::Deck(Box::new(command))))
+}
