@@ -126,6 +126,7 @@ async fn writes_the_golden_folder() {
     let tar = [
         "--exclude=LOG",
         "--exclude=admin.token",
+        "--exclude=admin-ca.pem",
         "-C",
         &folder,
         "-czf",

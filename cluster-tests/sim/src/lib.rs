@@ -19,6 +19,7 @@
 //! the admin API's HTTP; the crash-point sweep (`node/call/tests/crash_points`), the storage tests and
 //! the tests on real processes look at those.
 
+mod access;
 pub mod config;
 pub mod disk;
 pub mod far_end;

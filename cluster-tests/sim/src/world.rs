@@ -334,6 +334,7 @@ impl World {
         host.spawn(async move {
             // A cluster without a majority refuses; the run goes on without.
             let _refused = started.api.set_draining(id, draining).await;
+            let _refused = crate::access::leave_traces(&*started.api, id, draining).await;
         });
     }
 

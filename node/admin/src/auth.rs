@@ -1,70 +1,167 @@
-//! Who may ask: whoever shows the bearer token (RFC 6750). Being on the host proves nothing.
+//! Authentication: a bearer token (RFC 6750) or a client certificate. Being on the host proves nothing.
+//! Then authorization ([`rights`]), and the trace of it ([`audit`]).
+
+mod audit;
+mod caller;
+pub(crate) mod rights;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use holdline_config::AdminToken;
+use holdline_model::Millis;
+use holdline_model::access::Sha256Hash;
 use holdline_transport::ConnectionPlace;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-use super::problem::kind::{ForbiddenToWebPages, TokenNeeded};
-use super::{AdminOptions, Problem, routes};
+pub use caller::Caller;
 
-/// Lets a request through if it shows the token, or needs none.
+use super::problem::kind::{ForbiddenToWebPages, HttpsNeeded, NotAvailable, TokenNeeded};
+use super::view::time;
+use super::{AdminOptions, ClusterApi, Problem, routes, token};
+use rights::{AuditRule, Right};
+
+/// What a connection proves; its server knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ChannelSecurity {
+    /// Plain HTTP that has crossed a network.
+    Exposed,
+    /// TLS, or it has not left this host.
+    Private,
+    /// TLS with a client that has the key of a certificate.
+    Certified { fingerprint: Sha256Hash, not_after: Millis },
+}
+
+/// What a request shows.
+enum Credential {
+    /// The token of this node's file.
+    Root,
+    /// What may be one of the cluster's tokens.
+    Stored { digest: Sha256Hash, is_certificate: bool },
+}
+
+/// Lets a request through if its caller has the right, or it needs none.
 pub(super) async fn check(
     State(options): State<AdminOptions>,
     request: Request,
     next: Next,
 ) -> Response {
-    let (path, headers) = (request.uri().path(), request.headers());
+    let (api, path, headers) = (&*options.api, request.uri().path(), request.headers());
+    if routes::PROBES.contains(&path) {
+        return next.run(request).await;
+    }
     let shows_none = !headers.contains_key(header::AUTHORIZATION);
-    let verdict = if routes::PROBES.contains(&path) {
-        Ok(())
-    } else if options.metrics_are_open && path == routes::METRICS && shows_none {
-        no_web_page(headers)
-    } else {
-        let shown = bearer(headers, &options.token);
-        // Nobody else keeps its place: not who asks for what is open to all.
-        if let Some(place) =
-            request.extensions().get::<Arc<ConnectionPlace>>().filter(|_| shown.is_ok())
-        {
-            place.keep();
-        }
-        shown
+    if options.metrics_are_open && path == routes::METRICS && shows_none {
+        return match no_web_page(headers) {
+            Ok(()) => next.run(request).await,
+            Err(problem) => problem.into_response(),
+        };
+    }
+    let matched = request.extensions().get::<MatchedPath>();
+    let right = matched.map(|path| Right::of(request.method(), path.as_str()));
+    let is_change = right.is_some_and(|right| right.audit == AuditRule::Change);
+    let caller = match credential(&options, &request) {
+        Ok(credential) => identify(api, credential, is_change).await,
+        Err(problem) => Err(problem),
     };
-    match verdict {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
+    let caller = match caller {
+        Ok(caller) => caller,
+        Err(problem) => {
+            return audit::refuse(api, audit::event(api, &request, None), problem).await;
+        }
+    };
+    // Nobody else keeps its place: not who asks for what is open to all.
+    if let Some(place) = request.extensions().get::<Arc<ConnectionPlace>>() {
+        place.keep();
+    }
+    // Without a route it is answered with 404.
+    let Some(right) = right else { return next.run(request).await };
+    if let Err(problem) = right.check(&caller) {
+        metrics::counter!("holdline_admin_refused_total", "reason" => "role").increment(1);
+        return audit::refuse(api, audit::event(api, &request, Some(&caller)), problem).await;
+    }
+    audit::run(api, (caller, right.audit), request, next).await
+}
+
+/// Goes by digests, so that neither the time nor the length tells anything about a token.
+fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, Problem> {
+    let channel = request.extensions().get().copied();
+    let shown = match (channel, request.headers().get(header::AUTHORIZATION)) {
+        (Some(ChannelSecurity::Exposed), _) => {
+            metrics::counter!("holdline_admin_refused_total", "reason" => "http").increment(1);
+            return Err(HttpsNeeded::problem(
+                "plain HTTP is answered on the node's own host only",
+                "ask the same port with https:// (docs/access.md), and replace a token that was sent in clear",
+            ));
+        }
+        (_, Some(shown)) => shown.to_str().unwrap_or_default(),
+        (Some(ChannelSecurity::Certified { fingerprint, not_after }), None) => {
+            if not_after <= options.api.now() {
+                return Err(unauthorized("the client certificate has expired"));
+            }
+            return Ok(Credential::Stored { digest: fingerprint, is_certificate: true });
+        }
+        (_, None) => return Err(unauthorized("the request has no Authorization header")),
+    };
+    let bearer = shown.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    let secret =
+        bearer.ok_or_else(|| unauthorized("the Authorization header has no token"))?.1.trim();
+    let digest: Sha256Hash = Sha256::digest(secret).into();
+    if digest.ct_eq(Sha256::digest(options.token.as_str()).as_slice()).into() {
+        Ok(Credential::Root)
+    } else if secret.starts_with(token::PREFIX) {
+        Ok(Credential::Stored { digest, is_certificate: false })
+    } else {
+        Err(unauthorized("the token is not this node's"))
     }
 }
 
-/// Compares digests, so that neither the time nor the length tells anything about the token.
-fn bearer(headers: &HeaderMap, token: &AdminToken) -> Result<(), Problem> {
-    let refused = |detail: &str| {
-        metrics::counter!("holdline_admin_refused_total", "reason" => "token").increment(1);
-        let next_step = "on the node's host ask as its user or root, who can read admin.token in its \
-                         data folder; elsewhere name a file with the token (--token-file), or set \
-                         HOLDLINE_TOKEN; over HTTP send \"Authorization: Bearer TOKEN\"";
-        Err(TokenNeeded::problem(detail, next_step))
+/// A token may have been made or withdrawn elsewhere a moment ago, so the node catches up. If it cannot, it goes by
+/// what it knows, but not for a change.
+async fn identify(
+    api: &dyn ClusterApi,
+    credential: Credential,
+    is_change: bool,
+) -> Result<Caller, Problem> {
+    let Credential::Stored { digest, is_certificate } = credential else {
+        return Ok(Caller::root());
     };
-    let Some(shown) = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok())
-    else {
-        return refused("the request has no Authorization header");
+    let is_current = match is_change {
+        true => api.linearize().await.is_ok(),
+        false => matches!(tokio::time::timeout(CATCH_UP, api.linearize()).await, Ok(Ok(()))),
     };
-    let Some((scheme, shown)) = shown.split_once(' ') else {
-        return refused("the Authorization header has no token");
-    };
-    let (shown, expected) = (Sha256::digest(shown.trim()), Sha256::digest(token.as_str()));
-    let equal = bool::from(shown.as_slice().ct_eq(expected.as_slice()));
-    if scheme.eq_ignore_ascii_case("bearer") && equal {
-        Ok(())
-    } else {
-        refused("the token is not this node's")
+    let token = api.token(digest).await?.filter(|token| token.is_certificate == is_certificate);
+    if !is_current && (is_change || token.is_none()) {
+        let which =
+            token.map_or_else(|| "the token".to_owned(), |it| format!("token \"{}\"", it.name));
+        return Err(NotAvailable::problem(
+            format!("no majority answers, so this node cannot tell whether {which} is good"),
+            "ask another node; holdline status names the members that are down",
+        ));
     }
+    let token = token.ok_or_else(|| match is_certificate {
+        true => unauthorized("the client certificate is unknown, or was withdrawn"),
+        false => unauthorized("the token is unknown, or was withdrawn"),
+    })?;
+    match token.expires_at {
+        Some(at) if token.has_expired(api.now()) => Err(Problem {
+            next_step: format!("ask an admin for: holdline token renew {}", token.name),
+            ..unauthorized(&format!("token \"{}\" expired at {}", token.name, time::format(at)))
+        }),
+        Some(_) | None => Ok(token.into()),
+    }
+}
+
+fn unauthorized(detail: &str) -> Problem {
+    metrics::counter!("holdline_admin_refused_total", "reason" => "token").increment(1);
+    let next_step = "on the node's host ask as its user or root, who can read admin.token in its \
+                     data folder; elsewhere use holdline login, --token-file or \
+                     HOLDLINE_TOKEN; over HTTP send \"Authorization: Bearer TOKEN\"";
+    TokenNeeded::problem(detail, next_step)
 }
 
 /// A browser on the operator's own host must not become a way in: requests of web pages carry
@@ -88,3 +185,6 @@ fn is_address_or_localhost(host: &str) -> bool {
     };
     name.is_empty() || name == "localhost" || name.parse::<std::net::IpAddr>().is_ok()
 }
+
+/// Longer than two round trips over an ocean; `status` without a majority takes so much longer.
+pub(crate) const CATCH_UP: Duration = Duration::from_millis(750);

@@ -4,6 +4,7 @@
 //! tests implement it over maps. It speaks in persisted records and facts, not in JSON: what they
 //! look like outside is in [`super::view`], what they mean for health in [`super::health`].
 
+mod access;
 mod backup;
 mod cdrs;
 mod config;
@@ -25,6 +26,7 @@ use holdline_storage::CdrQuery;
 
 use holdline_raft::{ChangedMembership, MemberChange};
 
+pub use access::AccessApi;
 pub use backup::{BackupApi, BackupStream};
 pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
@@ -47,7 +49,16 @@ pub use query::{CallFilter, CallQuery, Page};
 /// never half done. Implementations keep blocking reads off the async threads.
 #[async_trait]
 pub trait ClusterApi:
-    ProtectionApi + CdrApi + ConfigApi + BackupApi + ConsistencyApi + KeyApi + Send + Sync + 'static
+    AccessApi
+    + ProtectionApi
+    + CdrApi
+    + ConfigApi
+    + BackupApi
+    + ConsistencyApi
+    + KeyApi
+    + Send
+    + Sync
+    + 'static
 {
     /// This node alone, at once and without touching disk or network: for probes.
     fn local(&self) -> LocalFacts;

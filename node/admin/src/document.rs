@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use axum::http::Method;
 use utoipa::openapi::content::ContentBuilder;
 use utoipa::openapi::header::HeaderBuilder;
 use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn, PathItem};
@@ -15,9 +16,10 @@ use utoipa::openapi::{
 };
 use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
+use super::auth::rights::{AuditRule, Right, TenantScope};
 use super::problem::kind::{
-    BadRequest, BodyTooLarge, NotAvailable, OutcomeUnknown, StateUnreadable, TokenNeeded,
-    TooManyRequests, TookTooLong,
+    BadRequest, BodyTooLarge, HttpsNeeded, NotAvailable, OutcomeUnknown, RoleNeeded,
+    StateUnreadable, TokenNeeded, TooManyRequests, TookTooLong,
 };
 use super::problem::{KIND, MEDIA_TYPE};
 use super::{Problem, consistency, handler, metered};
@@ -49,6 +51,7 @@ fn document() -> OpenApi {
     guarded.merge(of_the_cluster);
     for (path, item) in &mut guarded.paths.paths {
         operations(item).for_each(|operation| is_guarded(path, operation));
+        name_rights(path, item);
     }
     document.merge(guarded);
     let components = document.components.get_or_insert_default();
@@ -66,7 +69,7 @@ fn document() -> OpenApi {
 }
 
 fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
-    let all = [&mut item.get, &mut item.put, &mut item.post, &mut item.delete];
+    let all = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
     all.into_iter().filter_map(Option::as_mut)
 }
 
@@ -75,6 +78,9 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
 fn is_guarded(path: &str, operation: &mut Operation) {
     let responses = &mut operation.responses.responses;
     responses.extend(TokenNeeded::responses());
+    responses.extend(RoleNeeded::responses());
+    responses.extend(HttpsNeeded::responses());
+    responses.extend(BadRequest::responses());
     responses.extend(BodyTooLarge::responses());
     responses.extend(StateUnreadable::responses());
     responses.extend(NotAvailable::responses());
@@ -82,6 +88,24 @@ fn is_guarded(path: &str, operation: &mut Operation) {
     responses.extend(OutcomeUnknown::responses());
     if !metered::is_free(path) {
         responses.extend(TooManyRequests::responses());
+    }
+}
+
+/// Who may ask: in words, and for programs.
+fn name_rights(path: &str, item: &mut PathItem) {
+    let methods = [Method::GET, Method::PUT, Method::POST, Method::PATCH, Method::DELETE];
+    let all = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
+    for (method, operation) in methods.iter().zip(all) {
+        let Some(operation) = operation else { continue };
+        let right = Right::of(method, path);
+        let about = operation.description.take().unwrap_or_default();
+        operation.description = Some(format!("{about}\n\nNeeds {right}.").trim().to_owned());
+        let access = serde_json::json!({
+            "roles": right.roles,
+            "one_tenant": right.scope == TenantScope::OwnTenant,
+            "audited": right.audit != AuditRule::Never,
+        });
+        operation.extensions.get_or_insert_default().insert("x-access".to_owned(), access);
     }
 }
 
@@ -176,6 +200,6 @@ const ABOUT: &str = "Every node answers for the whole cluster. Times are RFC 333
                      are milliseconds. Every error is application/problem+json with the cause and the \
                      next step.";
 
-const TOKEN: &str = "The configured one (admin.token_file), or the one that the node makes at each \
-                     start; either is in the file admin.token of its data folder. A node that makes \
-                     its own answers /metrics without";
+const TOKEN: &str = "One of POST /v1/tokens, or the first one: the file admin.token in a node's data \
+                     folder. A client certificate of POST /v1/tokens does as well. x-access of each \
+                     operation says who may. A node without admin.token_file answers /metrics without";

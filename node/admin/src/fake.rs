@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod access;
 mod cdrs;
 mod config;
 mod protection;
@@ -40,6 +41,7 @@ pub const START: Millis = Millis(1_795_392_000_000);
 /// What it has, and what was asked of it.
 #[derive(Debug, Default)]
 pub struct Fake {
+    pub access: access::FakeAccess,
     pub calls: BTreeMap<CallId, CallRecord>,
     pub cdrs: BTreeMap<CdrId, Cdr>,
     pub keeping: Mutex<CdrKeeping>,

@@ -5,7 +5,7 @@
 //! What it is not: a source of state. Everything comes through the seam [`ClusterApi`].
 //!
 //! Invariants: every error is `application/problem+json` (RFC 9457) with the cause and the next
-//! step; nothing but probes is answered without the token (and metrics on a loopback address); requests,
+//! step; nothing but probes is answered without a token (and metrics on a loopback address); requests,
 //! connections, bodies and pages are bounded by the constants of [`AdminLimits`].
 
 mod auth;
@@ -29,6 +29,7 @@ mod tests;
 pub mod token;
 pub mod view;
 
+pub use auth::Caller;
 pub use cluster_api::ClusterApi;
 pub use handler::users::MIN_PASSWORD;
 pub use problem::Problem;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_config::AdminToken;
+use holdline_transport::Tls;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 /// What the admin API is made of.
@@ -48,10 +50,12 @@ pub struct AdminOptions {
     pub api: Arc<dyn ClusterApi>,
     /// What `/metrics` renders.
     pub metrics: PrometheusHandle,
-    /// What clients must show.
+    /// The first token, `root`: it may do everything.
     pub token: AdminToken,
     /// Whether `/metrics` is answered without it, to programs on this host.
     pub metrics_are_open: bool,
+    /// The certificate for HTTPS.
+    pub tls: Tls,
     /// Bounds.
     pub limits: AdminLimits,
 }

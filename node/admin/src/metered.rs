@@ -1,6 +1,6 @@
 //! Requests of this API spend tokens of the cluster's limits, where there are some for them.
 //!
-//! Not those by which an operator sees and mends the limits, nor probes and metrics: limits that are
+//! Not those by which an operator mends the limits or withdraws a token, nor probes and metrics: limits that are
 //! too strict must not lock out those who could loosen them.
 
 use std::net::{IpAddr, Ipv4Addr};
@@ -64,8 +64,8 @@ pub(super) fn is_free(path: &str) -> bool {
     FREE.iter().any(|free| path.starts_with(free))
 }
 
-const FREE: [&str; 5] =
-    ["/metrics", "/v1/openapi.json", "/v1/limits", "/v1/caps", "/v1/protection"];
+const FREE: [&str; 6] =
+    ["/metrics", "/v1/openapi.json", "/v1/limits", "/v1/caps", "/v1/protection", "/v1/tokens"];
 
 /// How often it is looked for a token while it may come, and how many times.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

@@ -1,21 +1,31 @@
 //! The HTTP/1.1 server of the admin API: bounded connections, bounded time for a request's head,
 //! tasks under the node's tracker, a graceful end.
+//!
+//! One port speaks HTTPS and plain HTTP, told apart by the first byte. [`super::auth`] refuses plain requests
+//! of other hosts, probes aside.
 
-use std::net::SocketAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::Router;
-use holdline_transport::{ConnectionPlaces, PlaceOptions, PlacedStream};
+use holdline_model::Millis;
+use holdline_transport::{CertificateFacts, ConnectionPlaces, PlaceOptions, PlacedStream, Tls};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use sha2::{Digest as _, Sha256};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::auth::ChannelSecurity;
 use super::metered::RequestSource;
 use super::{AdminLimits, AdminOptions, router};
 
@@ -53,9 +63,9 @@ impl AdminServer {
         let failed = |source| AdminServerError::Listen { address: listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let limits = options.limits;
+        let (limits, tls) = (options.limits, options.tls.clone());
         let router = router(options);
-        tasks.spawn(accept(listener, router, limits, tasks.clone(), stop));
+        tasks.spawn(accept(listener, router, tls, limits, tasks.clone(), stop));
         tracing::info!(%address, "the admin API listens");
         Ok(Self { address })
     }
@@ -70,6 +80,7 @@ impl AdminServer {
 async fn accept(
     listener: TcpListener,
     router: Router,
+    tls: Tls,
     limits: AdminLimits,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -87,7 +98,7 @@ async fn accept(
             () = stop.cancelled() => return,
         };
         let (router, stop) = (router.clone(), stop.clone());
-        tasks.spawn(serve(stream, RequestSource(peer.ip()), router, limits, stop));
+        tasks.spawn(serve(stream, RequestSource(peer.ip()), router, tls.clone(), limits, stop));
     }
 }
 
@@ -95,13 +106,21 @@ async fn serve(
     stream: PlacedStream<TcpStream>,
     peer: RequestSource,
     router: Router,
+    tls: Tls,
     limits: AdminLimits,
     stop: CancellationToken,
 ) {
     let router = TowerToHyperService::new(router);
     let place = Arc::clone(stream.place());
+    // A place that is not kept ends by itself, and so does a handshake that takes too long.
+    let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, &tls)).await {
+        Some(Ok(secured)) => secured,
+        Some(Err(error)) => return tracing::debug!(%error, "a handshake with the admin API failed"),
+        None => return,
+    };
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(channel);
         request.extensions_mut().insert(Arc::clone(&place));
         router.call(request)
     });
@@ -126,6 +145,38 @@ async fn serve(
     }
 }
 
+/// Makes the handshake, if the client begins one.
+async fn secure(
+    stream: PlacedStream<TcpStream>,
+    peer: IpAddr,
+    tls: &Tls,
+) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<>, ChannelSecurity)> {
+    let local = stream.socket().local_addr()?.ip();
+    stream.socket().set_nodelay(true)?;
+    let mut stream = BufReader::new(stream);
+    if stream.fill_buf().await?.first() != Some(&TLS_HANDSHAKE) {
+        return Ok((Either::Left(stream), in_clear(peer, local)));
+    }
+    let config = tls.server().ok_or(io::ErrorKind::Unsupported)?;
+    let stream = TlsAcceptor::from(config).accept(stream).await.inspect_err(|_| {
+        metrics::counter!("holdline_admin_refused_total", "reason" => "handshake").increment(1);
+    })?;
+    let certified = stream.get_ref().1.peer_certificates().and_then(|chain| {
+        let own = chain.first()?;
+        let not_after = Millis::from(CertificateFacts::read(own)?.not_after);
+        Some(ChannelSecurity::Certified { fingerprint: Sha256::digest(own).into(), not_after })
+    });
+    Ok((Either::Right(Box::new(stream)), certified.unwrap_or(ChannelSecurity::Private)))
+}
+
+/// What a host sends to an address of its own goes over loopback, too.
+pub(crate) fn in_clear(peer: IpAddr, local: IpAddr) -> ChannelSecurity {
+    match peer.to_canonical().is_loopback() || peer.to_canonical() == local.to_canonical() {
+        true => ChannelSecurity::Private,
+        false => ChannelSecurity::Exposed,
+    }
+}
+
 fn next_step(error: &std::io::Error) -> &'static str {
     match error.kind() {
         std::io::ErrorKind::AddrInUse => {
@@ -139,3 +190,6 @@ fn next_step(error: &std::io::Error) -> &'static str {
 
 /// A request's head, in bytes.
 const HEAD_BYTES: usize = 32 << 10;
+
+/// The first byte of TLS (RFC 8446, section 5.1), and of no HTTP request.
+const TLS_HANDSHAKE: u8 = 22;

@@ -14,6 +14,12 @@ use holdline_config::hex::hex;
 /// Its name in the data folder.
 pub const TOKEN_FILE: &str = "admin.token";
 
+/// Beside it: the authority of the certificates that nodes make for their admin ports.
+pub const CA_FILE: &str = "admin-ca.pem";
+
+/// What the secrets of the cluster's tokens begin with, so that scanners find them.
+pub(crate) const PREFIX: &str = "hlt_";
+
 /// Puts the token that is in force into its file: the configured one, or a new one.
 ///
 /// # Errors
@@ -28,7 +34,7 @@ pub fn publish(folder: &Path, configured: Option<&AdminToken>) -> io::Result<Adm
 }
 
 /// 256 random bits.
-fn fresh() -> io::Result<AdminToken> {
+pub(crate) fn fresh() -> io::Result<AdminToken> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     AdminToken::try_from(hex(&bytes).as_str()).map_err(io::Error::other)

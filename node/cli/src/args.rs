@@ -1,5 +1,6 @@
 //! The command line's grammar.
 
+pub(super) mod access;
 mod cdr;
 mod config;
 mod user;
@@ -31,7 +32,7 @@ pub(super) struct Args {
 /// Which cluster is asked, and how it is shown.
 #[derive(Clone, Debug, ClapArgs)]
 pub(super) struct ClusterTarget {
-    /// Admin URLs of nodes, separated by commas; the first that answers is asked. Without: the nodes on this host
+    /// Admin URLs of nodes, separated by commas; the first that answers is asked. Without: the current context, else the nodes on this host
     #[arg(long, env = "HOLDLINE_URL", value_delimiter = ',', global = true)]
     pub(super) url: Vec<String>,
     /// A file with the admin API's token, else in HOLDLINE_TOKEN; on a node's own host it is found without
@@ -40,6 +41,8 @@ pub(super) struct ClusterTarget {
     /// Refused: everybody on the host would see it in the process list
     #[arg(long, hide = true, value_parser = credentials::refuse, global = true)]
     token: Option<String>,
+    #[command(flatten)]
+    pub(super) trust: access::TrustArgs,
     /// Take what the node knows that answers, however old it is: for clusters without a majority
     #[arg(long, global = true)]
     pub(super) stale: bool,
@@ -148,6 +151,8 @@ pub(super) enum CliCommand {
         #[command(subcommand)]
         command: BanCommand,
     },
+    #[command(flatten)]
+    Access(access::AccessArgs),
     /// Show who comes most often
     Top(TopArgs),
     /// Show a node's overload control, shield and bans
@@ -260,6 +265,9 @@ pub(super) enum CertsCommand {
     Issue {
         /// The node's number
         id: u64,
+        /// Host names and addresses of its admin port, so that it does for `[admin.tls]`, too
+        #[arg(long, value_delimiter = ',')]
+        host: Vec<String>,
         /// Days until it ends
         #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,

@@ -12,11 +12,12 @@ use ureq::http::{Method, Request, Response, StatusCode};
 use ureq::{Body, BodyReader};
 
 use super::args::ClusterTarget;
-use super::credentials::AdminCredentials;
+use super::contexts::ClusterContext;
+use super::credentials::{AdminCredentials, CredentialsError};
 use super::running::RunningNode;
 
 /// The admin API's client.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct AdminClient {
     agent: Agent,
     urls: Vec<String>,
@@ -37,8 +38,7 @@ pub(super) struct HttpAnswer {
 pub enum ClientError {
     /// No node answered.
     #[error(
-        "no node can be reached: {}; is the cluster up, and are the addresses right (--url or HOLDLINE_URL)?",
-        .tried.join("; ")
+        "no node can be reached: {}; {}", .tried.join("; "), advice(.tried)
     )]
     Unreachable {
         /// Each URL, with what happened.
@@ -50,6 +50,9 @@ pub enum ClientError {
         /// Each node's URL, with its cluster.
         nodes: Vec<String>,
     },
+    /// Nobody was asked.
+    #[error("{0}")]
+    Credentials(#[from] CredentialsError),
     /// A node answered with a problem.
     #[error("{}: {}; {}", .0.title, .0.detail, .0.next_step)]
     Refused(Problem),
@@ -80,17 +83,23 @@ impl AdminClient {
     /// # Errors
     /// Nobody has said which cluster is meant, and there are several.
     pub(super) fn new(target: &ClusterTarget) -> Result<Self, ClientError> {
+        Self::of(target, ClusterContext::of(target)?)
+    }
+
+    /// The same for a context that need not be kept yet.
+    pub(super) fn of(target: &ClusterTarget, context: ClusterContext) -> Result<Self, ClientError> {
         let config = Agent::config_builder()
+            .tls_config(context.tls()?)
             .http_status_as_error(false)
             .timeout_connect(Some(CONNECT))
             .timeout_global(Some(WHOLE))
             .proxy(None);
         let running = RunningNode::all();
-        let urls = if target.url.is_empty() { found(&running)? } else { target.url.clone() };
+        let urls = if context.urls.is_empty() { found(&running)? } else { context.urls.clone() };
         Ok(Self {
             agent: config.build().into(),
-            urls: urls.iter().map(|url| url.trim_end_matches('/').to_owned()).collect(),
-            credentials: AdminCredentials::of(target, running),
+            urls,
+            credentials: AdminCredentials::of(context, running)?,
             stale: target.stale,
         })
     }
@@ -101,6 +110,11 @@ impl AdminClient {
         query: &[(&str, Option<String>)],
     ) -> Result<HttpAnswer, ClientError> {
         self.request(&Method::GET, &format!("{path}{}", query_string(query)))
+    }
+
+    /// Each node's URL, with a client that asks no other.
+    pub(super) fn each(&self) -> impl Iterator<Item = (String, Self)> {
+        self.urls.iter().map(|url| (url.clone(), Self { urls: vec![url.clone()], ..self.clone() }))
     }
 
     /// What each node answers, in the order of the URLs, and why others do not.
@@ -262,6 +276,16 @@ impl AdminClient {
     }
 }
 
+fn advice(tried: &[String]) -> &'static str {
+    if tried.iter().any(|why| why.contains("not valid for name")) {
+        "ask by a name that the certificate has, or add this one to the node's admin.names"
+    } else if tried.iter().any(|why| why.contains("invalid peer certificate")) {
+        "name the authority with --ca-file: admin-ca.pem of a node's data folder, which changes with the cluster's key"
+    } else {
+        "is the cluster up, and are the addresses right (--url or HOLDLINE_URL)?"
+    }
+}
+
 /// The nodes of this host; where none is found, the usual address.
 fn found(running: &[RunningNode]) -> Result<Vec<String>, ClientError> {
     let mut clusters: Vec<_> = running.iter().filter_map(RunningNode::cluster).collect();
@@ -329,7 +353,7 @@ impl HttpAnswer {
     }
 }
 
-fn query_string(query: &[(&str, Option<String>)]) -> String {
+pub(super) fn query_string(query: &[(&str, Option<String>)]) -> String {
     let pairs = query.iter().filter_map(|(key, value)| Some((key, value.as_deref()?)));
     let pairs: Vec<_> = pairs.map(|(key, value)| format!("{key}={}", encoded(value))).collect();
     if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) }

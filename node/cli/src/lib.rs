@@ -17,6 +17,7 @@
 mod args;
 mod client;
 mod command;
+mod contexts;
 mod credentials;
 mod dev;
 mod human;
@@ -121,6 +122,25 @@ pub enum CliError {
     /// Certificates could not be made.
     #[error("{0}")]
     Certs(#[from] holdline_server::trust::authority::AuthorityError),
+    /// A context or a certificate cannot be used.
+    #[error("{0}")]
+    Credentials(#[from] credentials::CredentialsError),
+    /// A copy of the audit log is not as it was written.
+    #[error("{copy}: {fault}; compare it with another node's audit log, or with an older export")]
+    Audit {
+        /// The node or the file.
+        copy: String,
+        /// What is wrong.
+        fault: command::access::ChainFault,
+    },
+    /// The syslog server takes no more.
+    #[error("--syslog: {error}; when that is mended, go on with --after {after}")]
+    Syslog {
+        /// The last entry that was sent.
+        after: u64,
+        /// Why.
+        error: std::io::Error,
+    },
     /// A password is too short.
     #[error(
         "the password of {aor} has {length} characters; use {min} or more, or let --generate make one"
@@ -174,6 +194,8 @@ impl CliError {
             Self::Config(_)
             | Self::Limits { .. }
             | Self::Simulation { .. }
+            | Self::Credentials(_)
+            | Self::Client(ClientError::Credentials(_))
             | Self::User { .. }
             | Self::Key(_)
             | Self::Password { .. }
@@ -191,6 +213,8 @@ impl CliError {
             | Self::Snapshot(_)
             | Self::Node(_)
             | Self::Dev(_)
+            | Self::Audit { .. }
+            | Self::Syslog { .. }
             | Self::Certs(_)
             | Self::File { .. }
             | Self::Editor(_)

@@ -1,5 +1,6 @@
 //! Whole commands against a served cluster of maps: what is printed, and the exit code.
 
+mod audit;
 mod docs;
 mod status;
 
@@ -50,6 +51,7 @@ fn serve_shared(fake: &Arc<Fake>) -> Served {
         metrics: PrometheusBuilder::new().build_recorder().handle(),
         token: AdminToken::try_from(TOKEN).unwrap(),
         metrics_are_open: false,
+        tls: Default::default(),
         limits: AdminLimits::default(),
     };
     let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();

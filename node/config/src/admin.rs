@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -21,6 +22,10 @@ pub struct AdminConfig {
     pub listen: SocketAddr,
     /// What clients must show; if `None`, which it is only on a loopback address, the node makes one.
     pub token: Option<AdminToken>,
+    /// Its own certificate; if `None` the node makes one from the cluster's key.
+    pub tls: Option<TlsFiles>,
+    /// Host names and addresses that the one it makes is for, besides those that it knows.
+    pub names: Vec<String>,
 }
 
 /// The bearer token of the admin API. Its debug form hides it.
@@ -61,6 +66,32 @@ pub(super) struct RawAdmin {
     listen: Option<Spanned<SocketAddr>>,
     token: Option<Spanned<String>>,
     token_file: Option<Spanned<PathBuf>>,
+    names: Option<Spanned<Vec<CertifiedHost>>>,
+    tls: Option<RawAdminTls>,
+}
+
+/// Both, or none.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawAdminTls {
+    certificate: PathBuf,
+    key: PathBuf,
+}
+
+/// A host name or an IP address.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct CertifiedHost(String);
+
+impl TryFrom<String> for CertifiedHost {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let is_name =
+            text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-*".contains(&byte));
+        let is_host = (is_name && !text.is_empty()) || text.parse::<IpAddr>().is_ok();
+        is_host.then_some(Self(text)).ok_or("write a host name or an IP address, without a port")
+    }
 }
 
 /// What whoever asks a node's admin API needs of the node's file, whatever else stands there.
@@ -104,7 +135,21 @@ impl RawAdmin {
             let at = span.clone().unwrap_or_default();
             check.fault("admin.listen", at, ConfigFault::TokenNeeded { listen });
         }
-        (AdminConfig { listen, token }, span)
+        if let (Some(names), Some(_)) = (&self.names, &self.tls) {
+            check.fault(
+                "admin.names",
+                names.span(),
+                ConfigFault::Exclusive { first: "names", second: "tls" },
+            );
+        }
+        let tls = self.tls.map(|tls| TlsFiles {
+            certificate: check.resolve(&tls.certificate),
+            key: check.resolve(&tls.key),
+            ca: None,
+            clients: ClientCertificates::Pinned,
+        });
+        let names = self.names.into_iter().flat_map(Spanned::into_inner).map(|it| it.0).collect();
+        (AdminConfig { listen, token, tls, names }, span)
     }
 }
 

@@ -18,6 +18,7 @@
 
 mod active_config;
 mod admin_backend;
+mod audit_trail;
 pub mod bootstrap;
 pub mod clock;
 mod controller;

@@ -26,6 +26,8 @@ pub struct Admin {
     base: String,
     token: Option<Token>,
     http: ureq::Agent,
+    /// Read at each request: it is there only when the node has started.
+    ca_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug)]
@@ -101,7 +103,18 @@ impl Admin {
     /// A client of the API at that address.
     #[must_use]
     pub fn new(address: SocketAddr) -> Self {
-        Self { base: format!("http://{address}"), token: None, http: client(TIMEOUT) }
+        Self {
+            base: format!("http://{address}"),
+            token: None,
+            http: client(TIMEOUT),
+            ca_file: None,
+        }
+    }
+
+    /// The same over HTTPS, trusting the authority in that file.
+    #[must_use]
+    pub fn over_https(address: SocketAddr, ca_file: PathBuf) -> Self {
+        Self { base: format!("https://{address}"), ca_file: Some(ca_file), ..Self::new(address) }
     }
 
     /// The same client with a bearer token.
@@ -339,7 +352,13 @@ impl Admin {
         }
         let unreachable =
             |cause| AdminError::Unreachable { method, url: url.clone(), cause: Box::new(cause) };
-        let request = request.body(body).map_err(|error| unreachable(error.into()))?;
+        let mut request = request.body(body).map_err(|error| unreachable(error.into()))?;
+        if let Some(path) = &self.ca_file {
+            let pem = fs::read(path).map_err(|error| unreachable(error.into()))?;
+            let roots = [ureq::tls::Certificate::from_pem(&pem).map_err(unreachable)?];
+            let tls = ureq::tls::TlsConfig::builder().root_certs(roots.into()).build();
+            request = self.http.configure_request(request).tls_config(tls).build();
+        }
         let mut answer = self.http.run(request).map_err(unreachable)?;
         let status = answer.status().as_u16();
         let content_type = answer.body().mime_type().unwrap_or_default().to_owned();

@@ -256,13 +256,20 @@ impl Cluster {
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.envs(self.token.as_ref().map(|token| ("HOLDLINE_TOKEN", token)));
+        command.envs(self.running().find_map(|id| Some(("HOLDLINE_CA_FILE", self.ca_file(id)?))));
+        // Whoever runs the tests may be logged in to a real cluster.
+        command.env("HOLDLINE_CONTEXTS", self.folder().join("contexts.toml"));
         command
     }
 
     /// The admin API of a node.
     #[must_use]
     pub fn admin(&self, id: u64) -> Admin {
-        let admin = Admin::new(self.site.node(id, ADMIN_PORT));
+        let address = self.site.node(id, ADMIN_PORT);
+        let admin = match self.ca_file(id) {
+            Some(ca_file) => Admin::over_https(address, ca_file),
+            None => Admin::new(address),
+        };
         match &self.token {
             Some(token) => admin.with_token(token),
             None => match self.nodes.get(&id) {
@@ -270,6 +277,13 @@ impl Cluster {
                 None => admin,
             },
         }
+    }
+
+    /// The authority of a node's admin port, if that is not on loopback and so needs HTTPS.
+    fn ca_file(&self, id: u64) -> Option<PathBuf> {
+        let node =
+            self.nodes.get(&id).filter(|_| !self.site.node(id, ADMIN_PORT).ip().is_loopback())?;
+        Some(node.data_dir.join("admin-ca.pem"))
     }
 
     /// The admin API of the first node that runs.

@@ -20,6 +20,9 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if let Some(gap) = started.raft.state().cdr_gaps().first() {
             return Some(format!("{} lacks call detail records {gap}", host.id));
         }
+        if !started.raft.state().audit_spool().is_ok_and(|spool| spool.waiting().len() == 0) {
+            return Some(format!("{} has audit events that are not committed", host.id));
+        }
         let local = host.within(|started, _| started.api.local());
         let Some(local) = local else { return Some(format!("{} is not up", host.id)) };
         if !local.lease_held || local.slots_recovering > 0 || local.addresses_missing > 0 {

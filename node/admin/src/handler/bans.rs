@@ -12,7 +12,7 @@ use crate::cluster_api::BanRequest;
 use crate::params::{self, PathParams, QueryParams};
 use crate::problem::kind::{BadRequest, NotFound, TooManyBans, TrustedPeer};
 use crate::view::{BanView, PageView};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -72,6 +72,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Json<PageView<B
 )]
 pub(crate) async fn add(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<BanPath>,
     QueryParams(query): QueryParams<BanQuery>,
 ) -> Result<(StatusCode, Json<BanView>), Problem> {
@@ -86,6 +87,7 @@ pub(crate) async fn add(
         BanExtent::All => BanScope::All,
     };
     let ban = options.api.ban(BanRequest { block, for_ms: for_s * 1000, scope }).await?;
+    caller.changed("ban", &(), &BanView::from(&ban));
     Ok((StatusCode::CREATED, Json(BanView::from(&ban))))
 }
 
@@ -97,9 +99,12 @@ pub(crate) async fn add(
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<BanPath>,
 ) -> Result<StatusCode, Problem> {
-    options.api.lift_ban(path.block()?).await?;
+    let block = path.block()?;
+    options.api.lift_ban(block).await?;
+    caller.changed("ban.block", &block.to_string(), &());
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -12,7 +12,7 @@ use crate::cluster_api::{CallFilter, CallQuery};
 use crate::params::{self, QueryParams};
 use crate::problem::kind::BadRequest;
 use crate::view::{CallView, PageView};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -57,9 +57,11 @@ enum CallState {
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<CallsQuery>,
 ) -> Result<Json<PageView<CallView>>, Problem> {
-    let query = query.read()?;
+    let mut query = query.read()?;
+    query.tenant = caller.narrow(query.tenant)?;
     let page = options.api.calls(&query).await?;
     let slots: BTreeMap<_, _> =
         options.api.slots().await?.into_iter().map(|slot| (slot.slot, slot)).collect();

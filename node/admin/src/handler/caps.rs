@@ -15,7 +15,7 @@ use crate::cluster_api::ClusterApiError;
 use crate::params::{PathParams, QueryParams, RequestBody};
 use crate::problem::kind::{BadRequest, FaultyLimits, LimitsChanged, NotFound};
 use crate::view::{CapsView, words};
-use crate::{AdminOptions, Problem, consistency};
+use crate::{AdminOptions, Caller, Problem, consistency};
 
 /// Caps on calls that are up
 #[utoipa::path(
@@ -65,6 +65,7 @@ pub(crate) struct CapBody {
 )]
 pub(crate) async fn put(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(CapPath { name }): PathParams<CapPath>,
     QueryParams(query): QueryParams<VersionQuery>,
     RequestBody(bytes): RequestBody,
@@ -79,7 +80,7 @@ pub(crate) async fn put(
         })?;
     let name = Name::from(name);
     let cap = CapConfig { name: name.clone(), matches, by, calls, status };
-    change(&options, query.version, |config| {
+    change(&options, &caller, query.version, |config| {
         match config.cap.iter_mut().find(|known| known.name == cap.name) {
             Some(known) => *known = cap.clone(),
             None => config.cap.push(cap.clone()),
@@ -101,10 +102,11 @@ pub(crate) async fn put(
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(CapPath { name }): PathParams<CapPath>,
     QueryParams(query): QueryParams<VersionQuery>,
 ) -> Result<StatusCode, Problem> {
-    let known = change(&options, query.version, |config| {
+    let known = change(&options, &caller, query.version, |config| {
         let before = config.cap.len();
         config.cap.retain(|cap| cap.name.as_str() != name);
         config.cap.len() < before
@@ -123,6 +125,7 @@ pub(crate) async fn remove(
 /// Makes a change of the configuration, unless `act` says that there is nothing to change.
 async fn change(
     options: &AdminOptions,
+    caller: &Caller,
     version: Option<u64>,
     act: impl Fn(&mut LimitConfig) -> bool,
 ) -> Result<bool, Problem> {
@@ -141,8 +144,11 @@ async fn change(
         }
         tries += 1;
         // What is named is what was changed, whatever anybody else has changed meanwhile.
-        match options.api.set_limits(found, config).await {
-            Ok(_) => return Ok(true),
+        match options.api.set_limits(found, config.clone()).await {
+            Ok(_) => {
+                caller.changed("limits", &settings.config, &config);
+                return Ok(true);
+            }
             Err(ClusterApiError::Refused(Rejection::LimitVersion { .. }))
                 if version.is_none() && tries < TRIES =>
             {

@@ -29,7 +29,7 @@ use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, NotAvailable, RecordsGone};
 use crate::view::{CSV_HEADER, CdrView};
-use crate::{AdminLimits, AdminOptions, Problem};
+use crate::{AdminLimits, AdminOptions, Caller, Problem};
 
 /// The exports that may run at a time. Clones share them.
 #[derive(Clone, Debug)]
@@ -146,6 +146,7 @@ enum ExportFormat {
 )]
 pub(crate) async fn export(
     State(options): State<AdminOptions>,
+    caller: Caller,
     Extension(exports): Extension<Exports>,
     QueryParams(query): QueryParams<ExportQuery>,
 ) -> Result<Response, Problem> {
@@ -156,7 +157,7 @@ pub(crate) async fn export(
     let pages = CdrQuery {
         ended_from: from,
         ended_before: to,
-        account: query.account.map(Into::into),
+        account: caller.narrow(query.account.map(Into::into))?,
         caller: params::number("caller", query.caller.as_deref())?,
         callee: params::number("callee", query.callee.as_deref())?,
         after,

@@ -12,7 +12,7 @@ use crate::cluster_api::ClusterApiError;
 use crate::params::{self, PathParams, QueryParams};
 use crate::problem::kind::{BadRequest, CdrsHeld, NotFound};
 use crate::view::time::{self, Timestamp};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// How long CDRs are kept, and how far each consumer has come
 #[utoipa::path(
@@ -46,6 +46,7 @@ pub(crate) struct RetainQuery {
 )]
 pub(crate) async fn retain(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<RetainQuery>,
 ) -> Result<Json<CdrKeepingView>, Problem> {
     let keep_ms = query.keep_s.saturating_mul(1_000);
@@ -55,7 +56,9 @@ pub(crate) async fn retain(
             format!("keep CDRs for {} s or more; 0 is for ever", limits::MIN_CDR_KEEP_MS / 1_000),
         ));
     }
+    let before = options.api.cdr_keeping().await?.keep_ms;
     options.api.retain_cdrs(query.version, keep_ms).await.map_err(refused)?;
+    caller.changed("retention.keep_ms", &before, &keep_ms);
     tracing::info!(keep_s = query.keep_s, "an administrator changes the retention of CDRs");
     show(State(options)).await
 }
@@ -84,6 +87,7 @@ pub(crate) struct PurgeQuery {
 )]
 pub(crate) async fn purge(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<PurgeQuery>,
 ) -> Result<Json<PurgedView>, Problem> {
     let before = params::time("before", &query.before)?;
@@ -92,6 +96,7 @@ pub(crate) async fn purge(
         return Ok(Json(PurgedView { purged }));
     }
     let purged = options.api.purge_cdrs(before, query.force).await.map_err(refused)?;
+    caller.did([format!("call detail records purged: {purged}")]);
     tracing::info!(purged, forced = query.force, "an administrator purges CDRs");
     Ok(Json(PurgedView { purged }))
 }
@@ -151,10 +156,13 @@ pub(crate) async fn set_cursor(
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(SinkPath { name }): PathParams<SinkPath>,
 ) -> Result<StatusCode, Problem> {
-    options.api.cdr_keeping().await?.sink(&name).ok_or_else(|| unknown(&name))?;
+    let keeping = options.api.cdr_keeping().await?;
+    let before = keeping.sink(&name).ok_or_else(|| unknown(&name))?;
     options.api.set_cdr_cursor(sink_name(&name)?, None).await.map_err(refused)?;
+    caller.changed("sink", &CdrSinkView::from(before), &());
     tracing::info!(sink = %params::shortened(&name), "an administrator removes a sink of CDRs");
     Ok(StatusCode::NO_CONTENT)
 }

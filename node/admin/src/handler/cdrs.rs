@@ -14,7 +14,7 @@ use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, RecordsGone};
 use crate::view::{CdrView, PageView};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -51,10 +51,12 @@ pub(crate) struct CdrsQuery {
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
+    caller: Caller,
     headers: HeaderMap,
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
-    let query = query.read()?;
+    let mut query = query.read()?;
+    query.account = caller.narrow(query.account)?;
     let page = options.api.cdrs(&query).await?;
     let items: Vec<_> = page.items.iter().map(CdrView::from).collect();
     let next = page.next.map(|id| id.to_string());

@@ -10,7 +10,7 @@ use crate::cluster_api::{ClusterApiError, ClusterFacts};
 use crate::params::{NodePath, PathParams};
 use crate::problem::kind::{BadRequest, NoHeir, NotFound};
 use crate::view::NodeView;
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// Move a node's slots and calls to others; nothing is dropped
 #[utoipa::path(
@@ -25,9 +25,10 @@ use crate::{AdminOptions, Problem};
 )]
 pub(crate) async fn drain(
     state: State<AdminOptions>,
+    caller: Caller,
     path: PathParams<NodePath>,
 ) -> Result<LoggedChange<Json<NodeView>>, Problem> {
-    set(state, path, true).await
+    set(state, caller, path, true).await
 }
 
 /// Let a drained node own slots again
@@ -43,21 +44,21 @@ pub(crate) async fn drain(
 )]
 pub(crate) async fn undrain(
     state: State<AdminOptions>,
+    caller: Caller,
     path: PathParams<NodePath>,
 ) -> Result<LoggedChange<Json<NodeView>>, Problem> {
-    set(state, path, false).await
+    set(state, caller, path, false).await
 }
 
 async fn set(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<NodePath>,
     draining: bool,
 ) -> Result<LoggedChange<Json<NodeView>>, Problem> {
     let node = path.node()?;
     let facts = options.api.cluster().await?;
-    if view(&facts, node).is_none() {
-        return Err(ClusterApiError::UnknownNode(node).into());
-    }
+    let before = view(&facts, node).ok_or(ClusterApiError::UnknownNode(node))?;
     if draining && !has_heir(&facts, node) {
         return Err(NoHeir::problem(
             format!(
@@ -67,6 +68,7 @@ async fn set(
         ));
     }
     let index = options.api.set_draining(node, draining).await?;
+    caller.changed("node.draining", &before.draining, &draining);
     tracing::info!(%node, draining, "an administrator changes a drain");
     let facts = options.api.cluster().await?;
     let view = view(&facts, node).ok_or(ClusterApiError::UnknownNode(node))?;

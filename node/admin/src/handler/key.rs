@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::cluster_api::KeyFacts;
 use crate::problem::kind::KeyNotExchanged;
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// Which of the cluster's keys are good, by name
 #[utoipa::path(
@@ -29,9 +29,12 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Json<KeyView> {
 )]
 pub(crate) async fn exchange(
     State(options): State<AdminOptions>,
+    caller: Caller,
 ) -> Result<(StatusCode, Json<KeyView>), Problem> {
     tracing::info!("an administrator exchanges the cluster's key");
+    let before = options.api.cluster_key().taken;
     options.api.exchange_key().await?;
+    caller.changed("keys", &before, &options.api.cluster_key().taken);
     Ok((StatusCode::ACCEPTED, Json(options.api.cluster_key().into())))
 }
 

@@ -12,7 +12,7 @@ use crate::cluster_api::ClusterApiError;
 use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{BadRequest, FaultyLimits, LimitsChanged};
 use crate::view::LimitsView;
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// All limits and how they stand
 #[utoipa::path(
@@ -45,6 +45,7 @@ pub(crate) struct VersionQuery {
 )]
 pub(crate) async fn replace(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<VersionQuery>,
     RequestBody(body): RequestBody,
 ) -> Result<Json<LimitsView>, Problem> {
@@ -55,11 +56,10 @@ pub(crate) async fn replace(
             "see docs/limits.md, or send what GET /v1/limits shows as config",
         )
     })?;
-    let expected = match query.version {
-        Some(version) => version,
-        None => options.api.limits().await?.settings.version,
-    };
-    options.api.set_limits(expected, config).await.map_err(refused)?;
+    let before = options.api.limits().await?.settings;
+    let expected = query.version.unwrap_or(before.version);
+    options.api.set_limits(expected, config.clone()).await.map_err(refused)?;
+    caller.changed("limits", &before.config, &config);
     tracing::info!(replaced = expected, "an administrator changes the limits");
     show(State(options)).await
 }
@@ -79,10 +79,12 @@ pub(crate) struct ResetQuery {
 )]
 pub(crate) async fn reset(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<ResetQuery>,
 ) -> Result<Json<LimitsView>, Problem> {
     let class = query.class.as_deref().map(Name::from);
     options.api.reset_limits(class).await.map_err(refused)?;
+    caller.did(["the buckets are full".to_owned()]);
     tracing::info!("an administrator fills the buckets of the limits");
     show(State(options)).await
 }

@@ -17,7 +17,7 @@ use crate::params::{self, NodePath, PathParams, QueryParams};
 use crate::problem::kind::{BadRequest, MembersNotChanged, NotFound};
 use crate::view::time::{self, Timestamp};
 use crate::view::words;
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 type MembersChanged = Result<Json<ChangedView>, Problem>;
 
@@ -94,6 +94,7 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn expect(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<ExpectQuery>,
 ) -> Result<(StatusCode, Json<ChangedView>), Problem> {
     let rpc = params::parse::<SocketAddr>("rpc", &query.rpc, "192.0.2.14:7060")?;
@@ -107,7 +108,7 @@ pub(crate) async fn expect(
         ExpectedRole::Witness => NodeRole::Witness,
     };
     let change = MemberChange::Expect { rpc, pop: Name::from(pop), role };
-    Ok((StatusCode::CREATED, change_members(&options, change).await?))
+    Ok((StatusCode::CREATED, change_members(&options, &caller, change).await?))
 }
 
 /// Give a learner a vote
@@ -121,10 +122,11 @@ pub(crate) async fn expect(
 )]
 pub(crate) async fn promote(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<NodePath>,
 ) -> MembersChanged {
     let node = path.node()?;
-    change_members(&options, MemberChange::Promote { node }).await
+    change_members(&options, &caller, MemberChange::Promote { node }).await
 }
 
 /// Take a voter's vote; its slots move first, and it stays
@@ -138,10 +140,11 @@ pub(crate) async fn promote(
 )]
 pub(crate) async fn demote(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<NodePath>,
 ) -> MembersChanged {
     let node = path.node()?;
-    change_members(&options, MemberChange::Demote { node }).await
+    change_members(&options, &caller, MemberChange::Demote { node }).await
 }
 
 /// Remove a node for good; its slots move first
@@ -155,12 +158,13 @@ pub(crate) async fn demote(
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<NodePath>,
     QueryParams(query): QueryParams<HeirQuery>,
 ) -> MembersChanged {
     let node = path.node()?;
     let heir = query.heir.as_deref().map(|heir| self::node("heir", heir)).transpose()?;
-    change_members(&options, MemberChange::Remove { node, heir }).await
+    change_members(&options, &caller, MemberChange::Remove { node, heir }).await
 }
 
 /// Put another member in a node's place
@@ -174,11 +178,12 @@ pub(crate) async fn remove(
 )]
 pub(crate) async fn replace(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<NodePath>,
     QueryParams(query): QueryParams<ReplaceQuery>,
 ) -> MembersChanged {
     let (old, new) = (path.node()?, node("with", &query.with)?);
-    change_members(&options, MemberChange::Replace { old, new }).await
+    change_members(&options, &caller, MemberChange::Replace { old, new }).await
 }
 
 /// Have another node lead
@@ -192,19 +197,28 @@ pub(crate) async fn replace(
 )]
 pub(crate) async fn transfer(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<TransferQuery>,
 ) -> MembersChanged {
     let to = query.to.as_deref().map(|to| node("to", to)).transpose()?;
-    change_members(&options, MemberChange::Transfer { to }).await
+    change_members(&options, &caller, MemberChange::Transfer { to }).await
 }
 
 fn node(name: &str, text: &str) -> Result<NodeId, Problem> {
     params::parse(name, text, "4")
 }
 
-async fn change_members(options: &AdminOptions, change: MemberChange) -> MembersChanged {
+async fn change_members(
+    options: &AdminOptions,
+    caller: &Caller,
+    change: MemberChange,
+) -> MembersChanged {
     tracing::info!(?change, "an administrator changes the members");
-    Ok(Json(options.api.change_members(change).await?.into()))
+    let what = if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "is changed" };
+    let changed = ChangedView::from(options.api.change_members(change).await?);
+    caller.did([format!("node {} {what}", changed.node)]);
+    caller.changed("members", &changed.before, &changed.after);
+    Ok(Json(changed))
 }
 
 /// The members, those that are expected and those that were removed.

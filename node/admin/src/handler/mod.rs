@@ -4,6 +4,7 @@
 //! also named in `routes::PROBES`. What only its
 //! own file answers lies in that file; what several answer with is in [`crate::view`].
 
+mod audit;
 mod bans;
 mod call;
 mod calls;
@@ -31,6 +32,7 @@ mod registrations;
 mod route_tests;
 mod slots;
 pub(super) mod snapshot;
+mod tokens;
 mod top;
 mod trunk;
 mod trunks;
@@ -43,6 +45,7 @@ pub use listeners::ListenerView;
 pub use members::{ChangedView, MemberChangeView, MemberView, MembersView, ToleranceView};
 pub use pops::{PopView, PopsView, RoundTripView};
 pub use route_tests::{RouteTargetView, RouteTestBody, RouteTestView};
+pub use tokens::{IdentityView, TokenView};
 
 use axum::http::{HeaderName, StatusCode};
 use utoipa_axum::router::OpenApiRouter;
@@ -70,6 +73,7 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(openapi::openapi))
         .routes(routes!(cluster_health::cluster_health))
         .routes(routes!(nodes::list))
+        .routes(routes!(tokens::whoami))
         .routes(routes!(members::list, members::expect))
         .routes(routes!(members::remove))
         .routes(routes!(members::promote))
@@ -112,6 +116,11 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(registrations::list))
         .routes(routes!(registrations::show, registrations::remove))
         .routes(routes!(bans::list))
+        .routes(routes!(tokens::list, tokens::create))
+        .routes(routes!(tokens::renew))
+        .routes(routes!(tokens::revoke))
+        .routes(routes!(audit::list))
+        .routes(routes!(audit::show, audit::retain))
         .routes(routes!(drain::drain, drain::undrain))
         .routes(routes!(trunks::list))
         .routes(routes!(trunk::show))

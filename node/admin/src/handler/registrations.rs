@@ -6,12 +6,12 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::users::UsersQuery;
-use crate::cluster_api::ClusterApiError;
+use super::users::{self, UsersQuery};
+use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{PathParams, QueryParams, UserPath};
 use crate::problem::kind::{BadRequest, NotFound};
 use crate::view::{PageView, RegistrationView};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -29,10 +29,20 @@ pub(crate) struct BindingQuery {
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<UsersQuery>,
 ) -> Result<Json<PageView<RegistrationView>>, Problem> {
-    let (after, limit) = query.page()?;
-    let page = options.api.registrations(after, limit).await?;
+    let page = if caller.tenant.is_some() {
+        // Only its user says whose a registration is.
+        let (users, mut items) = (users::page(&options, &caller, &query).await?, Vec::new());
+        for user in users.items {
+            items.extend(options.api.registration(user.aor).await?);
+        }
+        Page { items, next: users.next }
+    } else {
+        let (after, limit) = query.page()?;
+        options.api.registrations(after, limit).await?
+    };
     let now = options.api.now();
     let views = page.items.iter().map(|record| RegistrationView::new(record, now));
     // What has ended, but is not swept yet, is not shown.
@@ -50,13 +60,13 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<UserPath>,
 ) -> Result<Json<RegistrationView>, Problem> {
-    let aor = path.aor()?;
+    let aor = users::find(&options, &caller, path.aor()?).await?.aor;
     if let Some(record) = options.api.registration(aor.clone()).await? {
         return Ok(Json(RegistrationView::new(&record, options.api.now())));
     }
-    options.api.user(aor.clone()).await?.ok_or(ClusterApiError::UnknownUser)?;
     Ok(Json(RegistrationView { aor: aor.to_string(), bindings: Vec::new() }))
 }
 
@@ -68,10 +78,13 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<UserPath>,
     QueryParams(query): QueryParams<BindingQuery>,
 ) -> Result<StatusCode, Problem> {
-    let removed = options.api.remove_bindings(path.aor()?, query.key).await?;
+    let aor = users::find(&options, &caller, path.aor()?).await?.aor;
+    let removed = options.api.remove_bindings(aor, query.key).await?;
+    caller.did([format!("bindings ended: {removed}")]);
     tracing::info!(removed, "an administrator ends bindings");
     if removed == 0 {
         return Err(ClusterApiError::NoSuchBinding.into());

@@ -12,7 +12,7 @@ use crate::cluster_api::ClusterApiError;
 use crate::params::PathParams;
 use crate::problem::kind::NotFound;
 use crate::view::TrunkView;
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -29,9 +29,10 @@ pub(crate) struct TrunkPath {
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(TrunkPath { name }): PathParams<TrunkPath>,
 ) -> Result<Json<TrunkView>, Problem> {
-    Ok(Json(find(&options, &name).await?))
+    Ok(Json(find(&options, &caller, &name).await?))
 }
 
 /// Keep calls from a trunk, on all nodes and over restarts; calls that are up stay up
@@ -47,9 +48,10 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn disable(
     state: State<AdminOptions>,
+    caller: Caller,
     path: PathParams<TrunkPath>,
 ) -> Result<LoggedChange<Json<TrunkView>>, Problem> {
-    set(state, path, false).await
+    set(state, caller, path, false).await
 }
 
 /// Send calls to a disabled trunk again
@@ -65,26 +67,33 @@ pub(crate) async fn disable(
 )]
 pub(crate) async fn enable(
     state: State<AdminOptions>,
+    caller: Caller,
     path: PathParams<TrunkPath>,
 ) -> Result<LoggedChange<Json<TrunkView>>, Problem> {
-    set(state, path, true).await
+    set(state, caller, path, true).await
 }
 
 async fn set(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(TrunkPath { name }): PathParams<TrunkPath>,
     enabled: bool,
 ) -> Result<LoggedChange<Json<TrunkView>>, Problem> {
-    let trunk = Name::from(find(&options, &name).await?.name);
+    let before = find(&options, &caller, &name).await?;
+    let trunk = Name::from(before.name);
     let index = options.api.set_trunk(&trunk, enabled).await?;
+    caller.changed("trunk.enabled", &before.disabled_since.is_none(), &enabled);
     tracing::info!(%trunk, enabled, "an administrator changes a trunk");
-    let view = find(&options, &name).await?;
+    let view = find(&options, &caller, &name).await?;
     Ok((StatusCode::ACCEPTED, [(LOG_INDEX, index.to_string())], Json(view)))
 }
 
-async fn find(options: &AdminOptions, name: &str) -> Result<TrunkView, Problem> {
+async fn find(options: &AdminOptions, caller: &Caller, name: &str) -> Result<TrunkView, Problem> {
     let trunks = options.api.trunks().await?;
-    let found = trunks.iter().find(|trunk| trunk.name.as_str() == name).map(TrunkView::from);
+    let found = trunks
+        .iter()
+        .find(|trunk| trunk.name.as_str() == name && caller.sees(&trunk.tenant))
+        .map(TrunkView::from);
     let short = || Name::from(name.chars().take(64).collect::<String>());
     found.ok_or_else(|| ClusterApiError::UnknownTrunk(short()).into())
 }

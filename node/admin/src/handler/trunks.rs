@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 
 use crate::view::{PageView, TrunkView};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// The trunks of the configuration, and whether calls are sent to them
 #[utoipa::path(
@@ -15,7 +15,9 @@ use crate::{AdminOptions, Problem};
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
+    caller: Caller,
 ) -> Result<Json<PageView<TrunkView>>, Problem> {
-    let trunks = options.api.trunks().await?;
+    let mut trunks = options.api.trunks().await?;
+    trunks.retain(|trunk| caller.sees(&trunk.tenant));
     Ok(Json(PageView { items: trunks.iter().map(TrunkView::from).collect(), next: None }))
 }

@@ -3,17 +3,18 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_config::hex::unhex;
 use holdline_model::{Aor, Ha1, Millis, UserRecord};
 use holdline_sip::digest::ha1;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use super::{LOG_INDEX, LoggedChange};
-use crate::cluster_api::ClusterApiError;
+use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
 use crate::problem::kind::{BadRequest, ChangeRefused, ExistsAlready, NotFound};
 use crate::view::{PageView, UserView};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -40,7 +41,7 @@ impl UsersQuery {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WrittenUser {
-    /// Whose calls those are that it makes; `default` if not given.
+    /// Whose calls those are that it makes; if not given the token's tenant, or `default`.
     tenant: Option<String>,
     /// In clear; only what it is checked by is kept.
     #[schema(min_length = 12)]
@@ -67,10 +68,10 @@ pub(crate) struct WrittenUser {
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<UsersQuery>,
 ) -> Result<Json<PageView<UserView>>, Problem> {
-    let (after, limit) = query.page()?;
-    let page = options.api.users(after, limit).await?;
+    let page = page(&options, &caller, &query).await?;
     let items = page.items.iter().map(UserView::from).collect();
     Ok(Json(PageView { items, next: page.next.map(|aor| aor.to_string()) }))
 }
@@ -82,9 +83,10 @@ pub(crate) async fn list(
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<UserPath>,
 ) -> Result<Json<UserView>, Problem> {
-    let record = options.api.user(path.aor()?).await?.ok_or(ClusterApiError::UnknownUser)?;
+    let record = find(&options, &caller, path.aor()?).await?;
     Ok(Json(UserView::from(&record)))
 }
 
@@ -101,6 +103,7 @@ pub(crate) async fn show(
 )]
 pub(crate) async fn put(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<UserPath>,
     RequestBody(body): RequestBody,
 ) -> Result<LoggedChange<Json<UserView>>, Problem> {
@@ -111,12 +114,17 @@ pub(crate) async fn put(
         let detail = format!("the user cannot be read: line {line}, column {column}");
         BadRequest::problem(detail, "see PUT /v1/users/{id} in GET /v1/openapi.json")
     })?;
-    let replace = written.replace;
-    let record = written.record(aor)?;
+    let before = options.api.user(aor.clone()).await?.filter(|user| caller.sees(&user.tenant));
+    // A tenant replaces only its own.
+    let replace = written.replace && (before.is_some() || caller.tenant.is_none());
+    let record = written.record(aor, &caller)?;
     let index = options.api.put_user(record.clone(), replace).await?;
     tracing::info!(index, replace, "an administrator writes a user");
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
     let view = Json(UserView::from(&written));
+    caller.changed("user", &before.as_ref().map(UserView::from), &view.0);
+    caller
+        .did(before.filter(|it| it.ha1 != written.ha1).map(|_| "it has a new password".to_owned()));
     Ok((StatusCode::OK, [(LOG_INDEX, index.to_string())], view))
 }
 
@@ -132,15 +140,18 @@ pub(crate) async fn put(
 )]
 pub(crate) async fn remove(
     State(options): State<AdminOptions>,
+    caller: Caller,
     PathParams(path): PathParams<UserPath>,
 ) -> Result<LoggedChange<()>, Problem> {
-    let index = options.api.remove_user(path.aor()?).await?;
+    let user = find(&options, &caller, path.aor()?).await?;
+    let index = options.api.remove_user(user.aor.clone()).await?;
+    caller.changed("user", &UserView::from(&user), &());
     tracing::info!(index, "an administrator removes a user");
     Ok((StatusCode::NO_CONTENT, [(LOG_INDEX, index.to_string())], ()))
 }
 
 impl WrittenUser {
-    fn record(self, aor: Aor) -> Result<UserRecord, Problem> {
+    fn record(self, aor: Aor, caller: &Caller) -> Result<UserRecord, Problem> {
         let ha1 = match (&self.password, &self.ha1_md5, &self.ha1_sha256) {
             (Some(password), None, None) if password.chars().count() < MIN_PASSWORD => {
                 let detail = format!("the password is shorter than {MIN_PASSWORD} characters");
@@ -159,21 +170,45 @@ impl WrittenUser {
                 return Err(BadRequest::problem(detail, "give one of the two"));
             }
         };
-        let tenant = self.tenant.unwrap_or_else(|| DEFAULT_TENANT.to_owned()).into();
+        let tenant =
+            caller.narrow(self.tenant.map(Into::into))?.unwrap_or_else(|| DEFAULT_TENANT.into());
         let (max_bindings, changed_at) = (self.max_bindings, Millis(0));
         Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
     }
 }
 
-fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    if text.len() != 2 * N || !text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-        return None;
+/// A user, unless it is of a tenant that the caller does not see.
+pub(super) async fn find(
+    options: &AdminOptions,
+    caller: &Caller,
+    aor: Aor,
+) -> Result<UserRecord, Problem> {
+    let user = options.api.user(aor).await?.filter(|user| caller.sees(&user.tenant));
+    Ok(user.ok_or(ClusterApiError::UnknownUser)?)
+}
+
+/// A page of the users that the caller sees. A cursor names a user, so it must not be another tenant's.
+pub(super) async fn page(
+    options: &AdminOptions,
+    caller: &Caller,
+    query: &UsersQuery,
+) -> Result<Page<UserRecord, Aor>, Problem> {
+    let (mut after, limit) = query.page()?;
+    if caller.tenant.is_none() {
+        return Ok(options.api.users(after, limit).await?);
     }
-    let mut bytes = [0; N];
-    for (at, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
+    let mut items = Vec::new();
+    loop {
+        let page = options.api.users(after, params::MAX_PAGE).await?;
+        items.extend(page.items.into_iter().filter(|user| caller.sees(&user.tenant)));
+        let has_more = items.len() > limit;
+        if has_more || page.next.is_none() {
+            items.truncate(limit);
+            let next = items.last().filter(|_| has_more).map(|last| last.aor.clone());
+            return Ok(Page { items, next });
+        }
+        after = page.next;
     }
-    Some(bytes)
 }
 
 const EXAMPLE: &str = "alice@example.com";

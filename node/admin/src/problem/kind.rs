@@ -41,6 +41,8 @@ problem_kinds! {
     BadRequest: BAD_REQUEST "malformed" "Malformed request";
     TokenNeeded: UNAUTHORIZED "unauthorized" "Token needed";
     ForbiddenToWebPages: FORBIDDEN "web-page" "Not for web pages";
+    RoleNeeded: FORBIDDEN "role" "Not allowed";
+    HttpsNeeded: FORBIDDEN "https" "HTTPS needed";
     NotFound: NOT_FOUND "not-found" "Not found";
     MethodNotAllowed: METHOD_NOT_ALLOWED "method" "Method not allowed";
     NoHeir: CONFLICT "no-heir" "Nobody to take over";

@@ -121,7 +121,8 @@ pub(super) fn knows(method: &Method, path: &str, answer: &Answer) {
         let alike = known.by_ref().zip(given.by_ref()).all(|(a, b)| a == b || a.starts_with('{'));
         alike && known.count() == 0 && path.split('/').count() == documented.split('/').count()
     };
-    let mut all = operations().into_iter().filter(|it| it.0 == *method && fits(&it.1));
+    static ALL: LazyLock<Vec<Documented>> = LazyLock::new(operations);
+    let mut all = ALL.iter().filter(|it| it.0 == *method && fits(&it.1));
     // A fixed segment is before one that is not.
     let Some((_, path, operation)) = all.by_ref().min_by_key(|it| it.1.matches('{').count()) else {
         return;

@@ -8,6 +8,7 @@ mod export;
 mod limits;
 mod protection;
 mod reads;
+mod roles;
 mod writes;
 
 use std::sync::Arc;
@@ -53,6 +54,7 @@ fn options(fake: &Arc<Fake>) -> AdminOptions {
         metrics: PrometheusBuilder::new().build_recorder().handle(),
         token: AdminToken::try_from(TOKEN).unwrap(),
         metrics_are_open: false,
+        tls: Default::default(),
         limits: AdminLimits::default(),
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Times are RFC 3339 in UTC with milliseconds; durations are `…_ms`; absent values are `null`.
 
+mod audit;
 mod call;
 mod cdr;
 mod cdr_csv;
@@ -17,6 +18,7 @@ mod user;
 pub(crate) mod words;
 
 pub use super::handler::*;
+pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
 pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView};
 pub use cdr::CdrView;
 pub use cdr_csv::CSV_HEADER;

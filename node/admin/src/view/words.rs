@@ -1,6 +1,7 @@
 //! Closed sets of words, for the document: what the types that are shown call their own values.
 
 use holdline_guard::{BanReason, ShieldCause, TopDimension};
+use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::limit::Dimension;
 use holdline_model::{
     CancelCause, Disposition, HangupBy, NodeRole, Phase, TransferReason, Transport,
@@ -27,6 +28,8 @@ macro_rules! words {
 }
 
 words! {
+    AuditEntryKind = AuditKind::ALL.map(AuditKind::as_str);
+    TokenRole = AccessRole::ALL.map(AccessRole::as_str);
     BanCause = [
         BanReason::Operator,
         BanReason::Shield(ShieldCause::Packets),

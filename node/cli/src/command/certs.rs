@@ -27,9 +27,9 @@ pub(crate) fn run(
                 dir.display()
             ))?;
         }
-        CertsCommand::Issue { id, days, dir } => {
+        CertsCommand::Issue { id, days, host, dir } => {
             let authority = CertificateAuthority::open(dir, cluster_id)?;
-            let issued = authority.issue(NodeId(*id), *days, now())?;
+            let issued = authority.issue(NodeId(*id), host, *days, now())?;
             output.line(&format!(
                 "{dir}/node-{id}.pem and {dir}/node-{id}.key are node {id}'s of cluster {} until {}: copy them and ca.pem to it, and name them in [cluster.tls]",
                 authority.cluster(),

@@ -1,5 +1,6 @@
 //! The commands that ask a cluster or look at a file, one a file, and which one a command line means.
 
+pub(super) mod access;
 mod ban;
 mod call;
 mod call_cap;
@@ -76,6 +77,7 @@ pub(super) fn run(
         CliCommand::Cdr { command } => cdr::run(&target, &command, output),
         CliCommand::User { command } => user::run(&target, &command, output),
         CliCommand::Registration { command } => registration::run(&target, &command, output),
+        CliCommand::Access(command) => access::run(&target, &command, output),
         CliCommand::Ban { command } => ban::run(&target, &command, output),
         CliCommand::Top(args) => top::run(&target, &args, output),
         CliCommand::Protection => protection::run(&target, output),

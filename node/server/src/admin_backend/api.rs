@@ -36,6 +36,7 @@ use super::hang_up::HangUps;
 use super::member_changes::MemberChanges;
 use super::presence::Presence;
 use crate::active_config::ActiveConfig;
+use crate::audit_trail::AuditTrail;
 use crate::bootstrap::raft_timing::RaftTiming;
 use crate::bootstrap::round_trips;
 use crate::clock::Clock;
@@ -59,6 +60,7 @@ pub(crate) struct NodeApi {
     pub(crate) clock: Clock,
     pub(crate) forwarder: Forwarder,
     pub(crate) tasks: TaskTracker,
+    pub(crate) audit: Arc<AuditTrail>,
     pub(crate) hang_ups: HangUps,
     pub(crate) data_dir: Arc<DataDir>,
     pub(crate) fill: Option<watch::Receiver<DiskFill>>,

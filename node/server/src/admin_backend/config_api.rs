@@ -101,7 +101,7 @@ impl ConfigApi for NodeApi {
 
 impl NodeApi {
     /// A new cluster begins with the oldest format, and has the newest after a second or two.
-    async fn wait_for_format(&self, needed: Format) -> Result<(), ClusterApiError> {
+    pub(super) async fn wait_for_format(&self, needed: Format) -> Result<(), ClusterApiError> {
         let until = self.clock.monotonic() + FORMAT_WITHIN;
         while self.state.format() < needed {
             if self.clock.monotonic() >= until {

@@ -2,6 +2,7 @@
 //!
 //! | file | what |
 //! |---|---|
+//! | `access_api` | tokens and the audit log |
 //! | `api` | the cluster as this node knows it; changes that the cluster agrees on |
 //! | `api_protection` | the same for bans, heavy hitters and overload |
 //! | `backup_api` | streams a backup |
@@ -15,6 +16,7 @@
 //! | `registrar_api` | users and their registrations |
 //! | `hang_up` | ends a call for an administrator, here or through its owner |
 
+mod access_api;
 pub(crate) mod api;
 mod api_protection;
 mod backup_api;

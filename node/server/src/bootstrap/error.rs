@@ -107,6 +107,9 @@ pub enum NodeError {
     /// The certificate for other nodes cannot be used.
     #[error("cluster.tls: {0}")]
     ClusterTls(TlsError),
+    /// The certificate of the admin port cannot be used.
+    #[error("admin.tls: {0}")]
+    AdminTls(TlsError),
     /// The cluster's keys in the data folder cannot be used.
     #[error(transparent)]
     ClusterKeys(#[from] ClusterKeyringError),

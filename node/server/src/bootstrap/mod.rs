@@ -21,10 +21,12 @@
 //! | `keys` | what is derived from the cluster key |
 //! | `key_exchange` | exchanges that key while all goes on |
 //! | `rpc` | the server that other nodes call |
+//! | `admin` | the server that administrators call |
 //! | `gossip` | starts gossip and tells it the load |
 //! | `sip_probe` | refuses SIP addresses that something else uses |
 //! | `peers` | who the other nodes are, for the forwarder |
 
+mod admin;
 mod enroll;
 mod error;
 mod gossip;

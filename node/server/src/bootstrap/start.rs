@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
+use holdline_admin::ClusterApi;
 use holdline_call::{CallEngine, CallRoom, Directory};
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_cluster::gossip::{ClusterView, Gossip, GossipBroadcast};
@@ -29,11 +29,12 @@ use super::options::{GROUP, announcement, forward_options, mover, owners, raft_o
 use super::raft_timing::RaftTiming;
 use super::round_trips::RttReporter;
 use super::tls::{ports, tls, tls_peers};
-use super::{NodeError, gossip, keys, peers, round_trips};
+use super::{NodeError, admin, gossip, keys, peers, round_trips};
 use crate::active_config::{self, ActiveConfig, ConfigFollower};
 use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::hang_up::HangUps;
 use crate::admin_backend::member_changes::MemberChanges;
+use crate::audit_trail::AuditTrail;
 use crate::clock::Clock;
 use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
@@ -196,7 +197,7 @@ impl RunningNode {
         let (stop, stopping) = watch::channel(false);
         let seen = ApiViews { progress, stopping, refused, view, trunk_view, broadcast };
         let progress = seen.progress.clone();
-        shared.start_api(machine, shared.api(hang_ups, data_dir, seen)).await?;
+        shared.start_api(machine, shared.api(hang_ups, data_dir, seen)?).await?;
         let unanswered = shared.unanswered;
         let KeyExchange { me, raft, book, clock, .. } = shared.keys;
         Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, unanswered })
@@ -208,7 +209,7 @@ impl NodeShared<'_> {
     async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
         let api: Arc<dyn ClusterApi> = Arc::new(api);
         if machine.started(&self.raft, &api) {
-            self.start_admin(api).await?;
+            admin::start(self.context, api, &self.keys.keyring, self.halt).await?;
         }
         Ok(())
     }
@@ -505,9 +506,15 @@ impl NodeShared<'_> {
     }
 
     /// What administrators ask.
-    fn api(&self, hang_ups: HangUps, data_dir: Arc<DataDir>, seen: ApiViews) -> NodeApi {
+    fn api(
+        &self,
+        hang_ups: HangUps,
+        data_dir: Arc<DataDir>,
+        seen: ApiViews,
+    ) -> Result<NodeApi, NodeError> {
         let ours = self.config().sip.tls.as_ref();
-        NodeApi {
+        Ok(NodeApi {
+            audit: AuditTrail::start(self.context, &self.raft, self.halt)?,
             me: self.config().node.id,
             pop: self.config().node.pop.clone(),
             cluster: self.config().cluster.name.as_str().into(),
@@ -537,22 +544,7 @@ impl NodeShared<'_> {
             ports: self.ports.clone(),
             certificate: ours.map(|it| (it.certificate.clone(), self.tls.clone())),
             tls_peers: Arc::clone(&self.tls_peers),
-        }
-    }
-
-    async fn start_admin(&self, api: Arc<dyn ClusterApi>) -> Result<(), NodeError> {
-        let (admin, folder) = (&self.config().admin, &self.config().node.data_dir);
-        let token = token::publish(folder, admin.token.as_ref())
-            .map_err(|cause| NodeError::Note { path: folder.join(token::TOKEN_FILE), cause })?;
-        let options = AdminOptions {
-            api,
-            metrics: self.context.metrics.clone(),
-            token,
-            metrics_are_open: admin.token.is_none(),
-            limits: AdminLimits::default(),
-        };
-        AdminServer::start(admin.listen, options, &self.context.tasks, self.halt.clone()).await?;
-        Ok(())
+        })
     }
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn trunk_certificates(
 }
 
 /// How often it is looked whether certificates changed.
-const CERTIFICATES_EVERY: Duration = Duration::from_secs(5);
+pub(super) const CERTIFICATES_EVERY: Duration = Duration::from_secs(5);
 
 /// The SIP sockets and connections, and what comes over these.
 pub(super) fn ports<M: Machine>(

@@ -110,12 +110,14 @@ impl CertificateAuthority {
     }
 
     /// Issues a certificate for a node, valid for so many days; an older one's files are replaced.
+    /// `hosts`: the names and addresses under which its admin port is reached.
     ///
     /// # Errors
     /// A file cannot be read or written.
     pub fn issue(
         &self,
         node: NodeId,
+        hosts: &[String],
         days: u32,
         now: OffsetDateTime,
     ) -> AuthorityResult<IssuedCertificate> {
@@ -132,7 +134,7 @@ impl CertificateAuthority {
         getrandom::fill(&mut serial)
             .map_err(|error| AuthorityError::Io(self.folder.clone(), io::Error::other(error)))?;
         serial[0] &= 0x7f;
-        let names = vec![name::of_cluster(self.id), name::of_node(self.id, node)];
+        let names = [&[name::of_cluster(self.id), name::of_node(self.id, node)], hosts].concat();
         let mut params = of_node(names, &format!("holdline {} node {node}", self.cluster))?;
         // A clock that is behind a little must not refuse a certificate that was made just now.
         params.not_before = now - Duration::hours(1);
@@ -271,8 +273,8 @@ mod tests {
         let authority = authority.unwrap();
         // Later, with the authority's parameters made anew.
         let later = now() + Duration::days(30);
-        let first = authority.issue(NodeId(4), 365, later).unwrap();
-        let second = authority.issue(NodeId(4), 365, later).unwrap();
+        let first = authority.issue(NodeId(4), &["10.0.0.4".into()], 365, later).unwrap();
+        let second = authority.issue(NodeId(4), &["10.0.0.4".into()], 365, later).unwrap();
         assert_ne!(first.fingerprint, second.fingerprint);
         assert_eq!(authority.list().unwrap(), [first, second]);
         let der = |name: &str| CertificateDer::from_pem_file(folder.path().join(name)).unwrap();

@@ -34,10 +34,10 @@ pub(super) fn identity(
 ) -> Result<TlsIdentity, Box<dyn Error + Send + Sync>> {
     let mut roots = RootCertStore::empty();
     for key in ring.taken() {
-        let (params, pair) = authority(key)?;
+        let (params, pair) = authority(key, NODES)?;
         roots.add(params.self_signed(&pair)?.der().clone())?;
     }
-    let (params, pair) = authority(ring.spoken())?;
+    let (params, pair) = authority(ring.spoken(), NODES)?;
     let issuer = Issuer::new(params, pair);
     let names = vec![KIN.to_owned(), name::of_cluster(cluster), name::of_node(cluster, node)];
     // It lasts as long as the key: from 1975 to 4096.
@@ -52,19 +52,46 @@ pub(super) fn identity(
     })
 }
 
+/// What a node shows on its admin port, and in PEM the authority by which clients know it. That is one of its own:
+/// it vouches for no member.
+pub(crate) fn admin_identity(
+    key: &ClusterKey,
+    names: Vec<String>,
+) -> Result<(TlsIdentity, String), rcgen::Error> {
+    let (params, pair) = authority(key, ADMIN_PORTS)?;
+    let pem = params.self_signed(&pair)?.pem();
+    let key = KeyPair::generate()?;
+    let certificate =
+        of_node(names, "holdline admin API")?.signed_by(&key, &Issuer::new(params, pair))?;
+    let identity = TlsIdentity {
+        chain: vec![certificate.der().clone()],
+        key: PrivatePkcs8KeyDer::from(key.serialize_der()).into(),
+        roots: RootCertStore::empty(),
+        clients: ClientCertificates::Pinned,
+    };
+    Ok((identity, pem))
+}
+
 /// The authority that follows from a key.
-fn authority(key: &ClusterKey) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
+fn authority(
+    key: &ClusterKey,
+    (label, called): (&str, &str),
+) -> Result<(CertificateParams, KeyPair), rcgen::Error> {
     let mac = <Hmac<Sha256> as Mac>::new_from_slice(key.link()).expect("HMAC takes any key");
-    let seed = mac.chain_update(b"holdline node authority v1").finalize().into_bytes();
+    let seed = mac.chain_update(label).finalize().into_bytes();
     let der = PrivatePkcs8KeyDer::from([ED25519_PKCS8, seed.as_slice()].concat());
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519)?;
     let mut params = CertificateParams::default();
     // By their names the authorities of an old and a new key are told apart.
-    params.distinguished_name.push(DnType::CommonName, format!("holdline key {}", key.id()));
+    params.distinguished_name.push(DnType::CommonName, format!("{called} {}", key.id()));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     Ok((params, pair))
 }
+
+/// The two authorities: the label by which each is derived, and what it is called.
+const NODES: (&str, &str) = ("holdline node authority v1", "holdline key");
+const ADMIN_PORTS: (&str, &str) = ("holdline admin authority v1", "holdline admin authority");
 
 /// What stands before the 32 bytes of a private key of Ed25519 in PKCS #8 (RFC 8410, section 7).
 const ED25519_PKCS8: &[u8] = &[

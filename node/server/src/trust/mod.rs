@@ -46,6 +46,7 @@ pub(crate) use accept::{ConnectionInspector, is_clear, secure};
 pub(crate) use guarded::ConnectionFacts;
 pub(crate) use keyring::ClusterKeyring;
 pub use keyring::ClusterKeyringError;
+pub(crate) use kin::admin_identity;
 pub(crate) use revocations::Revocations;
 pub(crate) use ring::{ClusterKeys, RingFacts};
 

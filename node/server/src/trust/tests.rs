@@ -29,7 +29,7 @@ fn certificates(cluster: ClusterId) -> TempDir {
     let now = OffsetDateTime::now_utc();
     let authority = CertificateAuthority::init(folder.path(), "test", cluster, now).unwrap();
     for node in [1, 2] {
-        authority.issue(NodeId(node), 1, now).unwrap();
+        authority.issue(NodeId(node), &[], 1, now).unwrap();
     }
     folder
 }
@@ -149,7 +149,7 @@ async fn strangers_get_no_connection() {
         std::fs::copy(folder.path().join(name), mixed.path().join(name)).unwrap();
     }
     let authority = CertificateAuthority::open(mixed.path(), |_| ClusterId(8)).unwrap();
-    authority.issue(NodeId(2), 1, OffsetDateTime::now_utc()).unwrap();
+    authority.issue(NodeId(2), &[], 1, OffsetDateTime::now_utc()).unwrap();
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
     let (_dialled, met) = tokio::join!(elsewhere.dial(&uri), next(&mut accepted));
     assert!(met.is_none(), "a certificate of another cluster");

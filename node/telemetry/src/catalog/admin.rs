@@ -38,4 +38,32 @@ pub(super) const METRICS: &[Metric] = &[
         &[],
         "Bytes streamed as backups.",
     ),
+    metric(
+        "admin API",
+        MetricKind::Gauge,
+        "holdline_admin_certificate_expiry_seconds",
+        &["trunk"],
+        "When the certificate of `[admin.tls]` expires, in seconds since 1970.",
+    ),
+    metric(
+        "admin API",
+        MetricKind::Gauge,
+        "holdline_audit_spooled",
+        &[],
+        "Audit events of this node that are not committed yet.",
+    ),
+    metric(
+        "admin API",
+        MetricKind::Counter,
+        "holdline_audit_dropped_total",
+        &["kind"],
+        "Audit events that the spool did not take; from format 6 on, reads and changes are refused then.",
+    ),
+    metric(
+        "admin API",
+        MetricKind::Counter,
+        "holdline_audit_evicted_total",
+        &["kind"],
+        "Audit entries that the cluster has purged before their time, for lack of room.",
+    ),
 ];

@@ -25,6 +25,7 @@ mod dial;
 mod identity;
 mod options;
 mod origin;
+mod pinned;
 mod revoking;
 mod table;
 mod tls;

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 
 use super::CertificateFacts;
 use super::identity::SipVerifier;
+use super::pinned::PossessionVerifier;
 use super::revoking::{IsRevoked, RevocationVerifier};
 
 /// Where certificates come from, and whom we ask for one.
@@ -56,6 +57,8 @@ pub enum ClientCertificates {
     Asked,
     /// Without a good one there is no connection.
     Required,
+    /// They are asked, and any issuer will do: whoever accepts the connection goes by the fingerprint.
+    Pinned,
 }
 
 /// Why certificates cannot be used.
@@ -224,7 +227,9 @@ fn read(files: &TlsFiles) -> Result<TlsIdentity, TlsError> {
     let key = PrivateKeyDer::from_pem_file(&files.key)
         .map_err(|error| unreadable(&files.key, "a private key", &error))?;
     let roots = roots(files.ca.as_deref())?;
-    if roots.is_empty() && files.clients != ClientCertificates::Ignored {
+    if roots.is_empty()
+        && matches!(files.clients, ClientCertificates::Asked | ClientCertificates::Required)
+    {
         return Err(TlsError::NoTrust);
     }
     Ok(TlsIdentity { chain, key, roots, clients: files.clients })
@@ -242,6 +247,9 @@ fn load(
         .with_safe_default_protocol_versions()?;
     let server = match clients {
         ClientCertificates::Ignored => server.with_no_client_auth(),
+        ClientCertificates::Pinned => server.with_client_cert_verifier(Arc::new(
+            PossessionVerifier(provider.signature_verification_algorithms),
+        )),
         ClientCertificates::Asked | ClientCertificates::Required => {
             let verifier = WebPkiClientVerifier::builder_with_provider(
                 Arc::clone(&roots),
@@ -249,9 +257,9 @@ fn load(
             );
             let verifier = match clients {
                 ClientCertificates::Required => verifier,
-                ClientCertificates::Ignored | ClientCertificates::Asked => {
-                    verifier.allow_unauthenticated()
-                }
+                ClientCertificates::Ignored
+                | ClientCertificates::Asked
+                | ClientCertificates::Pinned => verifier.allow_unauthenticated(),
             };
             let inner =
                 verifier.build().map_err(|error| rustls::Error::General(error.to_string()))?;

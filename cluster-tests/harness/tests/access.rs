@@ -1,0 +1,227 @@
+//! Who may, and who did: HTTPS, tokens, client certificates and the audit log, while nodes die.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::stage::Stage;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+/// What it printed, or its error.
+fn run(command: &mut Command) -> Result<String, String> {
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap().trim().to_owned();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+/// A command line with the first token.
+fn root(cluster: &Cluster, line: &str) -> String {
+    let words: Vec<_> = line.split(' ').collect();
+    run(cluster.operator(&words).current_dir(cluster.folder())).unwrap()
+}
+
+/// A command line of somebody who has only his contexts.
+fn person(cluster: &Cluster, line: &str) -> Result<String, String> {
+    let mut command = Command::new(cluster.program());
+    command.env_clear().env("HOME", cluster.folder()).current_dir(cluster.folder());
+    run(command.args(line.split(' ')))
+}
+
+fn https(cluster: &Cluster, node: u64) -> String {
+    cluster.admin(node).url().replace("http:", "https:")
+}
+
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let end = Instant::now() + Duration::from_secs(30);
+    while !holds().await {
+        assert!(Instant::now() < end, "{what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+fn audit_log(cluster: &Cluster) -> Vec<Value> {
+    let lines = run(&mut cluster.operator(&["audit", "export"])).unwrap_or_default();
+    lines.lines().map(|line| line.parse().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end() {
+    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
+    // Node 3 has a certificate of its own.
+    root(&cluster, "certs init --cluster own --dir own");
+    root(&cluster, &format!("certs issue 3 --dir own --host {}", cluster.sip(3).ip()));
+    let config = cluster.node(3).unwrap().config.clone();
+    let own = "\n[admin.tls]\ncertificate = \"own/node-3.pem\"\nkey = \"own/node-3.key\"\n";
+    fs::write(&config, fs::read_to_string(&config).unwrap() + own).unwrap();
+    cluster.start_all().await.unwrap();
+    let (ask, folder) = (|line: &str| person(&cluster, line), cluster.folder());
+    let refused = |line: &str, why: &str| {
+        let error = ask(line).unwrap_err();
+        assert!(error.contains(why), "{line}: {error}");
+    };
+
+    fs::write(folder.join("ann"), root(&cluster, "token create ann --role viewer")).unwrap();
+    fs::set_permissions(folder.join("ann"), fs::Permissions::from_mode(0o600)).unwrap();
+    let login =
+        format!("login a --token-file ann --url {},{}", https(&cluster, 2), https(&cluster, 1));
+    refused(&login, "--ca-file");
+    ask(&format!("{login} --ca-file node-1/admin-ca.pem")).unwrap();
+    let contexts = folder.join(".config/holdline/contexts.toml");
+    assert_eq!(fs::metadata(&contexts).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(!ask("status").unwrap().contains("not asked"));
+    refused("cdr list", "this needs the role billing");
+
+    let bob = rcgen::generate_simple_self_signed(["bob".to_owned()]).unwrap();
+    fs::write(folder.join("bob.pem"), bob.signing_key.serialize_pem() + &bob.cert.pem()).unwrap();
+    let login =
+        format!("login b --client-cert bob.pem --ca-file own/ca.pem --url {}", https(&cluster, 3));
+    refused(&login, "the client certificate is unknown");
+    root(&cluster, "token create bob --role admin --certificate bob.pem");
+    refused(&format!("{login} --client-key own/node-3.key"), "no certificate of that key");
+    ask(&login).unwrap();
+    fs::write(
+        folder.join("c.toml"),
+        root(&cluster, &format!("config import {}", config.display())),
+    )
+    .unwrap();
+    ask("config apply c.toml").unwrap();
+
+    ask("context use a").unwrap();
+    cluster.admin(3).request("POST", "/v1/tokens/ann/renew?ttl_s=1").await.unwrap();
+    until("it expires", async || ask("whoami").is_err_and(|error| error.contains("expired at")))
+        .await;
+    ask("token renew ann --context b").unwrap();
+    assert!(ask("whoami").unwrap().starts_with("ann: viewer for all tenants, until"));
+    ask("token revoke ann --context b").unwrap();
+    refused("whoami", "was withdrawn");
+    fs::set_permissions(&contexts, fs::Permissions::from_mode(0o644)).unwrap();
+    refused("whoami", "chmod 600");
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let secret = root(&cluster, "token create ops --role operator");
+    let (one, three) = (cluster.admin(1).with_token(&secret), cluster.admin(3).with_token(&secret));
+    let stranger = cluster.admin(1).with_token("hlt_guess");
+    for n in 0..100 {
+        stranger.request("GET", &format!("/v1/users/{n}")).await.unwrap();
+    }
+
+    // Node 3 dies in the middle of changes, and its spool does not come back.
+    let user = json!({"password": "correct horse battery"});
+    let write = async |writer| {
+        let mut n = 0;
+        while three.put(&format!("/v1/users/u{writer}-{n}@users.test"), &user).await.is_ok() {
+            n += 1;
+        }
+    };
+    let users =
+        async || one.document("/v1/users?limit=1000").await.ok()?["items"].as_array().cloned();
+    tokio::join!(futures::future::join_all((0..8).map(write)), async {
+        until("users are written", async || users().await.is_some_and(|all| all.len() > 20)).await;
+        cluster.kill(3).unwrap();
+    });
+
+    // Node 1 shows personal data without a majority, and dies, too.
+    cluster.kill(2).unwrap();
+    one.health().await.unwrap();
+    one.document("/v1/cdrs?consistency=stale").await.unwrap();
+    cluster.kill(1).unwrap();
+    cluster.restart(1).unwrap();
+    cluster.restart(2).unwrap();
+    let is_the_read =
+        |it: &&Value| it["action"] == "GET /v1/cdrs?consistency=stale" && it["actor"] == "ops";
+    until("the read is audited", async || {
+        audit_log(&cluster).iter().filter(is_the_read).count() == 1
+    })
+    .await;
+
+    let log = audit_log(&cluster);
+    for user in users().await.unwrap() {
+        let action = format!("PUT /v1/users/{}", user["aor"].as_str().unwrap());
+        assert!(
+            log.iter().any(|it| it["action"] == action && it["source"].is_string()),
+            "{action}"
+        );
+    }
+    let refusals = log.iter().filter(|it| it["kind"] == "refusal").count();
+    assert!((20..=42).contains(&refusals), "{refusals}");
+    assert_eq!(root(&cluster, "audit verify").matches("none altered, no gap").count(), 2);
+    cluster.pass().unwrap();
+}
+
+/// The checks are in `schemathesis/hooks.py`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes, and needs Schemathesis: make chaos"]
+async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    let numbers = stage.bring_up(4, 1).await.unwrap();
+    stage.hang_up(&numbers[..2]).await.unwrap();
+    let (config, cluster) = (stage.cluster.node(1).unwrap().config.clone(), &stage.cluster);
+    let text = root(cluster, &format!("config import {}", config.display()));
+    fs::write(cluster.folder().join("c.toml"), text + include_str!("schemathesis/canaries.toml"))
+        .unwrap();
+    root(cluster, "config apply c.toml");
+    let user = json!({"password": "canary-secret", "tenant": "canary-tenant"});
+    assert_eq!(
+        cluster.admin(1).put("/v1/users/canary-person@users.test", &user).await.unwrap().status,
+        200
+    );
+    let (calls, cdrs) =
+        (cluster.admin(1).document("/v1/calls").await, cluster.admin(1).document("/v1/cdrs").await);
+    let known = json!({"calls": calls.unwrap()["items"], "cdrs": cdrs.unwrap()["items"], "root": cluster.admin(1).token()});
+
+    let set = |name, or: &str| std::env::var(name).unwrap_or_else(|_| or.to_owned());
+    let mut failed = Vec::new();
+    // Who may destroy the canaries comes last.
+    let roles = "viewer:own billing:own operator:own admin:own viewer: billing: operator: admin:";
+    for who in set("SCHEMATHESIS_ROLES", roles).split(' ') {
+        let (role, tenant) = who.split_once(':').unwrap();
+        let scope = if tenant.is_empty() { String::new() } else { format!(" --tenant {tenant}") };
+        let secret =
+            root(cluster, &format!("token create fuzz-{role}{tenant} --role {role}{scope}"));
+        let status = Command::new(set("SCHEMATHESIS", "schemathesis"))
+            .current_dir(cluster.folder())
+            .env(
+                "SCHEMATHESIS_HOOKS",
+                concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis/hooks.py"),
+            )
+            .envs([("WHO", who), ("KNOWN", &known.to_string()), ("PYTHONDONTWRITEBYTECODE", "1")])
+            .args(["run", &format!("{}/v1/openapi.json", https(cluster, 1))])
+            .args([
+                "--tls-verify",
+                "node-1/admin-ca.pem",
+                "-H",
+                &format!("Authorization: Bearer {secret}"),
+            ])
+            .args([
+                "--checks",
+                CHECKS,
+                "--phases",
+                "examples,coverage,fuzzing",
+                "--suppress-health-check",
+                "all",
+            ])
+            .args([
+                "--max-examples",
+                &set("SCHEMATHESIS_EXAMPLES", "20"),
+                "--no-shrink",
+                "--no-color",
+            ])
+            .status()
+            .expect("Schemathesis is installed, and on the PATH or named in SCHEMATHESIS");
+        failed.extend((!status.success()).then(|| who.to_owned()));
+    }
+    assert!(failed.is_empty(), "{failed:?}");
+    root(cluster, "audit verify");
+    stage.cluster.pass().unwrap();
+}
+
+const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,keeps_to_its_role";

@@ -1,0 +1,32 @@
+//! Tokens and audit events among the faults: the judge sees to it that all nodes come to the same state by them.
+
+use holdline_admin::ClusterApi;
+use holdline_admin::cluster_api::ClusterApiError;
+use holdline_model::NodeId;
+use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, AuditRetention};
+
+/// Who drains a node is audited, and has a token for as long.
+pub(crate) async fn leave_traces(
+    api: &dyn ClusterApi,
+    node: NodeId,
+    draining: bool,
+) -> Result<u64, ClusterApiError> {
+    let (at, actor, digest) = (api.now(), format!("drains-{node}"), [node.0.to_le_bytes()[0]; 32]);
+    let request = at.0 << 8 | node.0;
+    api.audit(AuditEvent { at, request, actor: actor.clone(), ..AuditEvent::default() }).await?;
+    if !draining {
+        return api.change_access(AccessCommand::RevokeToken(digest)).await;
+    }
+    let token = ApiToken {
+        name: actor.into(),
+        role: AccessRole::Operator,
+        tenant: None,
+        digest,
+        is_certificate: false,
+        created_at: at,
+        created_by: ApiToken::ROOT.into(),
+        expires_at: None,
+    };
+    api.change_access(AccessCommand::PutToken { token, replaces: None }).await?;
+    api.change_access(AccessCommand::RetainAudit(AuditRetention::MIN)).await
+}

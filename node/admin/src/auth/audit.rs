@@ -1,0 +1,160 @@
+//! The audit trail of a request.
+//!
+//! Invariant: a change is begun only when its intent is in the log, and personal data leaves only when that is
+//! spooled. Neither bodies nor headers are recorded.
+
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use holdline_model::access::{AuditEvent, AuditKind};
+
+use super::Caller;
+use super::rights::AuditRule;
+use crate::metered::RequestSource;
+use crate::problem::kind::NotAvailable;
+use crate::token::PREFIX;
+use crate::{ClusterApi, Problem};
+
+/// What is known of a request before it is answered.
+pub(super) fn event(
+    api: &dyn ClusterApi,
+    request: &Request,
+    caller: Option<&Caller>,
+) -> AuditEvent {
+    let source = request.extensions().get::<RequestSource>();
+    let uri = request.uri();
+    let target = if caller.is_some() { redacted(uri) } else { uri.path().to_owned() };
+    AuditEvent {
+        at: api.now(),
+        request: getrandom::u64().unwrap_or_else(|_| api.now().0),
+        actor: caller.map(|it| it.name.to_string()).unwrap_or_default(),
+        tenant: caller.and_then(|it| it.tenant.as_deref()).unwrap_or_default().to_owned(),
+        source: source.map(|it| it.0.to_canonical().to_string()).unwrap_or_default(),
+        action: line(&format!("{} {target}", request.method())),
+        count: 1,
+        ..AuditEvent::default()
+    }
+}
+
+/// Records a refusal, and answers with it.
+pub(super) async fn refuse(api: &dyn ClusterApi, event: AuditEvent, problem: Problem) -> Response {
+    let (status, details) = (Some(problem.status), vec![line(&problem.detail)]);
+    let _counted =
+        api.audit(AuditEvent { kind: AuditKind::Refusal, status, details, ..event }).await;
+    problem.into_response()
+}
+
+/// Answers a request that is allowed.
+pub(super) async fn run(
+    api: &dyn ClusterApi,
+    (caller, rule): (Caller, AuditRule),
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let event = event(api, &request, Some(&caller));
+    request.extensions_mut().insert(caller.clone());
+    match rule {
+        AuditRule::Never => next.run(request).await,
+        AuditRule::Read => {
+            let response = next.run(request).await;
+            let is_refused = response.status() == StatusCode::FORBIDDEN;
+            let kind = if is_refused { AuditKind::Refusal } else { AuditKind::Read };
+            let status = Some(response.status().as_u16());
+            match api.audit(AuditEvent { kind, status, ..event }).await {
+                Err(error) if !is_refused => unrecorded("shown", &error),
+                Ok(()) | Err(_) => response,
+            }
+        }
+        AuditRule::Change | AuditRule::Urgent => {
+            if let Err(error) = api.audit(event.clone()).await {
+                return unrecorded("changed", &error);
+            }
+            let committed =
+                if rule == AuditRule::Change { api.commit_audit().await } else { Ok(()) };
+            let response = match committed {
+                Ok(()) => next.run(request).await,
+                Err(error) => unrecorded("changed", &error),
+            };
+            let status = Some(response.status().as_u16());
+            let details = bounded(&caller.take_difference());
+            // It has happened, and its intent tells of it.
+            let _counted = api.audit(AuditEvent { at: api.now(), status, details, ..event }).await;
+            response
+        }
+    }
+}
+
+fn unrecorded(done: &str, cause: &dyn std::fmt::Display) -> Response {
+    NotAvailable::problem(
+        format!("nothing was {done}, because the audit log cannot be written: {cause}"),
+        "look at GET /v1/cluster/health for the members that are down; bring back a majority",
+    )
+    .into_response()
+}
+
+/// No parameter is a secret, but a client may think so.
+fn redacted(uri: &Uri) -> String {
+    let Some(query) = uri.query().filter(|query| !query.is_empty()) else {
+        return uri.path().to_owned();
+    };
+    let is_secret = |key: &str| SECRETS.iter().any(|word| key.to_lowercase().contains(word));
+    let pairs = query.split('&').map(|pair| match pair.split_once('=') {
+        Some((key, _)) if is_secret(key) => format!("{key}=..."),
+        Some(_) | None => pair.to_owned(),
+    });
+    format!("{}?{}", uri.path(), pairs.collect::<Vec<_>>().join("&"))
+}
+
+/// One bounded line, without what steers a terminal and without tokens.
+fn line(text: &str) -> String {
+    let mut parts = text[..text.floor_char_boundary(LINE_BYTES)].split(PREFIX);
+    let mut line = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|it: char| it.is_ascii_hexdigit());
+        // A few digits are part of a name.
+        line.extend(if part.len() - rest.len() < 16 {
+            [PREFIX, "", part]
+        } else {
+            [PREFIX, "...", rest]
+        });
+    }
+    line.replace(char::is_control, " ")
+}
+
+/// As many lines as an event has room for, and how many more there are.
+fn bounded(lines: &[String]) -> Vec<String> {
+    let mut bytes = 2 * LINE_BYTES;
+    let fitting = lines.iter().map(|text| line(text)).take_while(|line| {
+        bytes += line.len() + 1;
+        bytes as u64 <= AuditEvent::MAX_BYTES
+    });
+    let mut kept: Vec<_> = fitting.collect();
+    if kept.len() < lines.len() {
+        kept.push(format!("and {} more", lines.len() - kept.len()));
+    }
+    kept
+}
+
+const LINE_BYTES: usize = 1024;
+const SECRETS: [&str; 5] = ["token", "password", "secret", "auth", "ha1"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_event_is_one_that_apply_takes() {
+        let (name, long) = ("n".repeat(64), "€\u{1b}hlt_".repeat(999));
+        let event = AuditEvent {
+            actor: name.clone(),
+            tenant: name.clone(),
+            source: name,
+            action: line(&long),
+            details: bounded(&[vec![long; 9], vec![String::new(); 20_000]].concat()),
+            ..AuditEvent::default()
+        };
+        assert!(event.bytes() <= AuditEvent::MAX_BYTES && !event.action.contains('\u{1b}'));
+        assert!(event.details.last().unwrap().ends_with(" more"));
+    }
+}

@@ -1,0 +1,147 @@
+//! Role-based access control: the one table that says who may ask what, and which trace it leaves.
+//!
+//! Invariant: an endpoint that is not in it needs an admin of all tenants, and is audited.
+
+use axum::http::Method;
+use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Viewer};
+
+use super::Caller;
+use crate::Problem;
+use crate::problem::kind::RoleNeeded;
+use AuditRule::{Change, Never, Read, Urgent};
+use TenantScope::{AllTenants, OwnTenant};
+
+/// What an endpoint asks of its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Right {
+    /// One of these.
+    pub(crate) roles: &'static [AccessRole],
+    pub(crate) scope: TenantScope,
+    pub(crate) audit: AuditRule,
+}
+
+/// Whether a token of one tenant will do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TenantScope {
+    /// It will not.
+    AllTenants,
+    /// It will: the handler keeps it to what [`Caller::sees`].
+    OwnTenant,
+}
+
+/// What the audit log gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AuditRule {
+    /// Nothing: it changes nothing and shows no personal data.
+    Never,
+    /// An entry, spooled before the answer leaves.
+    Read,
+    /// The intent, committed before anything is done; then the result.
+    Change,
+    /// The same, but the intent is only spooled: it is needed when nothing can be committed.
+    Urgent,
+}
+
+impl Right {
+    /// `path`: as the document has it.
+    pub(crate) fn of(method: &Method, path: &str) -> Self {
+        let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+        let found = RIGHTS.iter().find(|(methods, known, ..)| {
+            *known == path && methods.split(' ').any(|known| known == method)
+        });
+        match found {
+            Some(&(_, _, roles, scope, audit)) => Self { roles, scope, audit },
+            None if method == "GET" => Self { roles: ADMIN, scope: AllTenants, audit: Read },
+            None => Self { roles: ADMIN, scope: AllTenants, audit: Change },
+        }
+    }
+
+    /// 403 with the role that is lacking.
+    pub(super) fn check(self, caller: &Caller) -> Result<(), Problem> {
+        let is_in_scope = caller.tenant.is_none() || self.scope == OwnTenant;
+        if is_in_scope && self.roles.contains(&caller.role) {
+            return Ok(());
+        }
+        let least = self.roles.first().unwrap_or(&Admin).as_str();
+        Err(RoleNeeded::problem(
+            format!("this needs {self}; {caller}"),
+            format!("ask an admin for such a token: holdline token create NAME --role {least}"),
+        ))
+    }
+}
+
+impl std::fmt::Display for Right {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let roles: Vec<_> = self.roles.iter().map(|role| role.as_str()).collect();
+        let scope = if self.scope == AllTenants { " for all tenants" } else { "" };
+        write!(f, "the role {}{scope}", roles.join(" or "))
+    }
+}
+
+const ANY: &[AccessRole] = &AccessRole::ALL;
+const VIEWER: &[AccessRole] = &[Viewer, Operator, Admin];
+const OPERATOR: &[AccessRole] = &[Operator, Admin];
+const RECORDS: &[AccessRole] = &[Billing, Operator, Admin];
+const BILLING: &[AccessRole] = &[Billing, Admin];
+const ADMIN: &[AccessRole] = &[Admin];
+
+/// Methods and path, and their [`Right`].
+pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] = &[
+    ("GET", "/v1/openapi.json", ANY, OwnTenant, Never),
+    ("GET", "/v1/whoami", ANY, OwnTenant, Never),
+    // The cluster.
+    ("GET", "/metrics", VIEWER, AllTenants, Never),
+    ("GET", "/v1/cluster/health", VIEWER, AllTenants, Never),
+    ("GET", "/v1/nodes", VIEWER, AllTenants, Never),
+    ("GET", "/v1/members", VIEWER, AllTenants, Never),
+    ("GET", "/v1/pops", VIEWER, AllTenants, Never),
+    ("GET", "/v1/slots", VIEWER, AllTenants, Never),
+    ("GET", "/v1/key", VIEWER, AllTenants, Never),
+    ("GET", "/v1/listeners", VIEWER, AllTenants, Never),
+    ("GET", "/v1/certificates", VIEWER, AllTenants, Never),
+    ("POST DELETE", "/v1/nodes/{id}/drain", OPERATOR, AllTenants, Change),
+    ("POST", "/v1/leader/transfer", OPERATOR, AllTenants, Urgent),
+    // Its configuration.
+    ("GET", "/v1/config", VIEWER, AllTenants, Never),
+    ("GET", "/v1/config/versions", VIEWER, AllTenants, Never),
+    ("GET", "/v1/trunks", VIEWER, OwnTenant, Never),
+    ("GET", "/v1/trunks/{name}", VIEWER, OwnTenant, Never),
+    ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, OwnTenant, Change),
+    // It can tell of an old call.
+    ("POST", "/v1/route-tests", OPERATOR, AllTenants, Read),
+    // Protection: buckets, caps and bans name numbers and addresses.
+    ("GET", "/v1/protection", VIEWER, AllTenants, Never),
+    ("GET", "/v1/top/{dimension}", OPERATOR, AllTenants, Read),
+    ("GET", "/v1/bans", OPERATOR, AllTenants, Read),
+    ("POST DELETE", "/v1/bans/{block}", OPERATOR, AllTenants, Urgent),
+    ("GET", "/v1/limits", OPERATOR, AllTenants, Read),
+    ("PUT", "/v1/limits", OPERATOR, AllTenants, Change),
+    ("POST", "/v1/limits/reset", OPERATOR, AllTenants, Change),
+    ("GET", "/v1/caps", OPERATOR, AllTenants, Read),
+    ("PUT DELETE", "/v1/caps/{name}", OPERATOR, AllTenants, Change),
+    // Calls and users.
+    ("GET", "/v1/calls", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/calls/{id}", OPERATOR, OwnTenant, Read),
+    ("DELETE", "/v1/calls/{id}", OPERATOR, OwnTenant, Change),
+    ("GET", "/v1/users", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/users/{id}", OPERATOR, OwnTenant, Read),
+    ("PUT DELETE", "/v1/users/{id}", OPERATOR, OwnTenant, Change),
+    ("GET", "/v1/registrations", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/registrations/{id}", OPERATOR, OwnTenant, Read),
+    ("DELETE", "/v1/registrations/{id}", OPERATOR, OwnTenant, Change),
+    // Call detail records.
+    ("GET", "/v1/cdrs", RECORDS, OwnTenant, Read),
+    ("GET", "/v1/cdrs/export", BILLING, OwnTenant, Read),
+    ("GET", "/v1/cdrs/retention", ANY, AllTenants, Never),
+    ("GET", "/v1/cdrs/sinks/{name}", ANY, AllTenants, Never),
+    // A consumer says every second how far it has read: as changes these would evict all others.
+    ("PUT", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read),
+    ("DELETE", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change),
+    // Access itself.
+    ("GET", "/v1/tokens", ADMIN, OwnTenant, Never),
+    ("POST", "/v1/tokens", ADMIN, OwnTenant, Change),
+    ("DELETE", "/v1/tokens/{name}", ADMIN, OwnTenant, Change),
+    ("POST", "/v1/tokens/{name}/renew", ADMIN, OwnTenant, Change),
+    ("GET", "/v1/audit", ADMIN, OwnTenant, Read),
+    ("GET", "/v1/audit/retention", ADMIN, AllTenants, Never),
+];

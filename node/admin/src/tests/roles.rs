@@ -1,0 +1,208 @@
+//! Roles, tenants and tokens, and what the audit log says of them.
+
+use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Viewer};
+use serde_json::json;
+
+use super::*;
+use crate::auth::rights::{AuditRule, RIGHTS, Right, TenantScope};
+use crate::server::in_clear;
+
+/// `line`: the method, the path, and perhaps a body.
+fn request(line: &str) -> Request<Body> {
+    let mut words = line.splitn(3, ' ');
+    let request = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
+    request.body(Body::from(words.next().unwrap_or_default().to_owned())).unwrap()
+}
+
+async fn send_as(fake: &Arc<Fake>, secret: &str, mut request: Request<Body>) -> Answer {
+    request.headers_mut().insert("authorization", format!("Bearer {secret}").parse().unwrap());
+    send_as_it_is(options(fake), request).await
+}
+
+async fn status(fake: &Arc<Fake>, secret: &str, line: &str) -> u16 {
+    send_as(fake, secret, request(line)).await.status.as_u16()
+}
+
+async fn entries(fake: &Arc<Fake>, query: &str) -> Vec<Value> {
+    get(fake, &format!("/v1/audit?{query}")).await.json()["items"].as_array().unwrap().clone()
+}
+
+#[test]
+fn what_nobody_has_classified_is_closed_and_the_table_names_nothing_that_is_not_there() {
+    let closed =
+        Right { roles: &[Admin], scope: TenantScope::AllTenants, audit: AuditRule::Change };
+    assert_eq!(Right::of(&Method::POST, "/v1/new"), closed);
+    assert_eq!(Right::of(&Method::GET, "/v1/new"), Right { audit: AuditRule::Read, ..closed });
+    let operations = document::operations();
+    for (methods, path, roles, _, audit) in RIGHTS {
+        for method in methods.split(' ') {
+            assert!(operations.iter().any(|it| it.0 == method && it.1 == *path), "{method} {path}");
+        }
+        assert!(*methods == "GET" || *audit != AuditRule::Never, "{methods} {path}");
+        assert!(!roles.contains(&Viewer) || *audit == AuditRule::Never, "{methods} {path}");
+    }
+}
+
+#[tokio::test]
+async fn every_operation_is_for_whom_the_document_says_and_shows_no_other_tenant() {
+    for operation in document::operations().iter().filter(|it| it.1.starts_with("/v1")) {
+        let (fake, access) = (document::populated(false).await, &operation.2["x-access"]);
+        for (role, tenant) in
+            AccessRole::ALL.into_iter().flat_map(|it| [(it, Some("third")), (it, None)])
+        {
+            let name = format!("{}-{}", role.as_str(), tenant.unwrap_or("all"));
+            let secret = fake.access.grant(&name, role, tenant);
+            let answer = send_as(&fake, &secret, document::example(operation, None)).await;
+            let at = format!("{name}: {} {}: {}", operation.0, operation.1, answer.body);
+            let may = access["roles"].as_array().unwrap().contains(&json!(role))
+                && (tenant.is_none() || access["one_tenant"] == true);
+            assert_eq!(answer.body.contains("holdline token create NAME"), !may, "{at}");
+            assert!(may || answer.status == 403, "{at}");
+            if tenant.is_some() && answer.status.is_success() && operation.1 != "/v1/openapi.json" {
+                let others = ["acme", "default", "alice", "carrier", "grafana", "root\",\"tenant"];
+                assert!(!others.iter().any(|word| answer.body.contains(word)), "{at}");
+                assert!(
+                    operation.0 == "GET" || operation.1 == "/v1/tokens",
+                    "it has nothing: {at}"
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn every_change_leaves_its_intent_and_then_its_difference() {
+    let is_change = |it: &&document::Documented| {
+        matches!(Right::of(&it.0, &it.1).audit, AuditRule::Change | AuditRule::Urgent)
+    };
+    let mut silent = Vec::new();
+    for operation in document::operations().iter().filter(is_change) {
+        let fake = document::populated(false).await;
+        let answer = send(options(&fake), document::example(operation, None)).await;
+        let [result, intent] = &entries(&fake, "reverse=true&limit=2").await[..] else { panic!() };
+        assert_eq!((&intent["status"], &intent["request"]), (&Value::Null, &result["request"]));
+        assert_eq!(result["status"], answer.status.as_u16());
+        if result["details"] == json!([]) && operation.2["tags"][0] != "configuration" {
+            silent.push(operation.2["operationId"].clone());
+        }
+    }
+    assert_eq!(
+        silent,
+        ["setAuditRetention", "setCap", "exchangeKey", "undrainNode", "enableTrunk"],
+        "all but what changes nothing"
+    );
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_role_and_is_audited() {
+    let fake = Fake::populated().shared();
+    let secret = fake.access.grant("bill", Billing, Some("acme"));
+    let detail = "this needs the role operator or admin for all tenants; token \"bill\" has the role billing for tenant \"acme\"";
+    assert_eq!(
+        send_as(&fake, &secret, request("POST /v1/nodes/2/drain")).await.problem().detail,
+        detail
+    );
+    assert_eq!(status(&fake, &secret, "GET /v1/cdrs?account=default").await, 403);
+    assert_eq!(status(&fake, "hlt_guess", "GET /v1/users?x=1").await, 401);
+    let own = send_as(&fake, &secret, request("GET /v1/cdrs/export")).await.body;
+    assert!(own.lines().count() == 1 && own.contains("acme"), "{own}");
+    let told: Vec<_> = entries(&fake, "")
+        .await
+        .iter()
+        .map(|it| json!([it["kind"], it["actor"], it["action"]]))
+        .collect();
+    let expected = json!([
+        ["refusal", "bill", "POST /v1/nodes/2/drain"],
+        ["refusal", "bill", "GET /v1/cdrs?account=default"],
+        ["refusal", null, "GET /v1/users"],
+        ["read", "bill", "GET /v1/cdrs/export"],
+    ]);
+    assert_eq!(json!(told), expected);
+}
+
+#[tokio::test]
+async fn a_tenant_s_admin_gives_no_more_than_he_has_and_no_secret_is_audited() {
+    let fake = Fake::populated().shared();
+    let boss = fake.access.grant("boss", Admin, Some("acme"));
+    let other = r#"POST /v1/tokens {"name": "x", "role": "admin", "tenant": "default"}"#;
+    assert_eq!(status(&fake, &boss, other).await, 403);
+    assert_eq!(
+        status(&fake, &boss, r#"POST /v1/tokens {"name": "Root", "role": "admin"}"#).await,
+        400
+    );
+    let made = send_as(&fake, &boss, request(r#"POST /v1/tokens {"name": "x", "role": "admin"}"#))
+        .await
+        .json();
+    assert_eq!(made["tenant"], "acme");
+    let old = made["secret"].as_str().unwrap();
+    let user = r#"PUT /v1/users/alice@example.com?Password=horse {"password": "correct horse!", "replace": true}"#;
+    assert_eq!(status(&fake, old, user).await, 200);
+    assert_eq!(status(&fake, old, &format!("DELETE /v1/tokens/{old}")).await, 404);
+    let new = send_as(&fake, old, request("POST /v1/tokens/x/renew?rotate=true")).await.json();
+    let new = new["secret"].as_str().unwrap();
+    assert_eq!(status(&fake, old, "GET /v1/whoami").await, 401);
+    assert_eq!(status(&fake, new, "GET /v1/whoami").await, 200);
+    let told = get(&fake, "/v1/audit").await.body + &get(&fake, "/v1/tokens").await.body;
+    assert!(
+        told.contains("it has a new password") && told.contains(r#"token.role: none -> \"admin\""#)
+    );
+    assert!(![&old[4..], &new[4..], "horse"].iter().any(|secret| told.contains(secret)), "{told}");
+}
+
+#[tokio::test]
+async fn without_a_majority_an_operator_looks_and_bans_and_changes_nothing_else() {
+    let fake = Fake { no_majority: true, ..Fake::populated() }.shared();
+    let secret = fake.access.grant("ops", Operator, None);
+    for (secret, line, expected) in [
+        (&*secret, "GET /v1/cluster/health", 200),
+        (&secret, "GET /v1/calls?consistency=stale", 200),
+        (&secret, "POST /v1/bans/198.51.100.9", 201),
+        (&secret, "POST /v1/nodes/2/drain", 503),
+        (TOKEN, "POST /v1/key", 503),
+        ("hlt_made_elsewhere", "GET /v1/nodes", 503),
+    ] {
+        assert_eq!(status(&fake, secret, line).await, expected, "{line}");
+    }
+}
+
+#[tokio::test]
+async fn pages_have_each_entry_of_all_chains_once_in_either_order() {
+    use crate::cluster_api::AccessApi as _;
+    use holdline_model::access::{AuditEvent, AuditKind};
+    let fake = Fake::populated().shared();
+    for request in 1..=700 {
+        let (kind, at) = (AuditKind::ALL[(request % 7).min(2) as usize], crate::fake::START);
+        fake.audit(AuditEvent { kind, at, request, actor: "ann".into(), ..AuditEvent::default() })
+            .await
+            .unwrap();
+    }
+    for (reverse, mut cursor) in [(false, json!("0")), (true, json!("9999"))] {
+        let mut seen = Vec::new();
+        while let Some(at) = cursor.as_str() {
+            let page =
+                get(&fake, &format!("/v1/audit?actor=ann&limit=300&reverse={reverse}&cursor={at}"))
+                    .await
+                    .json();
+            seen.extend(
+                page["items"].as_array().unwrap().iter().map(|it| it["seq"].as_u64().unwrap()),
+            );
+            cursor = page["next"].clone();
+        }
+        assert!(seen.into_iter().eq((1..=700).map(|seq| if reverse { 701 - seq } else { seq })));
+    }
+}
+
+#[tokio::test]
+async fn plain_http_of_other_hosts_gets_probes_only() {
+    let fake = Fake::populated().shared();
+    for (peer, line, expected) in [
+        ("10.0.0.2", "GET /v1/nodes", 403),
+        ("10.0.0.2", "GET /readyz", 200),
+        ("10.0.0.1", "GET /v1/nodes", 200),
+        ("::ffff:127.0.0.1", "GET /v1/nodes", 200),
+    ] {
+        let mut request = request(line);
+        request.extensions_mut().insert(in_clear(peer.parse().unwrap(), [10, 0, 0, 1].into()));
+        assert_eq!(send(options(&fake), request).await.status, expected, "{peer}: {line}");
+    }
+}

@@ -1,0 +1,89 @@
+//! `holdline login`, `logout`, `context list` and `context use`.
+
+use std::io;
+
+use serde_json::json;
+
+use super::{WHOAMI, described};
+use crate::CliError;
+use crate::args::access::ContextCommand;
+use crate::args::{ClusterTarget, OutputFormat};
+use crate::client::AdminClient;
+use crate::contexts::{ClusterContext, Contexts};
+use crate::credentials::{CredentialsError, TokenFile};
+use crate::output::Console;
+
+/// What is not given stays as it was in a context of that name, but for the token.
+pub(super) fn login(
+    target: &ClusterTarget,
+    name: &str,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let mut contexts = Contexts::load()?;
+    let before = contexts.context.remove(name).unwrap_or_default();
+    let mut context = ClusterContext { token: None, ..before }.overridden_by(target)?;
+    if context.urls.is_empty() {
+        return Err(CredentialsError::NoUrl.into());
+    }
+    if context.token.is_none() && context.client_cert.is_none() {
+        let typed = match output.asks() {
+            true => rpassword::prompt_password("Token: ")?,
+            false => io::stdin().lines().next().transpose()?.unwrap_or_default(),
+        };
+        context.token = Some(TokenFile(typed.trim().to_owned()));
+    }
+    let who = described(&AdminClient::of(target, context.clone())?.get(WHOAMI, &[])?.read()?);
+    contexts.context.insert(name.to_owned(), context);
+    contexts.current = Some(name.to_owned());
+    let path = contexts.save()?;
+    Ok(output.line(&format!(
+        "logged in as {who}\nthe current context is {name}, kept in {}",
+        path.display()
+    ))?)
+}
+
+pub(super) fn logout(name: Option<&String>, output: &mut Console) -> Result<(), CliError> {
+    let mut contexts = Contexts::load()?;
+    let Some(name) = name.or(contexts.current.as_ref()).cloned() else {
+        return Ok(output.line("there is no current context")?);
+    };
+    contexts.named(&name)?;
+    contexts.context.remove(&name);
+    contexts.current.take_if(|current| *current == name);
+    contexts.save()?;
+    Ok(output
+        .line(&format!("context {name} is forgotten; its token is good until it is revoked"))?)
+}
+
+pub(super) fn context(
+    target: &ClusterTarget,
+    command: &ContextCommand,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let mut contexts = Contexts::load()?;
+    let all = contexts
+        .context
+        .iter()
+        .map(|(name, it)| (contexts.current.as_ref() == Some(name), name, &it.urls));
+    match command {
+        ContextCommand::List if target.output == OutputFormat::Json => {
+            let items = all.map(
+                |(current, name, urls)| json!({"name": name, "current": current, "urls": urls}),
+            );
+            output.line(&json!({"items": items.collect::<Vec<_>>()}).to_string())?;
+        }
+        ContextCommand::List => {
+            let rows = all.map(|(current, name, urls)| {
+                vec![if current { "*" } else { "" }.to_owned(), name.clone(), urls.join(",")]
+            });
+            output.table(&["CURRENT", "NAME", "URLS"], &[], rows.collect())?;
+        }
+        ContextCommand::Use { name } => {
+            contexts.named(name)?;
+            contexts.current = Some(name.clone());
+            contexts.save()?;
+            output.line(&format!("the current context is {name}"))?;
+        }
+    }
+    Ok(())
+}

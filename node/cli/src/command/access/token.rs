@@ -1,0 +1,80 @@
+//! `holdline token create`, `list`, `renew` and `revoke`. A secret alone goes to standard output.
+
+use std::path::Path;
+
+use holdline_admin::view::TokenView;
+use serde_json::json;
+
+use super::described;
+use crate::args::access::TokenCommand;
+use crate::args::{ClusterTarget, OutputFormat};
+use crate::client::{AdminClient, encoded};
+use crate::command::paged;
+use crate::credentials::{self, CredentialsError};
+use crate::output::Console;
+use crate::{CliError, confirmed, human};
+
+pub(super) fn run(
+    target: &ClusterTarget,
+    command: &TokenCommand,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let client = AdminClient::new(target)?;
+    let answer = match command {
+        TokenCommand::List => {
+            let header = ["NAME", "ROLE", "TENANT", "SHOWS", "EXPIRES", "CREATED", "BY"];
+            return paged::print(target, (PATH, &[]), (&header, &[]), |it| vec![row(it)], output);
+        }
+        TokenCommand::Revoke { name } => {
+            confirmed(target, output, &format!("Revoke token {name} for good?"))?;
+            client.delete(&format!("{PATH}/{}", encoded(name)))?;
+            if target.output == OutputFormat::Table {
+                output.line(&format!("token {name} is revoked"))?;
+            }
+            return Ok(());
+        }
+        TokenCommand::Create { name, role, tenant, ttl, certificate } => {
+            let pem = certificate.as_deref().map(first_certificate).transpose()?;
+            let body = json!({"name": name, "role": role, "tenant": tenant, "ttl_s": ttl, "certificate": pem});
+            client.post_body(PATH, &body.to_string())?
+        }
+        TokenCommand::Renew { name, ttl, rotate } => {
+            client.post(&format!("{PATH}/{}/renew?ttl_s={ttl}&rotate={rotate}", encoded(name)))?
+        }
+    };
+    let token: TokenView = answer.read()?;
+    match (target.output, &token.secret) {
+        (OutputFormat::Json, _) => output.line(&answer.body)?,
+        (OutputFormat::Table, None) => output.line(&described(&token.identity))?,
+        (OutputFormat::Table, Some(secret)) => {
+            output.note(&format!("{}; its secret is shown this once", described(&token.identity)));
+            output.line(secret)?;
+        }
+    }
+    Ok(())
+}
+
+/// A key in the same file stays here.
+fn first_certificate(path: &Path) -> Result<String, CredentialsError> {
+    let (text, end) = (credentials::text_of(path)?, "-----END CERTIFICATE-----");
+    let found = text.find("-----BEGIN CERTIFICATE-----").zip(text.find(end));
+    let pem = found.and_then(|(from, to)| text.get(from..to + end.len()));
+    pem.map(str::to_owned)
+        .ok_or_else(|| CredentialsError::file(path, "it holds no certificate in PEM"))
+}
+
+fn row(token: &TokenView) -> Vec<String> {
+    let who = &token.identity;
+    let expires = who.expires_at.as_deref().map_or_else(|| "never".to_owned(), human::time);
+    vec![
+        who.name.clone(),
+        who.role.as_str().to_owned(),
+        who.tenant.clone().unwrap_or_else(|| "(all)".to_owned()),
+        if token.certificate.is_some() { "certificate" } else { "secret" }.to_owned(),
+        if token.expired { format!("{expires} (expired)") } else { expires },
+        human::time(&token.created_at),
+        token.created_by.clone(),
+    ]
+}
+
+const PATH: &str = "/v1/tokens";

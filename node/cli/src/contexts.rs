@@ -1,0 +1,103 @@
+//! Contexts: the clusters that a user is logged in to, in a file that only its owner can read.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use holdline_config::files;
+use serde::{Deserialize, Serialize};
+
+use crate::credentials::{CredentialsError, TokenFile};
+
+/// The file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Contexts {
+    pub(crate) current: Option<String>,
+    pub(crate) context: BTreeMap<String, ClusterContext>,
+}
+
+/// A cluster, and who one is there.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ClusterContext {
+    pub(crate) urls: Vec<String>,
+    pub(crate) token: Option<TokenFile>,
+    /// PEM.
+    pub(crate) ca: Option<String>,
+    pub(crate) client_cert: Option<PathBuf>,
+    pub(crate) client_key: Option<PathBuf>,
+}
+
+impl Contexts {
+    /// None if there is no file.
+    pub(crate) fn load() -> Result<Self, CredentialsError> {
+        let Some(path) = path() else { return Ok(Self::default()) };
+        // With sudo -u the home may be another user's.
+        let Ok(found) = fs::metadata(&path) else { return Ok(Self::default()) };
+        if found.permissions().mode() & 0o077 != 0 {
+            return Err(CredentialsError::OpenToOthers(path));
+        }
+        let text =
+            fs::read_to_string(&path).map_err(|error| CredentialsError::file(&path, error))?;
+        // The whole error would quote a line, which may be a token's.
+        toml::from_str(&text).map_err(|error| CredentialsError::file(&path, error.message()))
+    }
+
+    /// Writes the file; where.
+    pub(crate) fn save(&self) -> Result<PathBuf, CredentialsError> {
+        let path = path().ok_or(CredentialsError::NoHome)?;
+        let write = || {
+            path.parent().map_or(Ok(()), fs::create_dir_all)?;
+            files::replace(&path, &toml::to_string(self).map_err(io::Error::other)?, 0o600)
+        };
+        write().map_err(|error| CredentialsError::file(&path, error))?;
+        Ok(path)
+    }
+
+    pub(crate) fn named(&self, name: &str) -> Result<&ClusterContext, CredentialsError> {
+        self.context.get(name).ok_or_else(|| CredentialsError::UnknownContext(name.to_owned()))
+    }
+
+    /// The context that is meant. A token is shown to no other URL than its own, unless its context is named.
+    pub(crate) fn choose(
+        &self,
+        name: Option<&str>,
+        urls: &[String],
+    ) -> Result<ClusterContext, CredentialsError> {
+        if let Some(name) = name {
+            return self.named(name).cloned();
+        }
+        let current = self.current.as_deref().map(|name| self.named(name)).transpose()?;
+        let others = self.context.values().filter(|_| !urls.is_empty());
+        let mut all = current.into_iter().chain(others);
+        Ok(all.find(|it| urls.iter().all(|url| it.urls.contains(url))).cloned().unwrap_or_default())
+    }
+}
+
+fn path() -> Option<PathBuf> {
+    let set = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let folder = || set("XDG_CONFIG_HOME").or_else(|| Some(set("HOME")?.join(".config")));
+    set("HOLDLINE_CONTEXTS").or_else(|| Some(folder()?.join(Path::new("holdline/contexts.toml"))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_context_is_used_for_its_own_urls_only() {
+        let text = "current = 'b'\ncontext.a.urls = ['a1', 'a2']\ncontext.b.urls = ['b1']";
+        let contexts: Contexts = toml::from_str(text).unwrap();
+        let chosen = |name, urls: &[&str]| {
+            let urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
+            contexts.choose(name, &urls).map(|context| context.urls.concat()).ok()
+        };
+        assert_eq!(chosen(None, &[]).unwrap(), "b1");
+        assert_eq!(chosen(None, &["a2"]).unwrap(), "a1a2");
+        assert_eq!(chosen(None, &["b1", "elsewhere"]).unwrap(), "");
+        assert_eq!(chosen(Some("a"), &["a3"]).unwrap(), "a1a2");
+        assert_eq!(chosen(Some("c"), &[]), None);
+    }
+}

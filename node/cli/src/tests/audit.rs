@@ -1,0 +1,86 @@
+//! Exports of the audit log, and what `audit verify` finds in those that were tampered with.
+
+use std::io::Read as _;
+
+use holdline_model::State as _;
+use holdline_model::access::{AuditEntry, AuditKind};
+
+use super::*;
+
+/// Entries 1 to 4 are changes.
+fn audited() -> (Arc<Fake>, Served) {
+    let fake = Fake::populated().shared();
+    let served = serve_shared(&fake);
+    shown(&served, &["node", "drain", "2"]);
+    shown(&served, &["token", "revoke", "grafana"]);
+    (fake, served)
+}
+
+#[test]
+fn an_entry_that_a_node_lacks_is_found_at_the_start_in_the_middle_and_at_the_end() {
+    for (seq, told) in [(1, "entries 0 and 2"), (3, "entries 2 and 4"), (4, "the newest entries")] {
+        let (fake, served) = audited();
+        assert!(shown(&served, &["audit", "verify"]).contains("4 entries, none altered, no gap"));
+        let key = AuditEntry::key(AuditKind::Change, seq);
+        fake.access.0.lock().unwrap().delete_keyed::<AuditEntry>(&key).unwrap();
+        let (code, error) = holdline(&["audit", "verify", "--url", &served.url]).error();
+        assert!(code == 1 && error.contains(told), "{error}");
+    }
+}
+
+#[test]
+fn no_value_of_an_export_can_be_altered_and_a_noted_hash_shows_a_cut() {
+    let export = shown(&audited().1, &["audit", "export"]);
+    let entries: Vec<serde_json::Value> =
+        export.lines().map(|line| line.parse().unwrap()).collect();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let verifies = |entry: &serde_json::Value, more: &[&str]| {
+        std::fs::write(&file, format!("{}\n{entry}\n", entries[0])).unwrap();
+        holdline(&[&["audit", "verify", "--file", file.path().to_str().unwrap()], more].concat())
+            .result
+            .is_ok()
+    };
+    assert!(verifies(&entries[1], &["--expect", entries[1]["hash"].as_str().unwrap()]));
+    assert!(!verifies(&entries[1], &["--expect", entries[3]["hash"].as_str().unwrap()]));
+    assert!(!verifies(&entries[2], &[]), "a gap");
+    let others = serde_json::json!([
+        9,
+        "read",
+        "2030-01-01T00:00:00.000Z",
+        "é".repeat(8),
+        "0".repeat(16),
+        []
+    ]);
+    for key in entries[1].as_object().unwrap().keys() {
+        for other in others.as_array().unwrap() {
+            let mut altered = entries[1].clone();
+            altered[key] = other.clone();
+            assert!(!verifies(&altered, &[]), "{altered}");
+        }
+    }
+}
+
+#[test]
+fn a_syslog_server_gets_rfc_5424_messages() {
+    let (_, served) = audited();
+    let export = |how: &[&str]| {
+        shown(&served, &[&["audit", "export", "--kind", "change", "--after", "3"], how].concat())
+    };
+    let (line, json) = (export(&["--format", "syslog"]), export(&[]));
+    let rest = format!("Z node-1 holdline - change [meta sequenceId=\"4\"] {json}");
+    assert!(line.starts_with("<109>1 2026-11-23T") && line.ends_with(&rest), "{line}");
+    let (tcp, mut got) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), String::new());
+    export(&["--syslog", &format!("tcp://{}", tcp.local_addr().unwrap())]);
+    tcp.accept().unwrap().0.read_to_string(&mut got).unwrap();
+    assert_eq!(got, format!("{} {}", line.len() - 1, line.trim_end()));
+    let (udp, mut got) = (std::net::UdpSocket::bind("127.0.0.1:0").unwrap(), [0; 2048]);
+    export(&["--syslog", &format!("udp://{}", udp.local_addr().unwrap())]);
+    let length = udp.recv(&mut got).unwrap();
+    assert_eq!(&got[..length], line.trim_end().as_bytes());
+}
+
+#[test]
+fn no_token_leaves_the_host_in_clear() {
+    let (code, error) = holdline(&["whoami", "--url", "http://node.invalid:8060"]).error();
+    assert!(code == 2 && error.contains("write https://"), "{error}");
+}

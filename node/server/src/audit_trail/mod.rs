@@ -1,0 +1,202 @@
+//! The audit trail of a node: events go to its spool, and one task commits them from there, in order.
+//!
+//! So what a node answers without a majority is in the log when the majority is back.
+//!
+//! Invariant: an event leaves the spool only when it is committed.
+
+mod repeats;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use holdline_admin::cluster_api::ClusterApiError;
+use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditLog};
+use holdline_model::{Command, Format, NodeId, Reply};
+use holdline_raft::{RaftHandle, offload};
+use holdline_storage::{AuditSpool, StateError};
+use metrics::{counter, gauge};
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::clock::Clock;
+use crate::node_runner::NodeContext;
+use repeats::AuditRepeats;
+
+/// See the module's page.
+#[derive(Debug)]
+pub(crate) struct AuditTrail {
+    me: NodeId,
+    raft: RaftHandle,
+    clock: Clock,
+    tasks: TaskTracker,
+    /// Locked off the async threads.
+    spool: Mutex<(AuditSpool, AuditRepeats)>,
+    progress: watch::Sender<SpoolProgress>,
+    pushed: Notify,
+}
+
+/// Events since the start.
+#[derive(Clone, Copy, Debug, Default)]
+struct SpoolProgress {
+    spooled: usize,
+    committed: usize,
+}
+
+impl AuditTrail {
+    /// Goes on with what the last run has left in the spool.
+    pub(crate) fn start(
+        context: &NodeContext,
+        raft: &RaftHandle,
+        halt: &CancellationToken,
+    ) -> Result<Arc<Self>, StateError> {
+        let spool = raft.state().audit_spool()?;
+        let progress = SpoolProgress { spooled: spool.waiting().len(), committed: 0 };
+        let trail = Arc::new(Self {
+            me: context.config.node.id,
+            raft: raft.clone(),
+            clock: context.clock.clone(),
+            tasks: context.tasks.clone(),
+            spool: Mutex::new((spool, AuditRepeats::default())),
+            progress: watch::Sender::new(progress),
+            pushed: Notify::new(),
+        });
+        let (this, halt) = (Arc::clone(&trail), halt.clone());
+        context.tasks.spawn(async move {
+            halt.run_until_cancelled(this.run()).await;
+            let _counted = this.on_disk(Self::close_window).await;
+        });
+        Ok(trail)
+    }
+
+    /// Spools an event, or counts it as a repetition.
+    pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
+        let event = AuditEvent { node: Some(self.me), ..event };
+        self.on_disk(move |this| {
+            let (spool, repeats) = &mut *this.lock();
+            repeats.record(event, |event| this.push(spool, event))
+        })
+        .await
+    }
+
+    /// Waits until all that is spooled now is committed. A format without an audit log holds nothing up.
+    pub(crate) async fn committed(&self) -> Result<(), ClusterApiError> {
+        if !self.has_log() {
+            return Ok(());
+        }
+        let mut progress = self.progress.subscribe();
+        let wanted = progress.borrow().spooled;
+        let waited = timeout(COMMIT_WITHIN, progress.wait_for(|it| it.committed >= wanted)).await;
+        waited.map(drop).map_err(|_| ClusterApiError::NoMajority)
+    }
+
+    fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {
+        // Strangers leave room for readers, those for changes, and intents for results.
+        let room = match (event.kind, event.status) {
+            (AuditKind::Refusal, _) => SPOOL_EVENTS / 4,
+            (AuditKind::Read, _) => SPOOL_EVENTS / 4 * 3,
+            (AuditKind::Change, None) => SPOOL_EVENTS / 8 * 7,
+            (AuditKind::Change, Some(_)) => SPOOL_EVENTS,
+        };
+        let dropped = counter!("holdline_audit_dropped_total", "kind" => event.kind.as_str());
+        if spool.waiting().len() >= room {
+            dropped.increment(1);
+            return if self.has_log() { Err(ClusterApiError::Overloaded) } else { Ok(()) };
+        }
+        spool.push(event).inspect_err(|_| dropped.increment(1))?;
+        self.progress.send_modify(|progress| progress.spooled += 1);
+        self.pushed.notify_one();
+        Ok(())
+    }
+
+    fn close_window(&self) -> Result<(), ClusterApiError> {
+        let (spool, repeats) = &mut *self.lock();
+        repeats.close().map(|event| self.push(spool, event)).fold(Ok(()), Result::and)
+    }
+
+    async fn run(self: &Arc<Self>) {
+        let mut window = Instant::now();
+        loop {
+            if window.elapsed() >= repeats::WINDOW {
+                window = Instant::now();
+                let _counted = self.on_disk(Self::close_window).await;
+            }
+            let SpoolProgress { spooled, committed } = *self.progress.borrow();
+            gauge!("holdline_audit_spooled").set((spooled - committed) as f64);
+            match self.commit_next().await {
+                Ok(true) => {}
+                Ok(false) => drop(timeout(LOOK_EVERY, self.pushed.notified()).await),
+                Err(error) => {
+                    tracing::debug!(%error, "audit events stay in the spool");
+                    sleep(RETRY_AFTER).await;
+                }
+            }
+        }
+    }
+
+    /// Whether there was something to commit.
+    async fn commit_next(self: &Arc<Self>) -> Result<bool, ClusterApiError> {
+        if !self.has_log() || !self.raft.knows_time() {
+            return Ok(false);
+        }
+        let Some(events) = self.on_disk(Self::next).await? else { return Ok(false) };
+        let (count, at) = (events.len(), self.clock.for_removal());
+        let command = Command::Access(Box::new(AccessCommand::Audit { node: self.me, events, at }));
+        let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
+        if let Reply::Rejected(rejection) = reply {
+            // Sent again they would hold up all others, and with them every change.
+            tracing::error!(%rejection, count, "audit events are lost");
+        }
+        let popped = self.on_disk(move |this| Ok(this.lock().0.pop(count)?)).await;
+        self.progress.send_modify(|progress| progress.committed += count);
+        popped.map(|()| true)
+    }
+
+    /// The oldest events; on the leader none will do if there is something to purge.
+    fn next(&self) -> Result<Option<Vec<AuditEvent>>, ClusterApiError> {
+        let events: Vec<_> = self.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
+        let is_due =
+            !events.is_empty() || (self.is_purge_due()? && self.raft.leadership().borrow().is_me);
+        Ok(is_due.then_some(events))
+    }
+
+    fn is_purge_due(&self) -> Result<bool, StateError> {
+        let (state, now) = (self.raft.state(), self.clock.for_removal());
+        let AuditLog { chains, retention, .. } = state.keyed(&[])?.unwrap_or_default();
+        let mut is_due = false;
+        for (kind, chain) in AuditKind::ALL.into_iter().zip(chains).filter(|it| it.1.entries > 0) {
+            counter!("holdline_audit_evicted_total", "kind" => kind.as_str())
+                .absolute(chain.evicted);
+            let oldest =
+                state.scan_keyed::<AuditEntry>(&AuditEntry::key(kind, chain.purged + 1), 1)?;
+            is_due |= chain.bytes > retention.max_bytes
+                || oldest.iter().any(|(_, entry)| now.since(entry.event.at) > retention.keep_ms);
+        }
+        Ok(is_due)
+    }
+
+    fn has_log(&self) -> bool {
+        self.raft.state().format() >= Format::ACCESS
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, ClusterApiError> + Send + 'static,
+    ) -> Result<T, ClusterApiError> {
+        let this = Arc::clone(self);
+        offload(&self.tasks, move || work(&this)).await.map_err(|_| ClusterApiError::Stopping)?
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (AuditSpool, AuditRepeats)> {
+        self.spool.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Events in the spool, at most.
+const SPOOL_EVENTS: usize = 16_384;
+
+/// Longer than an election, shorter than a client's patience.
+const COMMIT_WITHIN: Duration = Duration::from_secs(2);
+const RETRY_AFTER: Duration = Duration::from_millis(50);
+const LOOK_EVERY: Duration = Duration::from_secs(1);

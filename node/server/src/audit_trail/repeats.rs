@@ -1,0 +1,116 @@
+//! Rate limiting of the audit log, as syslog's "last message repeated": within a window the first of equal reads
+//! or refusals is written at once, and the others as one entry with their count at its end. PURE.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdline_model::access::{AuditEvent, AuditKind};
+
+/// What was written in this window.
+#[derive(Debug, Default)]
+pub(super) struct AuditRepeats {
+    /// The last repetition of each, with their count.
+    written: BTreeMap<String, Option<AuditEvent>>,
+    /// By token, strangers as one: how many refusals were written, and the last of those beyond.
+    refusals: BTreeMap<String, (usize, Option<AuditEvent>)>,
+}
+
+impl AuditRepeats {
+    /// Has an event written, or counts it.
+    pub(super) fn record<E>(
+        &mut self,
+        mut event: AuditEvent,
+        write: impl FnOnce(AuditEvent) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if event.kind == AuditKind::Change {
+            return write(event);
+        }
+        let key = key(&event);
+        if let Some(repeated) = self.written.get_mut(&key) {
+            count(repeated, event);
+            return Ok(());
+        }
+        if event.kind == AuditKind::Refusal {
+            let (written, beyond) = self.refusals.entry(event.actor.clone()).or_default();
+            if *written == REFUSALS {
+                event.details =
+                    vec!["too many refusals to list: this is the last of them".to_owned()];
+                count(beyond, event);
+                return Ok(());
+            }
+            *written += 1;
+        }
+        write(event)?;
+        if self.written.len() < REMEMBERED {
+            self.written.insert(key, None);
+        }
+        Ok(())
+    }
+
+    /// Ends the window: what was only counted.
+    pub(super) fn close(&mut self) -> impl Iterator<Item = AuditEvent> + use<> {
+        let Self { written, refusals } = std::mem::take(self);
+        written.into_values().chain(refusals.into_values().map(|(_, beyond)| beyond)).flatten()
+    }
+}
+
+fn count(sum: &mut Option<AuditEvent>, event: AuditEvent) {
+    *sum = Some(AuditEvent { count: sum.as_ref().map_or(0, |sum| sum.count) + 1, ..event });
+}
+
+/// The pages of one list are one read.
+fn key(event: &AuditEvent) -> String {
+    let parts = event.action.split(['?', '&']);
+    let asked: Vec<_> =
+        parts.filter(|it| !it.starts_with("cursor=") && !it.starts_with("after=")).collect();
+    format!("{:?}", (&event.actor, &event.source, asked, event.status, &event.details))
+}
+
+pub(super) const WINDOW: Duration = Duration::from_secs(60);
+
+/// Different refusals that are written in a window, for each token and for all strangers together.
+const REFUSALS: usize = 20;
+
+/// Events whose repetitions are known as such; those of others are written each.
+const REMEMBERED: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The counts of what is written at once, and at the window's end.
+    fn counts(kind: AuditKind, asked: &[(&str, String)]) -> (usize, Vec<u64>) {
+        let (mut repeats, mut written) = (AuditRepeats::default(), 0);
+        for (actor, action) in asked.iter().cloned() {
+            let event = AuditEvent { kind, actor: actor.into(), action, ..AuditEvent::default() };
+            let write = |_| {
+                written += 1;
+                Ok::<_, ()>(())
+            };
+            repeats.record(event, write).unwrap();
+        }
+        (written, repeats.close().map(|event| event.count).collect())
+    }
+
+    #[test]
+    fn pages_are_one_read_other_questions_are_not_and_changes_never() {
+        let asked =
+            ["/a", "/a?cursor=1", "/a?cursor=2", "/a?caller=1"].map(|it| ("ann", it.into()));
+        assert_eq!(counts(AuditKind::Read, &asked), (2, vec![2]));
+        assert_eq!(counts(AuditKind::Change, &asked), (4, vec![]));
+    }
+
+    #[test]
+    fn a_flood_of_strangers_is_counted_and_hides_no_token_s_refusal() {
+        let mut asked: Vec<_> = (0..10_000).map(|n| ("", format!("/{n}"))).collect();
+        asked.push(("ann", "/a".into()));
+        assert_eq!(counts(AuditKind::Refusal, &asked), (21, vec![9_980]));
+    }
+
+    #[test]
+    fn what_could_not_be_written_has_no_repetitions() {
+        let mut repeats = AuditRepeats::default();
+        let read = AuditEvent { kind: AuditKind::Read, ..AuditEvent::default() };
+        assert!((0..2).all(|_| repeats.record(read.clone(), |_| Err(())).is_err()));
+    }
+}

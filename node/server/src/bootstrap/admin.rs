@@ -1,0 +1,70 @@
+//! The admin port: its first token, its certificate, its server.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
+use holdline_config::{Config, files};
+use holdline_transport::Tls;
+use tokio_util::sync::CancellationToken;
+
+use super::NodeError;
+use super::tls::CERTIFICATES_EVERY;
+use crate::node_runner::NodeContext;
+use crate::trust::{ClusterKeyring, admin_identity};
+
+/// Listens for administrators.
+pub(super) async fn start(
+    context: &NodeContext,
+    api: Arc<dyn ClusterApi>,
+    keyring: &ClusterKeyring,
+    halt: &CancellationToken,
+) -> Result<(), NodeError> {
+    let (admin, folder) = (&context.config.admin, &context.config.node.data_dir);
+    let token = token::publish(folder, admin.token.as_ref())
+        .map_err(|cause| NodeError::Note { path: folder.join(token::TOKEN_FILE), cause })?;
+    let tls = Tls::told_as("holdline_admin_certificate_expiry_seconds");
+    match &admin.tls {
+        Some(files) => {
+            tls.load(files).map_err(NodeError::AdminTls)?;
+            context.tasks.spawn(tls.clone().follow(
+                files.clone(),
+                CERTIFICATES_EVERY,
+                halt.clone(),
+            ));
+        }
+        None => follow_key(&context.config, keyring, tls.clone()),
+    }
+    let options = AdminOptions {
+        api,
+        metrics: context.metrics.clone(),
+        token,
+        metrics_are_open: admin.token.is_none(),
+        tls,
+        limits: AdminLimits::default(),
+    };
+    AdminServer::start(admin.listen, options, &context.tasks, halt.clone()).await?;
+    Ok(())
+}
+
+/// Makes the certificate from the cluster's key, now and when that is exchanged.
+fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
+    let addresses = [config.admin.listen.ip(), config.cluster.rpc.ip()];
+    let mut names = config.admin.names.clone();
+    names.extend(addresses.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
+    names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
+    let path = config.node.data_dir.join(token::CA_FILE);
+    keyring.tell(move |ring| {
+        let renew = || -> Result<(), Box<dyn Error>> {
+            let (identity, authority) = admin_identity(ring.spoken(), names.clone())?;
+            tls.set(identity)?;
+            if !std::fs::read_to_string(&path).is_ok_and(|written| written == authority) {
+                files::replace(&path, &authority, 0o600)?;
+            }
+            Ok(())
+        };
+        if let Err(error) = renew() {
+            tracing::error!(%error, path = %path.display(), "the admin port's certificate is not renewed");
+        }
+    });
+}
