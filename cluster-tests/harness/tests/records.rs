@@ -46,6 +46,7 @@ fn record(id: CdrId) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: Vec::new(),
         takeovers: 0,
+        decision: None,
     }
 }
 

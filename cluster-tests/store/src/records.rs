@@ -93,6 +93,7 @@ fn record(n: u64, count: u64, now: Millis) -> Cdr {
         hangup_by: HangupBy::Caller,
         owners: vec![owner],
         takeovers: 0,
+        decision: None,
     }
 }
 

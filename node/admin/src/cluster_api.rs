@@ -15,6 +15,7 @@ mod key;
 mod limits;
 mod protection;
 mod query;
+mod routes;
 
 use async_trait::async_trait;
 use holdline_model::limit::LimitConfig;
@@ -40,6 +41,7 @@ pub use key::{KeyApi, KeyError, KeyFacts};
 pub use limits::LimitFacts;
 pub use protection::{BanRequest, ProtectionApi, ProtectionFacts};
 pub use query::{CallFilter, CallQuery, Page};
+pub use routes::RouteApi;
 
 /// The cluster, as one node sees it and can change it.
 ///
@@ -53,6 +55,7 @@ pub trait ClusterApi:
     + ProtectionApi
     + CdrApi
     + ConfigApi
+    + RouteApi
     + BackupApi
     + ConsistencyApi
     + KeyApi

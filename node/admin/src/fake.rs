@@ -6,6 +6,7 @@ mod access;
 mod cdrs;
 mod config;
 mod protection;
+mod routes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -338,6 +339,7 @@ fn trunk(name: &str) -> TrunkFacts {
             standing: if is_well { TrunkStanding::Active } else { TrunkStanding::Greylisted },
             prober: Some(NodeId(2)),
             latency_ms: is_well.then_some(23),
+            quality: None,
             calls: if is_well { 4 } else { 0 },
         }),
         disabled_since: None,
@@ -586,5 +588,6 @@ pub fn cdr(n: u64) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: slot(SlotId(1)).history,
         takeovers: 2,
+        decision: None,
     }
 }

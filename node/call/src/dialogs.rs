@@ -9,12 +9,12 @@
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{CallRecord, CseqShift, Dialog, Hop, NewTarget, Transport, limits};
+use holdline_model::{CallRecord, CseqShift, Dialog, Hop, NewTarget, Target, Transport, limits};
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Uri};
 
 use crate::reach::{PeerReach, TrunkPlaces, is_private};
-use crate::{USERS, messages};
+use crate::{USERS, messages, rewrite};
 use holdline_routing::Names;
 use holdline_routing::dice::{fnv, fnv_from};
 
@@ -66,7 +66,7 @@ pub(crate) fn callee(
     places: Option<TrunkPlaces<'_>>,
 ) -> Option<Dialog> {
     let target = record.targets.get(usize::from(attempt))?;
-    let local = callee_from(record, invite)?;
+    let local = callee_from(record, invite, target)?;
     let mut route_set: Vec<String> =
         answer.record_routes().into_iter().map(str::to_owned).collect();
     route_set.reverse();
@@ -105,31 +105,36 @@ pub(crate) fn new_target(
     changes.then(|| NewTarget { uri: uri.to_owned(), hop })
 }
 
-/// Our From towards the callee: the caller's identity with our tag, unless the caller withholds it from a user
-/// of ours. Once the call is confirmed it is
-/// in the record only; `None` if it is not known at all.
-pub(crate) fn callee_from(record: &CallRecord, invite: Option<&Message>) -> Option<String> {
-    match (&record.answer, invite) {
-        (Some(state), _) => Some(state.callee.local.clone()),
-        (None, Some(invite)) => {
-            let shown = shown(record, invite);
-            let uri = at_ours(record, shown.uri);
-            let shown = Identity { uri: &uri, ..shown };
-            let tag = record.tokens().callee_tag();
-            if record.admission.trunk.as_str() != USERS {
-                return Some(with_tag(&shown, &tag));
-            }
-            // What networks say of a caller in parameters (`cpc`, `isup-oli`) is nothing that a phone may say.
-            let is_phone =
-                Uri::parse(shown.uri).is_ok_and(|uri| uri.param("user") == Some("phone"));
-            let user = if is_phone { ";user=phone" } else { "" };
-            let uri = without_parameters(shown.uri) + user;
-            // A name that is a number would be taken for the number that calls.
-            let raw = if is_number_named(shown.raw) { &[][..] } else { shown.raw };
-            Some(with_tag(&Identity { raw, uri: &uri, ..shown }, &tag))
-        }
-        (None, None) => None,
+/// Our From towards a target, with our tag: what rules have made for it, else the usual one. Once the call is confirmed
+/// that is in the dialog only; `None` if it is not known at all.
+pub(crate) fn callee_from(
+    record: &CallRecord,
+    invite: Option<&Message>,
+    target: &Target,
+) -> Option<String> {
+    let from = match (rewrite::field(target, rewrite::FROM), invite) {
+        (Some(own), _) => own.to_owned(),
+        (None, Some(invite)) => usual_from(record, invite),
+        (None, None) => return record.answer.as_ref().map(|state| state.callee.local.clone()),
+    };
+    Some(from + ";tag=" + &record.tokens().callee_tag())
+}
+
+/// The caller's identity without a tag, unless the caller withholds it from a user of ours.
+pub(crate) fn usual_from(record: &CallRecord, invite: &Message) -> String {
+    let shown = shown(record, invite);
+    let uri = at_ours(record, shown.uri);
+    let shown = Identity { uri: &uri, ..shown };
+    if record.admission.trunk.as_str() != USERS {
+        return name_addr(&shown);
     }
+    // What networks say of a caller in parameters (`cpc`, `isup-oli`) is nothing that a phone may say.
+    let is_phone = Uri::parse(shown.uri).is_ok_and(|uri| uri.param("user") == Some("phone"));
+    let user = if is_phone { ";user=phone" } else { "" };
+    let uri = without_parameters(shown.uri) + user;
+    // A name that is a number would be taken for the number that calls.
+    let raw = if is_number_named(shown.raw) { &[][..] } else { shown.raw };
+    name_addr(&Identity { raw, uri: &uri, ..shown })
 }
 
 /// A URI at the address of ours that the callee knows, if it names an address: the callee is to know who calls, not
@@ -173,7 +178,7 @@ pub(crate) fn is_anonymous(identity: &str) -> bool {
 const ANONYMOUS: &str = "\"Anonymous\" <sip:anonymous@anonymous.invalid>";
 
 /// Whether the display name of an identity is a number, however it is written.
-fn is_number_named(identity: &[u8]) -> bool {
+pub(crate) fn is_number_named(identity: &[u8]) -> bool {
     let display = Address::parse(identity).map(|address| address.display).unwrap_or_default();
     let name = String::from_utf8_lossy(display);
     name.chars().any(char::is_numeric) && !name.chars().any(char::is_alphabetic)
@@ -181,18 +186,24 @@ fn is_number_named(identity: &[u8]) -> bool {
 
 /// An identity without its parameters, but with our tag.
 fn with_tag(identity: &Identity<'_>, tag: &str) -> String {
+    name_addr(identity) + ";tag=" + tag
+}
+
+/// An identity without its parameters, with room for a tag.
+fn name_addr(identity: &Identity<'_>) -> String {
     // Identities were checked when the message was parsed, so this reads back.
     let display = Address::parse(identity.raw).map(|address| address.display).unwrap_or_default();
-    let uri = identity.uri;
-    if display.is_empty() {
-        return format!("<{uri}>;tag={tag}");
+    let mut text = String::with_capacity(display.len() + identity.uri.len() + TAG_BYTES);
+    match std::str::from_utf8(display) {
+        Ok(name) => text.push_str(name),
+        Err(_) => text.extend(display.iter().map(|byte| char::from(*byte))),
     }
-    let display = match std::str::from_utf8(display) {
-        Ok(text) => text.to_owned(),
-        Err(_) => display.iter().map(|byte| char::from(*byte)).collect(),
-    };
-    format!("{display} <{uri}>;tag={tag}")
+    text.extend([if display.is_empty() { "<" } else { " <" }, identity.uri, ">"]);
+    text
 }
+
+/// What brackets and a tag of ours take, about.
+const TAG_BYTES: usize = 64;
 
 /// The tag in a stored identity.
 pub(crate) fn tag_of(identity: &str) -> Option<&str> {

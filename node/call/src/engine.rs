@@ -33,8 +33,8 @@ use crate::registrar::{Directory, Registrar, RegistrarOptions};
 use crate::room::CallRoom;
 use crate::{CallOptions, DropReason, Emergency, Event, Input, Output, Refusal, Undecided};
 use holdline_routing::Csprng;
-use holdline_routing::Selector;
 use holdline_routing::{Certificates, Listeners, Names, Routing};
+use holdline_routing::{Selector, Steps};
 
 /// All calls of the slots that this shard of this node owns.
 #[derive(Debug)]
@@ -45,6 +45,8 @@ pub struct CallEngine {
     /// The slots we own, with the epoch in which we do.
     pub(crate) slots: BTreeMap<SlotId, Epoch>,
     pub(crate) selector: Selector,
+    /// What is decided about a new call; kept in a route test only.
+    pub(crate) steps: Steps,
     pub(crate) allowance: Arc<dyn Allowance>,
     /// Requests that wait for tokens.
     pub(crate) held: HeldRequests,
@@ -87,6 +89,7 @@ impl CallEngine {
             registrar: Registrar::none(),
             slots: BTreeMap::new(),
             selector: Selector::new(random.draw()),
+            steps: Steps::default(),
             allowance: Arc::new(Unlimited),
             held: HeldRequests::default(),
             read_barrier: ReadBarrier::default(),

@@ -211,6 +211,10 @@ pub enum Refusal {
     /// It came from a trunk whose calls do not reach the tenant that it is for, or would have a trunk call somebody for
     /// one who may not: 403.
     Transit,
+    /// A barring is for it, or its caller ID may not be shown: 403, or the barring's status.
+    Barred,
+    /// Rules are for it that the cluster's format cannot record: 503.
+    OldFormat,
 }
 
 /// Why something was not acted upon.
@@ -368,6 +372,8 @@ impl Refusal {
             Self::Limited => "limited",
             Self::TrunksDown => "trunks_down",
             Self::Transit => "transit",
+            Self::Barred => "barred",
+            Self::OldFormat => "old_format",
         }
     }
 }

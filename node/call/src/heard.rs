@@ -14,13 +14,16 @@ use holdline_routing::Trust;
 
 impl CallEngine {
     /// The INVITE of a new call. It is kept once for all targets: as the least trusted of them may hear it.
+    /// `translated`: its Request-URI, if number rules have changed that.
     pub(crate) fn clean_invite(
         &self,
         from: &Name,
         targets: &[Target],
+        translated: Option<&str>,
         message: Message,
     ) -> Option<Message> {
-        let is_emergency = self.env.emergency.matches(message.request_uri().unwrap_or_default());
+        let is_emergency =
+            self.env.emergency.matches(translated.or(message.request_uri()).unwrap_or_default());
         cleaned(message, || {
             let heard_by = targets.iter().map(|target| self.env.routing.trust(&target.trunk));
             let to = heard_by.min().unwrap_or_default();
@@ -32,8 +35,9 @@ impl CallEngine {
 
     /// Whether a target that a redirection leads to may get the INVITE as it was kept for those before it.
     pub(crate) fn may_hear_invite(&self, record: &CallRecord, target: &Target) -> bool {
-        let is_told = |target: &Target| self.env.routing.trust(&target.trunk) != Trust::Outside;
-        is_told(target)
+        let is_told =
+            |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Outside;
+        self.env.routing.trust(&target.trunk) != Trust::Outside
             || !record.targets.iter().all(is_told)
             || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
     }
@@ -85,8 +89,11 @@ impl CallEngine {
 
     fn clean_between(&self, call: &Call, from: Side, message: Message) -> Option<Message> {
         let record = call.record();
-        let trust =
-            |side| record.trunk(side).map_or(Trust::Outside, |name| self.env.routing.trust(name));
+        let trust = |side| {
+            record
+                .trunk(side)
+                .map_or(Trust::Outside, |name| self.env.routing.trust_in(record, name))
+        };
         cleaned(message, || {
             let callee = record.answer.as_ref().map(|answer| &answer.callee);
             let is_anonymous = from == Side::Caller

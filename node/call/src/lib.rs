@@ -17,6 +17,7 @@
     clippy::iter_over_hash_type
 )]
 
+mod admission;
 mod allowance;
 mod answers;
 mod await_apply;
@@ -43,8 +44,11 @@ mod redirect;
 mod refused;
 mod registrar;
 mod replaces;
+mod rewrite;
 mod room;
+mod route_test;
 mod session_timer;
+mod terms;
 mod timers;
 mod transfer;
 mod trunk_calls;
@@ -59,8 +63,10 @@ pub use engine::CallEngine;
 pub use event::{Authentication, DropReason, Event, Refusal, Registration, Unconfirmed};
 pub use input::{Input, Undecided};
 pub use load_shedding::NewCall;
+pub use messages::is_editable;
 pub use next_hop::next_hop_name;
 pub use options::{CallOptions, InvalidOptions};
 pub use output::Output;
 pub use registrar::{Directory, NoUsers, RegistrarOptions, USERS, Unreadable};
 pub use room::{CallRoom, RoomOptions};
+pub use route_test::{RouteExplanation, TestedCall};

@@ -2,33 +2,20 @@
 //! section 8.2). What is refused here leaves no state.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
-use holdline_model::limit::{Demand, Operation};
-use holdline_model::{
-    Admit, CallAdditions, CallId, CallToken, Epoch, Hop, Millis, Name, SlotId, Target, TokenKind,
-    mutant,
-};
+use holdline_model::limit::Operation;
+use holdline_model::{CallToken, Epoch, Millis, Name, SlotId, TokenKind};
 use holdline_sip::digest::NonceUse;
 use holdline_sip::message::{Message, Method};
 
 use crate::await_apply::{AwaitingApply, IdentifiedCall};
-use crate::call::{Call, CallFate, ReceivedRequest};
+use crate::call::{CallFate, ReceivedRequest};
 use crate::messages::{self, Refuse};
-use crate::registrar::{
-    ChallengeScope, CheckedRequest, CredentialVerdict, LocatedUri, USERS, print_of,
-};
+use crate::registrar::{ChallengeScope, CheckedRequest, CredentialVerdict, USERS, print_of};
 use crate::room::CallPlacer;
 use crate::session_timer;
 use crate::{Authentication, CallEngine, DropReason, Event, Refusal};
-use holdline_routing::Routing;
-use holdline_routing::dice::mix;
-use holdline_routing::{PeerSecret, Trunk, TrunkChoice, TrunkRequest, is_number, plain, secured};
-
-/// How many numbers are drawn for a new call before it is refused. One is enough but for a chance
-/// of one in 2^64 times the number of calls.
-const NONCE_DRAWS: usize = 8;
+use holdline_routing::{PeerSecret, Routing, Trunk};
 
 /// Whose a new call is.
 #[derive(Debug)]
@@ -198,100 +185,6 @@ impl CallEngine {
         self.place(now, IdentifiedCall { request, slot, caller, named }, is_current);
     }
 
-    /// Finds out where a call goes, and admits it. `is_current`: what this node knows of registrations is
-    /// everything that was committed when the call came.
-    pub(crate) fn place(&mut self, now: Millis, call: IdentifiedCall, is_current: bool) {
-        let IdentifiedCall { request, .. } = &call;
-        let dialled = request.message.request_uri().unwrap_or_default();
-        let targets = if let Some(target) = &call.named.target {
-            Some(self.env.reached_from(request.hop, vec![target.clone()]))
-        } else {
-            match self.locate(now, dialled) {
-                LocatedUri::Foreign => self.by_trunks(now, request, &call.caller),
-                LocatedUri::Targets(_) if !self.reaches_user(&call.caller.trunk, dialled) => {
-                    self.refuse(request, Refuse::Forbidden, Refusal::Transit);
-                    return;
-                }
-                LocatedUri::Targets(targets) => {
-                    let targets = secured(dialled, targets);
-                    if targets.is_empty() {
-                        self.refuse(request, Refuse::NotSecure, Refusal::NotSecure);
-                        return;
-                    }
-                    Some(one_by_one_if_reliable(&request.message, targets))
-                }
-                // A number, dialled at our domain.
-                LocatedUri::Unknown if is_number(dialled) => {
-                    self.by_trunks(now, request, &call.caller)
-                }
-                LocatedUri::Unknown => {
-                    let refusal = (Refuse::NotFound, Refusal::UnknownUser);
-                    self.nobody_there(call, is_current, refusal);
-                    return;
-                }
-                LocatedUri::Absent => {
-                    self.nobody_there(call, is_current, (Refuse::Absent, Refusal::Absent));
-                    return;
-                }
-                LocatedUri::Unreadable => {
-                    self.dropped(DropReason::Unreadable);
-                    return;
-                }
-            }
-        };
-        let IdentifiedCall { request, slot, caller, named } = call;
-        if let Some(mut targets) = targets {
-            for target in &mut targets {
-                target.fields.extend(named.fields.iter().cloned());
-            }
-            let places = CallPlaces { reached: named.number.as_deref(), targets, otherwise: None };
-            self.admit(now, request, (slot, caller), places);
-        }
-    }
-
-    /// The trunks for a call, in order; none if no route leads to the number, for which a call is
-    /// admitted all the same and billed as failed. `None`: it was answered.
-    fn by_trunks(
-        &mut self,
-        now: Millis,
-        request: &ReceivedRequest,
-        caller: &Caller,
-    ) -> Option<Vec<Target>> {
-        let ReceivedRequest { hop, message } = request;
-        let uri = message.request_uri().unwrap_or_default();
-        let ask = TrunkRequest {
-            uri,
-            call_id: message.call_id(),
-            source: hop.peer.ip(),
-            local: hop.local,
-            from: self.env.routing.trunk(&caller.trunk),
-            is_emergency: self.env.emergency.matches(uri),
-        };
-        match self.selector.choose(&self.env.routing, &*self.env.names, &ask) {
-            TrunkChoice::Targets(targets) => Some(self.env.reached_from(*hop, targets)),
-            TrunkChoice::NoRoute => Some(Vec::new()),
-            TrunkChoice::NoTransit => {
-                self.refuse(request, Refuse::Forbidden, Refusal::Transit);
-                None
-            }
-            TrunkChoice::NotSecure => {
-                self.refuse(request, Refuse::NotSecure, Refusal::NotSecure);
-                None
-            }
-            TrunkChoice::AllDown { until } => {
-                let refuse = Refuse::Unavailable(self.try_again_after(now, until));
-                self.refuse(request, refuse, Refusal::TrunksDown);
-                None
-            }
-        }
-    }
-
-    /// Whether calls that come from a trunk, or from users, reach a user of ours.
-    pub(crate) fn reaches_user(&self, from: &Name, uri: &str) -> bool {
-        let tenant = || self.registrar.tenant_of(uri).unwrap_or_default();
-        self.env.routing.trunk(from).is_none_or(|trunk| trunk.reaches(&tenant()))
-    }
-
     /// Whose a new call is: the trunk's that it comes from; else the user's that its From names, if that
     /// is one of our domains' and the password is right.
     ///
@@ -440,124 +333,12 @@ impl CallEngine {
             || self.tombstones() >= self.env.options.max_tombstones.get();
         full.then_some((Refuse::Unavailable(self.env.options.retry_after), Refusal::TooManyCalls))
     }
-
-    fn admit(
-        &mut self,
-        now: Millis,
-        request: ReceivedRequest,
-        (slot, caller): (SlotId, Caller),
-        places: CallPlaces<'_>,
-    ) {
-        let Some(epoch) = self.slots.get(&slot).copied() else {
-            self.dropped(DropReason::NotOwner);
-            return;
-        };
-        let Some(id) = self.new_call_id(slot, epoch) else {
-            let refuse = Refuse::Unavailable(self.env.options.retry_after);
-            self.refuse(&request, refuse, Refusal::TooManyCalls);
-            return;
-        };
-        if let Some(call) = self.admission(now, (id, epoch), request, caller, places) {
-            self.insert(call);
-        }
-    }
-
-    /// A call whose admission is proposed.
-    pub(crate) fn admission(
-        &mut self,
-        now: Millis,
-        (id, epoch): (CallId, Epoch),
-        request: ReceivedRequest,
-        caller: Caller,
-        places: CallPlaces<'_>,
-    ) -> Option<Call> {
-        let ReceivedRequest { hop, message } = request;
-        let CallPlaces { reached, mut targets, otherwise } = places;
-        let Some(message) = self.clean_invite(&caller.trunk, &targets, message) else {
-            self.dropped(DropReason::Unanswerable);
-            return None;
-        };
-        let timer = session_timer::fields(&self.env.options, &message);
-        for target in &mut targets {
-            target.fields.extend(timer.iter().cloned());
-            target.fields.extend(self.asserted(&caller.trunk, target, &message));
-        }
-        let dialled = reached.or(message.request_uri()).unwrap_or_default();
-        let mut admit = Admit {
-            tenant: caller.tenant,
-            trunk: caller.trunk,
-            // One spelling, by which records can be searched and rated.
-            from: plain(message.from().uri).into_owned(),
-            to: plain(dialled).into_owned(),
-            call_id: message.call_id().to_owned(),
-            from_tag: message.from().tag.unwrap_or_default().to_owned(),
-            cseq: message.cseq().number,
-            branch: message.top_via().branch.unwrap_or_default().to_owned(),
-            hop,
-            invite: message.bytes().clone(),
-            targets,
-            answer_by: now + self.env.options.answer_timeout,
-            demand: Demand {
-                pop: self.env.options.pop.clone(),
-                caller: Routing::number(message.from().uri),
-                called: self.called(dialled, hop),
-            },
-            timer: self.env.options.session_timer,
-            advertised: self.env.listeners.advertised(hop.local),
-            additions: CallAdditions::default(),
-        };
-        let directory = &self.registrar.directory;
-        let seal = directory.token_key().map(|key| key.seal(id));
-        admit.additions = CallAdditions { seal, otherwise }.known_in(directory.format());
-        self.avoid_large_datagrams(now, id, epoch, &mut admit, &message);
-        let mut ctx = self.ctx(now);
-        let mut call = Call::admit(&mut ctx, id, epoch, admit, message);
-        if mutant::is("answer-before-commit") {
-            call.say_trying(&mut ctx);
-        }
-        Some(call)
-    }
-
-    /// The number that a call is for, as limits look at it: they know that of an emergency as long as there are not
-    /// too many.
-    fn called(&self, dialled: &str, hop: Hop) -> String {
-        let number = Routing::number(dialled);
-        // As limits read it: however it was written.
-        let is_emergency = self.env.emergency.matches(dialled)
-            || self.env.emergency.matches(&["tel:", number.as_str()].concat());
-        let is_beyond = is_emergency && !self.env.emergency.passes_limits(hop.peer.ip());
-        if is_beyond { format!("beyond {number}") } else { number }
-    }
-
-    /// What Retry-After says when no trunk is usable: until one is, if that is known.
-    fn try_again_after(&self, now: Millis, until: Option<Millis>) -> Duration {
-        until.map_or(self.env.options.retry_after, |until| Duration::from_millis(until.since(now)))
-    }
-
-    /// The epoch goes into the number, so that even owners that were given the same seed do not draw
-    /// each other's numbers: no two of them own the slot in the same epoch.
-    fn new_call_id(&mut self, slot: SlotId, epoch: Epoch) -> Option<CallId> {
-        (0..NONCE_DRAWS)
-            .map(|_| CallId { slot, nonce: self.random.draw() ^ mix(epoch.0) })
-            .find(|id| !self.calls.contains(*id))
-    }
 }
 
 impl From<Option<Caller>> for Identified {
     fn from(caller: Option<Caller>) -> Self {
         caller.map_or(Self::Answered, Self::Caller)
     }
-}
-
-/// Where a new call goes.
-#[derive(Debug)]
-pub(crate) struct CallPlaces<'a> {
-    /// The number that it counts as a call to, if that is not the dialled one.
-    pub(crate) reached: Option<&'a str>,
-    /// The targets, in order.
-    pub(crate) targets: Vec<Target>,
-    /// The redirection that is followed if nobody takes the call there.
-    pub(crate) otherwise: Option<Bytes>,
 }
 
 /// Whether an INVITE is one of ours that comes back for the same number: it would go round until its hops are used up
@@ -568,15 +349,4 @@ fn is_loop(invite: &Message) -> bool {
     let dialled = invite.request_uri().map(Routing::number);
     // Our To is what was dialled.
     is_ours && dialled == Some(Routing::number(invite.to().uri))
-}
-
-/// Reliable provisional answers are not offered to targets that are tried together (RFC 3262): for a
-/// caller that insists on them they are tried one after the other.
-fn one_by_one_if_reliable(invite: &Message, mut targets: Vec<Target>) -> Vec<Target> {
-    if invite.require().iter().any(|option| option.eq_ignore_ascii_case("100rel")) {
-        for target in &mut targets {
-            target.together = false;
-        }
-    }
-    targets
 }

@@ -9,36 +9,50 @@
 //! limits and records know a call by its number. So the call ends, and its INVITE is admitted once more, to the new
 //! number. The caller notices a callee more, as with forks: both calls are one transaction to it.
 //!
+//! No call is decided by two versions of the configuration: if that has changed since its admission, the same number
+//! is another call, too. Number rules and barrings hold for contacts as for what is dialled.
+//!
 //! The first call's tombstone says all that the second is made of, and the second's id follows from the first's:
 //! whoever owns them goes on, and nobody goes on twice.
 //!
 //! Bounded: at most [`limits::MAX_REDIRECTS`] after one another, never to the same place twice, and at most
 //! [`limits::MAX_TARGETS`] targets of a call in all. Redirection by a user's device is not followed.
 
+use std::sync::Arc;
+
 use holdline_model::{
-    Admission, CallId, CallRecord, HangupBy, Hop, Millis, Name, Phase, Target, Transport, limits,
+    Admission, CallId, CallRecord, Format, HangupBy, Hop, Millis, Name, Phase, Target, Transport,
+    limits,
 };
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, Uri};
 
+use crate::admission::{CallNumbers, CallPlaces};
 use crate::call::ReceivedRequest;
 use crate::dialogs::as_request_uri;
 use crate::messages::{Answered, TrustBoundary, may_tell};
-use crate::out_of_dialog::{CallPlaces, Caller};
+use crate::out_of_dialog::Caller;
 use crate::registrar::{LocatedUri, thousandths};
 use crate::replaces::unescaped;
+use crate::rewrite::Rewriter;
 use crate::{CallEngine, DropReason, session_timer};
 use holdline_routing::dice::mix;
-use holdline_routing::{
-    RedirectPolicy, Routing, TrunkChoice, TrunkPolicy, TrunkRequest, Trust, is_number, secured,
-};
+use holdline_routing::{Routing, Rules, TrunkChoice, TrunkRequest, is_number, secured};
 
 /// Where a redirection that is followed leads.
 #[derive(Debug)]
 pub(crate) enum Redirected {
     /// To these places for what was dialled, the preferred one first.
     Places(Vec<Target>),
-    /// To another number, and that to these.
-    Number(String, Vec<Target>),
+    /// To this contact, as another call.
+    Number(String, Box<NextCall>),
+}
+
+/// The call that a redirected one goes on as.
+#[derive(Debug)]
+pub(crate) struct NextCall {
+    /// What it counts as having dialled.
+    uri: String,
+    targets: Vec<Target>,
 }
 
 /// Whether an answer is a redirection that may be followed.
@@ -70,57 +84,85 @@ impl CallEngine {
         }
         let record = record.clone();
         let from = record.targets.get(usize::from(attempt))?;
-        let trunk = self.env.routing.trunk(&from.trunk).map(|trunk| &trunk.policy);
-        let is_followed =
-            |it: &TrunkPolicy| it.redirect == RedirectPolicy::Follow && it.trust != Trust::Outside;
-        if !trunk.is_some_and(is_followed) || from.redirects >= limits::MAX_REDIRECTS {
+        let terms = self.env.routing.terms_in(&record, &from.trunk)?;
+        if !terms.follows_redirects || from.redirects >= limits::MAX_REDIRECTS {
             return None;
         }
-        Some((attempt, self.contacts_of(now, &record, from, message)))
+        let version = record.terms().map_or(0, |terms| terms.decision.version);
+        let is_over = version != self.env.routing.version();
+        Some((attempt, self.contacts_of(now, &record, from, message, is_over)))
     }
 
     /// Where the contacts of a redirection lead: all that are for what was dialled, or the first for something else if
-    /// that comes before them.
+    /// that comes before them. `is_over`: the call takes no more targets, so each contact is another call.
     fn contacts_of(
         &mut self,
         now: Millis,
         record: &CallRecord,
         from: &Target,
         message: &Message,
+        is_over: bool,
     ) -> Redirected {
-        let redirects = from.redirects.saturating_add(1);
-        let invite = Message::parse(record.invite.clone()).ok();
         let mut targets: Vec<Target> = Vec::new();
-        for uri in contacts(message) {
+        let Admission { trunk, tenant, to, .. } = &record.admission;
+        let (Some(caller), Ok(invite)) =
+            (self.caller_now(trunk, tenant), Message::parse(record.invite.clone()))
+        else {
+            return Redirected::Places(targets);
+        };
+        let routing = Arc::clone(&self.env.routing);
+        // A contact is written as its trunk writes numbers; if nothing is known of that, as the caller does.
+        let dialled_by = routing
+            .trunk(&from.trunk)
+            .map(|it| &it.policy.inbound)
+            .filter(|it| !it.callee.is_empty());
+        for contact in contacts(message) {
+            let mut numbers = match self.is_same_number(&contact, record, from) {
+                true => self.screen(now, &caller, &invite, to, Some(Rules::NONE)),
+                false => self.screen(now, &caller, &invite, &contact, dialled_by),
+            };
+            let uri = numbers.screened.uri.take().unwrap_or_else(|| contact.clone());
             let is_same = self.is_same_number(&uri, record, from);
-            let mut found = secured(&uri, self.allowed(now, record, &uri, is_same));
+            let mut found =
+                secured(&uri, self.allowed(now, record, (&caller, &numbers), &uri, is_same));
             if found.is_empty() {
                 self.dropped(DropReason::Redirection);
             }
             for target in &mut found {
-                target.redirects = redirects;
+                target.redirects = from.redirects.saturating_add(1);
                 target.fields = self.reasons(&from.trunk, &target.trunk, &uri, message);
             }
-            if !is_same {
-                if targets.is_empty() && !found.is_empty() {
-                    return Redirected::Number(uri, found);
-                }
-                continue;
+            if is_same {
+                found.retain(|target| {
+                    let is_it = |other: &Target| other.hop == target.hop && other.uri == target.uri;
+                    self.may_hear_invite(record, target)
+                        && !record.targets.iter().chain(&targets).any(is_it)
+                });
             }
-            for target in found.into_iter().filter(|target| self.may_hear_invite(record, target)) {
-                let is_same = |other: &Target| other.hop == target.hop && other.uri == target.uri;
-                if !record.targets.iter().chain(&targets).any(is_same) {
-                    let mut fields = target.fields.clone();
-                    if let Some(invite) = &invite {
-                        fields.extend(session_timer::fields(&self.env.options, invite));
-                        fields.extend(self.asserted(&record.admission.trunk, &target, invite));
-                    }
-                    targets.push(Target { fields, together: false, ..target });
-                }
+            if is_same && !is_over {
+                let route =
+                    routing.route(to, &caller.origin(now, &self.env.options.pop, &numbers.caller));
+                let rewriter = Rewriter { routing: &routing, route, record, invite: &invite };
+                targets
+                    .extend(found.into_iter().filter_map(|target| self.further(rewriter, target)));
+            } else if targets.is_empty() && !found.is_empty() {
+                let uri = if is_same { to.clone() } else { uri };
+                return Redirected::Number(contact, Box::new(NextCall { uri, targets: found }));
             }
         }
         targets.truncate(limits::MAX_TARGETS.saturating_sub(record.targets.len()));
         Redirected::Places(targets)
+    }
+
+    /// A further target of a call, with the header fields that an admission gives its own.
+    fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
+        let Rewriter { record, invite, .. } = rewriter;
+        target.together = false;
+        target.fields.extend(session_timer::fields(&self.env.options, invite));
+        target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
+        let rewritten = rewriter.target(target.clone(), &mut self.steps)?;
+        (rewritten == target || self.registrar.directory.format() >= Format::CALL_TERMS)
+            .then_some(rewritten)
     }
 
     /// Whether a contact is for what the caller has dialled; or, at another trunk, for what this one was asked for, which
@@ -159,14 +201,29 @@ impl CallEngine {
         &mut self,
         now: Millis,
         record: &CallRecord,
+        (caller, numbers): (&Caller, &CallNumbers),
         uri: &str,
         is_same: bool,
     ) -> Vec<Target> {
+        if numbers.screened.refusal.is_some() {
+            return Vec::new();
+        }
         let hop = record.admission.hop;
         let from = &record.admission.trunk;
+        let ask = TrunkRequest {
+            uri,
+            call_id: &record.admission.call_id,
+            source: hop.peer.ip(),
+            local: hop.local,
+            from: self.env.routing.trunk(from),
+            is_emergency: numbers.screened.is_emergency,
+            origin: caller.origin(now, &self.env.options.pop, &numbers.caller),
+        };
         let named = self.trunk_of(hop, uri, from);
         if let Some(target) = named.clone().filter(|_| is_same) {
-            return self.env.reached_from(hop, vec![target]);
+            let ask = TrunkRequest { uri: &record.admission.to, ..ask };
+            let target = self.env.routing.redirected_to(target, &ask);
+            return self.env.reached_from(hop, target.into_iter().collect());
         }
         match self.locate(now, uri) {
             LocatedUri::Targets(targets) if self.reaches_user(from, uri) => return targets,
@@ -181,14 +238,6 @@ impl CallEngine {
                 return Vec::new();
             }
         }
-        let ask = TrunkRequest {
-            uri,
-            call_id: &record.admission.call_id,
-            source: hop.peer.ip(),
-            local: hop.local,
-            from: self.env.routing.trunk(from),
-            is_emergency: self.env.emergency.matches(uri),
-        };
         match self.selector.choose(&self.env.routing, &*self.env.names, &ask) {
             TrunkChoice::Targets(mut targets) => {
                 // The one that the contact names comes first, if the routes lead there at all.
@@ -197,6 +246,7 @@ impl CallEngine {
                 self.env.reached_from(hop, targets)
             }
             TrunkChoice::NoRoute
+            | TrunkChoice::Refused(_)
             | TrunkChoice::NoTransit
             | TrunkChoice::NotSecure
             | TrunkChoice::AllDown { .. } => Vec::new(),
@@ -215,27 +265,30 @@ impl CallEngine {
             return;
         };
         let from = record.targets.get(usize::from(record.attempt));
-        let found = from.map(|from| self.contacts_of(now, &record, from, &redirection));
-        let (uri, targets) = match found {
-            Some(Redirected::Number(uri, targets)) => (uri, targets),
+        let found = from.map(|from| self.contacts_of(now, &record, from, &redirection, true));
+        let (contact, NextCall { uri, targets }) = match found {
+            Some(Redirected::Number(contact, next)) => (contact, *next),
             // The routes have changed since: it fails as a call that none leads to.
             Some(Redirected::Places(_)) | None => {
-                (contacts(&redirection).into_iter().next().unwrap_or_default(), Vec::new())
+                let uri = contacts(&redirection).into_iter().next().unwrap_or_default();
+                (uri.clone(), NextCall { uri, targets: Vec::new() })
             }
         };
         let Some(message) = invite_to(&uri, &invite) else {
             self.dropped(DropReason::BadRecord);
             return;
         };
-        let otherwise = without(&redirection, &uri).filter(|rest| {
-            let found = from.map(|from| self.contacts_of(now, &record, from, rest));
+        let otherwise = without(&redirection, &contact).filter(|rest| {
+            let found = from.map(|from| self.contacts_of(now, &record, from, rest, true));
             !matches!(found, Some(Redirected::Places(targets)) if targets.is_empty())
         });
         let admission = &record.admission;
         let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
+        let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller);
+        let numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
         let request = ReceivedRequest { hop, message };
         let otherwise = otherwise.map(|rest| rest.bytes().clone());
-        let places = CallPlaces { reached: None, targets, otherwise };
+        let places = CallPlaces { reached: None, targets, otherwise, numbers };
         if let Some(call) = self.admission(now, (id, epoch), request, caller, places) {
             self.insert(call.going_on());
         }

@@ -167,7 +167,10 @@ fn bytes_of(record: &CallRecord) -> usize {
         changes + reliable
     });
     let otherwise = record.admission.additions.otherwise.as_ref().map_or(0, |left| left.len());
-    CALL_BYTES + COPIES * (record.invite.len() + early + answer + end + session + otherwise)
+    let fields: usize = record.targets.iter().flat_map(|it| &it.fields).map(String::len).sum();
+    CALL_BYTES
+        + fields
+        + COPIES * (record.invite.len() + early + answer + end + session + otherwise)
 }
 
 /// What a call takes besides its messages, about.

@@ -3,6 +3,7 @@
 pub(super) mod access;
 mod cdr;
 mod config;
+mod route;
 mod user;
 
 use std::net::SocketAddr;
@@ -484,13 +485,7 @@ pub(super) enum TrunkCommand {
 #[derive(Debug, Subcommand)]
 pub(super) enum RouteCommand {
     /// Say where a call would go, and why; none is placed
-    Test {
-        /// The number that is dialled, or a SIP URI
-        to: String,
-        /// The trunk that it comes from; without it, it is a user's
-        #[arg(long, value_name = "NAME")]
-        trunk: Option<String>,
-    },
+    Test(Box<route::RouteTestArgs>),
     #[command(flatten)]
     Change(ThingCommand),
 }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 use std::path::Path;
 
-use holdline_routing::TrunkGroup;
+use holdline_routing::{Route, TrunkGroup};
 use holdline_sip::transaction::TimerConfig;
 
 use super::secret::restore_secrets;
-use super::{ConfigError, RouteConfig, SharedConfig, TrunkConfig};
+use super::{ConfigError, SharedConfig, TrunkConfig};
 
 /// A new text, checked and held against what is in force.
 #[derive(Clone, Debug)]
@@ -48,7 +48,7 @@ impl SharedConfig {
     pub fn changes(&self, new: &Self) -> Vec<String> {
         let trunk = |trunk: &TrunkConfig| format!("at {}, tenant {}", trunk.address, trunk.tenant);
         let members = |group: &TrunkGroup| names(group.members.iter().map(|member| &member.trunk));
-        let target = |route: &RouteConfig| match &route.group {
+        let target = |route: &Route| match &route.group {
             Some(group) => format!("to group {group}"),
             None => format!("to {}", names(&route.trunks)),
         };
@@ -57,7 +57,7 @@ impl SharedConfig {
         compare((&self.trunks, &new.trunks), name, trunk, changed_trunk, &mut found);
         let name = |group: &TrunkGroup| format!("trunk group \"{}\"", group.name);
         compare((&self.groups, &new.groups), name, members, changed_group, &mut found);
-        let name = |route: &RouteConfig| match route.prefix.as_str() {
+        let name = |route: &Route| match route.prefix.as_str() {
             "" => "numbers without a route of their own".to_owned(),
             prefix => format!("numbers with {prefix}"),
         };
@@ -138,8 +138,8 @@ fn changed_group(old: &TrunkGroup, new: &TrunkGroup) -> Vec<String> {
     told.into_iter().flatten().collect()
 }
 
-fn changed_route(old: &RouteConfig, new: &RouteConfig) -> Vec<String> {
-    let target = |route: &RouteConfig| names(route.trunks.iter().chain(&route.group));
+fn changed_route(old: &Route, new: &Route) -> Vec<String> {
+    let target = |route: &Route| names(route.trunks.iter().chain(&route.group));
     let told = [
         turned("to", target(old), target(new)),
         turned("strip", old.strip, new.strip),

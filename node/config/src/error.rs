@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use holdline_call::InvalidOptions;
 use holdline_model::{NodeId, Transport};
 use holdline_raft::OptionsError;
-use holdline_routing::{Cidr, InvalidCidr, RoutingError};
+use holdline_routing::{Cidr, InvalidCidr, RoutingError, RuleError};
 use holdline_sip::transaction::TimerConfigError;
 
 /// A configuration was refused.
@@ -387,6 +387,9 @@ pub enum ConfigFault {
     /// Trunks and routes contradict each other.
     #[error(transparent)]
     Routing(#[from] RoutingError),
+    /// A rule or a condition is refused.
+    #[error(transparent)]
+    Rule(#[from] RuleError),
     /// Times of calls contradict each other.
     #[error(transparent)]
     CallOptions(#[from] InvalidOptions),
@@ -500,6 +503,7 @@ impl ConfigFault {
                 "use digits with an optional + in front, or \"\" for every number".to_owned()
             }
             Self::NotASource(_) => "write 192.0.2.7 or 192.0.2.0/24".to_owned(),
+            Self::Rule(error) => error.next_step(),
             Self::Routing(_) => "correct one of the two".to_owned(),
             Self::CallOptions(_) | Self::SipTimers(_) | Self::RaftTuning(_) => {
                 "change one of them, or leave both out for the defaults".to_owned()

@@ -83,7 +83,7 @@ fn with_passwords(text: &str, path: &Path) -> Result<String, ConfigError> {
 }
 
 /// The sections that are every node's.
-const SHARED: [&str; 5] = ["trunk", "trunk_group", "route", "probe", "breaker"];
+const SHARED: [&str; 6] = ["trunk", "trunk_group", "route", "barring", "probe", "breaker"];
 
 #[cfg(test)]
 mod tests {

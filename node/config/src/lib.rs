@@ -11,9 +11,11 @@
 //! contradicts another is refused at start with both values named, never corrected in silence.
 
 mod admin;
+mod barring;
 mod changes;
 mod cluster;
 mod cluster_key;
+mod conditions;
 mod dns;
 mod edit;
 mod error;
@@ -30,6 +32,7 @@ mod node;
 mod protection;
 mod registrar;
 mod route;
+mod rules;
 mod secret;
 mod shared;
 mod sip;
@@ -53,7 +56,6 @@ pub use import::{is_of_node, shared_part};
 pub use log::{LogConfig, LogFormat};
 pub use node::NodeConfig;
 pub use protection::ProtectionConfig;
-pub use route::RouteConfig;
 pub use secret::{UNCHANGED, hide_secrets, read_secret, restore_secrets};
 pub use shared::SharedConfig;
 pub use sip::SipConfig;
@@ -155,7 +157,7 @@ impl Config {
 fn routing(
     trunks: &[TrunkConfig],
     groups: &[TrunkGroup],
-    routes: &[RouteConfig],
+    routes: &[Route],
 ) -> Result<Routing, RoutingError> {
     let trunks = trunks.iter().zip(0_u32..).map(|(trunk, index)| {
         let mut sources = trunk.sources.clone().unwrap_or_default();
@@ -165,11 +167,7 @@ fn routing(
         let TrunkConfig { name, tenant, address, transport, proxy, policy, .. } = trunk.clone();
         Trunk { name, tenant, address, transport, proxy, sources, policy }
     });
-    let routes = routes.iter().map(|route| {
-        let RouteConfig { prefix, trunks, group, strip, emergency } = route.clone();
-        Route { prefix, trunks, group, strip, emergency }
-    });
-    Routing::with_groups(trunks.collect(), groups.to_vec(), routes.collect())
+    Routing::with_groups(trunks.collect(), groups.to_vec(), routes.to_vec())
 }
 
 /// The source of a trunk that sends no calls. An empty list would mean the trunk's own address, so

@@ -10,6 +10,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::admin::RawAdmin;
+use super::barring::RawBarring;
 use super::cluster::RawCluster;
 use super::dns::RawDns;
 use super::error::{ConfigError, ConfigFault};
@@ -46,6 +47,8 @@ struct RawConfig {
     breaker: RawBreaker,
     #[serde(default)]
     route: Vec<Spanned<RawRoute>>,
+    #[serde(default)]
+    barring: Vec<Spanned<RawBarring>>,
     #[serde(default)]
     registrar: RawRegistrar,
     #[serde(default)]
@@ -94,8 +97,8 @@ pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config
     let node = node.in_cluster(&mut check, node_span, &cluster);
     let sip_span = raw.sip.span();
     let mut sip = raw.sip.into_inner().build(&mut check, sip_span, node.threads, node.role);
-    let RawConfig { trunk, trunk_group, route, probe, breaker, .. } = raw;
-    let shared = RawShared { trunk, trunk_group, route, probe, breaker };
+    let RawConfig { trunk, trunk_group, route, barring, probe, breaker, .. } = raw;
+    let shared = RawShared { trunk, trunk_group, route, barring, probe, breaker };
     let shared = shared.build(&mut check, &sip.listeners, sip.tls.as_ref(), sip.calls.timers);
     let dns = raw.dns.build(&mut check);
     let registrar = raw.registrar.build(&mut check);

@@ -3,28 +3,15 @@
 use std::collections::BTreeSet;
 
 use holdline_model::{Name, limits};
-use holdline_routing::TrunkGroup;
+use holdline_routing::{Route, RuleError, RuleStage, TrunkGroup};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::TrunkConfig;
+use super::conditions::{RawConditions, RawList};
 use super::error::{ConfigFault, nearest};
 use super::locate::ConfigChecker;
-
-/// Numbers with this prefix go to these trunks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RouteConfig {
-    /// What the dialled number begins with; empty for every number. The longest prefix wins.
-    pub prefix: String,
-    /// Names of trunks, in the order of trying; empty if there is a group.
-    pub trunks: Vec<Name>,
-    /// The trunk group instead.
-    pub group: Option<Name>,
-    /// How many leading characters of the number are removed before it is sent on.
-    pub strip: usize,
-    /// Its calls pass through open breakers.
-    pub emergency: bool,
-}
+use super::rules::RawRules;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,6 +22,16 @@ pub(super) struct RawRoute {
     strip: Option<Spanned<u64>>,
     #[serde(default)]
     emergency: bool,
+    name: Option<Spanned<String>>,
+    priority: Option<u16>,
+    tenants: RawList,
+    from_trunks: RawList,
+    pops: RawList,
+    callers: RawList,
+    times: RawList,
+    time_zone: Option<Spanned<String>>,
+    #[serde(default)]
+    rules: RawRules,
 }
 
 pub(super) fn build_all(
@@ -42,18 +39,42 @@ pub(super) fn build_all(
     raw: Vec<Spanned<RawRoute>>,
     trunks: &[TrunkConfig],
     groups: &[TrunkGroup],
-) -> Vec<RouteConfig> {
-    let mut routes: Vec<RouteConfig> = Vec::with_capacity(raw.len());
-    let mut prefixes = BTreeSet::new();
+) -> Vec<Route> {
+    let mut routes: Vec<Route> = Vec::with_capacity(raw.len());
+    let mut ids = BTreeSet::new();
     for raw in raw {
         let raw = raw.into_inner();
-        if !prefixes.insert(raw.prefix.get_ref().clone()) {
-            let fault = ConfigFault::Duplicate { value: raw.prefix.get_ref().clone() };
-            check.fault("route.prefix", raw.prefix.span(), fault);
+        let (key, span) = raw
+            .name
+            .as_ref()
+            .map_or(("route.prefix", raw.prefix.span()), |it| ("route.name", it.span()));
+        let route = raw.build(check, trunks, groups);
+        if !ids.insert(route.id().to_owned()) {
+            check.fault(key, span, RuleError::SameRoute(route.id().to_owned()).into());
         }
-        routes.push(raw.build(check, trunks, groups));
+        routes.push(route);
     }
+    warn_of_shadowed(check, &routes);
     routes
+}
+
+/// Routes that never get a call.
+fn warn_of_shadowed(check: &mut ConfigChecker<'_>, routes: &[Route]) {
+    let mut sorted: Vec<&Route> = routes.iter().collect();
+    sorted.sort_by_key(|route| (&route.prefix, route.rank()));
+    for same in sorted.chunk_by(|a, b| a.prefix == b.prefix) {
+        for (place, route) in same.iter().enumerate() {
+            if let Some(first) =
+                same.iter().take(place).find(|it| it.when.count() == 0 || it.when == route.when)
+            {
+                check.warn(format!(
+                    "route \"{}\" gets no call: route \"{}\" takes them all first",
+                    route.id(),
+                    first.id()
+                ));
+            }
+        }
+    }
 }
 
 impl RawRoute {
@@ -62,7 +83,7 @@ impl RawRoute {
         check: &mut ConfigChecker<'_>,
         known: &[TrunkConfig],
         groups: &[TrunkGroup],
-    ) -> RouteConfig {
+    ) -> Route {
         if !is_prefix(self.prefix.get_ref()) {
             let fault = ConfigFault::NotAPrefix { found: self.prefix.get_ref().clone() };
             check.fault("route.prefix", self.prefix.span(), fault);
@@ -94,7 +115,16 @@ impl RawRoute {
         let strip = self.strip.map_or(0, |raw| check.range("route.strip", &raw, 0..MAX_STRIP + 1));
         let strip = usize::try_from(strip).unwrap_or_default();
         let (prefix, emergency) = (self.prefix.into_inner(), self.emergency);
-        RouteConfig { prefix, trunks, group, strip, emergency }
+        let name = self
+            .name
+            .inspect(|name| check.name("route.name", name))
+            .map(|name| name.into_inner().into());
+        let Self { tenants, from_trunks, pops, callers, times, time_zone, .. } = self;
+        let when = RawConditions { tenants, from_trunks, pops, callers, times, time_zone };
+        let when = when.build(check, "route", known);
+        let rules = self.rules.build(check, "route.rules", RuleStage::Route);
+        let priority = self.priority.unwrap_or(DEFAULT_PRIORITY);
+        Route { prefix, trunks, group, strip, emergency, name, when, priority, rules }
     }
 }
 
@@ -126,5 +156,6 @@ fn is_prefix(text: &str) -> bool {
         && digits.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '*' | '#' | '_'))
 }
 
+const DEFAULT_PRIORITY: u16 = 1;
 const PREFIX_BYTES: usize = 64;
 const MAX_STRIP: u64 = 64;

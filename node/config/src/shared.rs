@@ -6,19 +6,22 @@
 use std::path::{Path, PathBuf};
 
 use holdline_model::{Cidr, Listener, limits};
-use holdline_routing::{Routing, RoutingError, TrunkAddress, TrunkGroup, TrunkOptions};
+use holdline_routing::{
+    Barring, Route, Routing, RoutingError, TrunkAddress, TrunkGroup, TrunkOptions,
+};
 use holdline_sip::transaction::TimerConfig;
 use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::barring::RawBarring;
 use super::error::{ConfigError, ConfigFault};
 use super::locate::ConfigChecker;
 use super::route::RawRoute;
 use super::trunk::RawTrunk;
 use super::trunk_group::RawTrunkGroup;
 use super::trunk_health::{RawBreaker, RawProbe};
-use super::{RouteConfig, TrunkConfig, route, routing, trunk, trunk_group, trunk_health};
+use super::{TrunkConfig, barring, route, routing, trunk, trunk_group, trunk_health};
 
 /// What all nodes are to have in common.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,8 +30,10 @@ pub struct SharedConfig {
     pub trunks: Vec<TrunkConfig>,
     /// Trunks that serve the same numbers; every trunk named here is in `trunks`.
     pub groups: Vec<TrunkGroup>,
-    /// Where calls go; prefixes are unique and what is named here is in `trunks` or `groups`.
-    pub routes: Vec<RouteConfig>,
+    /// Where calls go; what is named here is in `trunks` or `groups`.
+    pub routes: Vec<Route>,
+    /// Calls that are refused.
+    pub barrings: Vec<Barring>,
     /// How trunks are watched.
     pub trunk_health: TrunkOptions,
 }
@@ -43,6 +48,8 @@ pub(super) struct RawShared {
     pub(super) trunk_group: Vec<Spanned<RawTrunkGroup>>,
     #[serde(default)]
     pub(super) route: Vec<Spanned<RawRoute>>,
+    #[serde(default)]
+    pub(super) barring: Vec<Spanned<RawBarring>>,
     #[serde(default)]
     pub(super) probe: RawProbe,
     #[serde(default)]
@@ -87,7 +94,7 @@ impl SharedConfig {
     /// # Errors
     /// What is wrong with them; never for a configuration that was loaded, which was checked so.
     pub fn routing(&self) -> Result<Routing, RoutingError> {
-        routing(&self.trunks, &self.groups, &self.routes)
+        Ok(routing(&self.trunks, &self.groups, &self.routes)?.with_barrings(self.barrings.clone()))
     }
 
     /// Where the trunks are and call from: sources that are neither limited nor banned.
@@ -156,7 +163,8 @@ impl RawShared {
         let groups = trunk_group::build_all(check, self.trunk_group, &trunks);
         let routes = route::build_all(check, self.route, &trunks, &groups);
         let trunk_health = trunk_health::build(check, self.probe, self.breaker, timers);
-        SharedConfig { trunks, groups, routes, trunk_health }
+        let barrings = barring::build_all(check, self.barring, &trunks);
+        SharedConfig { trunks, groups, routes, barrings, trunk_health }
     }
 }
 

@@ -14,6 +14,7 @@ use super::cluster;
 use super::error::ConfigFault;
 use super::listener;
 use super::locate::ConfigChecker;
+use super::rules::RawRules;
 use super::trunk_policy::{RawAlive, RawCredentials, RawPeer, RawPolicy, RawProof, RawRedirect};
 use super::trunk_tls::{self, TrunkTls};
 
@@ -75,6 +76,10 @@ pub(super) struct RawTrunk {
     trusted: Option<bool>,
     #[serde(default)]
     transit: Vec<Spanned<String>>,
+    #[serde(default)]
+    inbound: RawRules,
+    #[serde(default)]
+    outbound: RawRules,
 }
 
 pub(super) fn build_all(
@@ -148,6 +153,8 @@ impl RawTrunk {
             alive: self.alive,
             trusted: self.trusted,
             transit: self.transit,
+            inbound: self.inbound,
+            outbound: self.outbound,
         };
         let domain = tls.name.clone().unwrap_or_else(|| host(next));
         let policy = raw.build(check, domain, clients);

@@ -3,13 +3,14 @@
 use std::num::NonZeroU16;
 
 use holdline_model::Name;
-use holdline_routing::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
+use holdline_routing::{GroupMember, HashOver, Policy, RuleError, TrunkGroup, WhenDown};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::TrunkConfig;
 use super::error::{ConfigFault, nearest};
 use super::locate::ConfigChecker;
+use super::rules::checked;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -29,6 +30,7 @@ struct RawGroupMember {
     trunk: Spanned<String>,
     weight: Option<Spanned<u64>>,
     priority: Option<Spanned<u64>>,
+    cost: Option<Spanned<f64>>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -41,6 +43,8 @@ enum RawGroupPolicy {
     LeastCalls,
     LowestLatency,
     Hash,
+    LeastCost,
+    BestQuality,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -123,6 +127,8 @@ impl RawTrunkGroup {
             RawGroupPolicy::Weighted => Policy::Weighted,
             RawGroupPolicy::LeastCalls => Policy::LeastCalls,
             RawGroupPolicy::LowestLatency => Policy::LowestLatency,
+            RawGroupPolicy::LeastCost => Policy::LeastCost,
+            RawGroupPolicy::BestQuality => Policy::BestQuality,
             RawGroupPolicy::Hash => Policy::Hash(match over {
                 None | Some(RawHashOver::CallId) => HashOver::CallId,
                 Some(RawHashOver::Source) => HashOver::Source,
@@ -150,8 +156,19 @@ impl RawGroupMember {
             trunk: Name::from(self.trunk.into_inner()),
             weight: weight.unwrap_or(NonZeroU16::MIN),
             priority: u16::try_from(priority).unwrap_or(u16::MAX),
+            cost: self.cost.and_then(|raw| checked(check, "trunk_group.members", raw, millionths)),
         }
     }
+}
+
+fn millionths(cost: f64) -> Result<u64, RuleError> {
+    format!("{:.0}", cost * 1e6).parse().map_err(|_| {
+        RuleError::invalid(
+            &cost.to_string(),
+            "a cost",
+            "write the price of a minute, such as 0.012",
+        )
+    })
 }
 
 const DEFAULT_PRIORITY: u64 = 1;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use holdline_model::Name;
 use holdline_routing::{
-    AliveCheck, PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkProof, TrunkSecret,
-    Trust,
+    AliveCheck, PeerSecret, RedirectPolicy, RuleStage, TrunkCredentials, TrunkPolicy, TrunkProof,
+    TrunkSecret, Trust,
 };
 use holdline_sip::digest::ha1;
 use holdline_transport::ClientCertificates;
@@ -18,6 +18,7 @@ use toml::Spanned;
 
 use super::error::ConfigFault;
 use super::locate::ConfigChecker;
+use super::rules::RawRules;
 
 /// How calls from a trunk prove that they are its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -81,6 +82,8 @@ pub(super) struct RawPolicy {
     pub(super) alive: Option<RawAlive>,
     pub(super) trusted: Option<bool>,
     pub(super) transit: Vec<Spanned<String>>,
+    pub(super) inbound: RawRules,
+    pub(super) outbound: RawRules,
 }
 
 impl RawPolicy {
@@ -116,7 +119,9 @@ impl RawPolicy {
             check.name("trunk.transit", tenant);
         }
         let transit = self.transit.into_iter().map(|tenant| tenant.into_inner().into()).collect();
-        TrunkPolicy { proof, credentials, redirect, alive, trust, transit }
+        let inbound = self.inbound.build(check, "trunk.inbound", RuleStage::Inbound);
+        let outbound = self.outbound.build(check, "trunk.outbound", RuleStage::Outbound);
+        TrunkPolicy { proof, credentials, redirect, alive, trust, transit, inbound, outbound }
     }
 }
 

@@ -16,6 +16,7 @@ mod listeners;
 mod names;
 mod ours;
 mod routing;
+mod rules;
 mod sender;
 mod sips;
 mod trunks;
@@ -25,10 +26,15 @@ pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
 pub use routing::{
-    AliveCheck, Cidr, GroupMember, HashOver, InvalidCidr, PeerSecret, Policy, RedirectPolicy,
-    Route, RouteExplanation, Routing, RoutingError, Selector, TestedCall, Trunk, TrunkAddress,
-    TrunkChoice, TrunkCredentials, TrunkGroup, TrunkPolicy, TrunkProof, TrunkProxy, TrunkRequest,
-    TrunkSecret, Trust, WhenDown, is_number, plain,
+    AliveCheck, Cidr, Destination, GroupMember, HashOver, InboundCall, InvalidCidr, PeerSecret,
+    Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector, Trunk,
+    TrunkAddress, TrunkChoice, TrunkCredentials, TrunkGroup, TrunkPolicy, TrunkProof, TrunkProxy,
+    TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
+};
+pub use rules::{
+    Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,
+    NumberRule, NumberSet, Replacement, RuleError, RuleStage, Rules, Schedule, Steps, TimeWindow,
+    is_dialable, parse_time,
 };
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};

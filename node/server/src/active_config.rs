@@ -35,6 +35,8 @@ pub(crate) struct ActiveConfig {
     pub(crate) version: u64,
     pub(crate) shared: SharedConfig,
     pub(crate) routing: Arc<Routing>,
+    pub(crate) calls: holdline_call::CallOptions,
+    pub(crate) registrar: holdline_call::RegistrarOptions,
     /// By which nodes compare what they are configured with.
     pub(crate) digest: ConfigDigest,
 }
@@ -76,9 +78,10 @@ impl ActiveConfig {
             }
             None => config.shared.clone(),
         };
-        let routing = Arc::new(shared.routing()?);
+        let routing = Arc::new(shared.routing()?.with_version(version));
         let digest = ConfigDigest::of(config, &shared);
-        Ok(Self { version, shared, routing, digest })
+        let (calls, registrar) = (config.sip.calls.clone(), config.registrar.clone());
+        Ok(Self { version, shared, routing, calls, registrar, digest })
     }
 
     /// The trunks that have names.

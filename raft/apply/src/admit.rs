@@ -81,6 +81,10 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     if otherwise.is_some_and(|message| message.len() > limits::MAX_MESSAGE_BYTES) {
         return Some("size of the redirection");
     }
+    let terms = admit.additions.terms.as_ref();
+    if terms.is_some_and(|terms| terms.trunks.len() > limits::MAX_TARGETS + 1) {
+        return Some("number of trunks");
+    }
     let demand = &admit.demand;
     if demand.caller.len() > limits::MAX_LIMIT_TEXT || demand.called.len() > limits::MAX_LIMIT_TEXT
     {

@@ -45,6 +45,7 @@ pub(crate) fn compose(
         hangup_by: ending.by,
         takeovers: takeovers(slot, record.admit_epoch),
         owners,
+        decision: record.terms().map(|terms| terms.decision.clone()),
     }
 }
 

@@ -36,6 +36,8 @@ impl Format {
     pub const ACCESS: Self = Self(6);
     /// A call whose answer the caller never confirmed has no duration.
     pub const UNCONFIRMED_CALLS: Self = Self(6);
+    /// A call keeps what the configuration has decided for it, and its targets replace and remove header fields.
+    pub const CALL_TERMS: Self = Self(6);
     /// A redirected call keeps the contacts that are left.
     pub const CONTACTS_LEFT: Self = Self(6);
 

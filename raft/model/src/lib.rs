@@ -52,6 +52,7 @@ pub use record::{
     OwnerSpan, Phase, RegistrarTotals, Reinvite, ReliableProvisional, Removal, Roster, RosterEntry,
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
+pub use record::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
 pub use seal::{Seal, TokenKey};
 pub use state::State;
 pub use time::Millis;

@@ -25,7 +25,7 @@ pub const MAX_REDIRECTS: u8 = 5;
 pub const MAX_ADVERTISED: usize = 32;
 
 /// Header fields that a target may add to its INVITE, at most.
-pub const MAX_TARGET_FIELDS: usize = 8;
+pub const MAX_TARGET_FIELDS: usize = 128;
 
 /// Largest SIP message that may become part of an entry, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 65_535;

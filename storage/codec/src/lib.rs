@@ -14,7 +14,7 @@ mod prefix;
 mod scratch;
 
 use bincode::config;
-use holdline_model::{CallAdditions, Command, Format};
+use holdline_model::{CallAdditions, Cdr, Command, Format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -73,12 +73,12 @@ pub fn encode_call<T: Serialize>(
     limit: usize,
 ) -> Result<Vec<u8>, CodecError> {
     match additions {
-        CallAdditions { seal: None, otherwise: None } => encode_within(value, limit),
-        CallAdditions { seal: Some(seal), otherwise: None } => {
+        CallAdditions { seal: None, otherwise: None, terms: None } => encode_within(value, limit),
+        CallAdditions { seal: Some(seal), otherwise: None, terms: None } => {
             encode_in(Format::SEALED_CALLS.0, &(value, seal), limit)
         }
-        CallAdditions { seal, otherwise: Some(otherwise) } => {
-            encode_in(Format::CONTACTS_LEFT.0, &(value, seal, otherwise), limit)
+        CallAdditions { seal, otherwise, terms } => {
+            encode_in(Format::CONTACTS_LEFT.0, &(value, seal, otherwise, terms), limit)
         }
     }
 }
@@ -94,14 +94,37 @@ pub fn decode_call<T: DeserializeOwned>(
     match format_of(bytes) {
         Some(Format::SEALED_CALLS) => {
             let (value, seal) = decode_in(Format::SEALED_CALLS.0, bytes, limit)?;
-            Ok((value, CallAdditions { seal: Some(seal), otherwise: None }))
+            Ok((value, CallAdditions { seal: Some(seal), ..CallAdditions::default() }))
         }
         Some(Format::CONTACTS_LEFT) => {
-            let (value, seal, left) = decode_in(Format::CONTACTS_LEFT.0, bytes, limit)?;
-            Ok((value, CallAdditions { seal, otherwise: Some(left) }))
+            let (value, seal, otherwise, terms) = decode_in(Format::CONTACTS_LEFT.0, bytes, limit)?;
+            Ok((value, CallAdditions { seal, otherwise, terms }))
         }
         Some(_) | None => Ok((decode_within(bytes, limit)?, CallAdditions::default())),
     }
+}
+
+/// Encodes a call detail record in the oldest format that can say it.
+///
+/// # Errors
+/// As [`encode`].
+pub fn encode_cdr(cdr: &Cdr) -> Result<Vec<u8>, CodecError> {
+    match &cdr.decision {
+        Some(decision) => encode_as(Format::CALL_TERMS, &(cdr, decision)),
+        None => encode(cdr),
+    }
+}
+
+/// Reads it back.
+///
+/// # Errors
+/// As [`decode`].
+pub fn decode_cdr(bytes: &[u8]) -> Result<Cdr, CodecError> {
+    if format_of(bytes) != Some(Format::CALL_TERMS) {
+        return decode(bytes);
+    }
+    let (cdr, decision) = decode_as(Format::CALL_TERMS, bytes)?;
+    Ok(Cdr { decision: Some(decision), ..cdr })
 }
 
 /// Encodes a record.

@@ -60,6 +60,7 @@ fn cdr(index: u64) -> Cdr {
         hangup_by: HangupBy::Switch,
         owners: Vec::new(),
         takeovers: 0,
+        decision: None,
     }
 }
 

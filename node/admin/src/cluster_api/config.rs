@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_config::ConfigEdit;
-use holdline_model::{ConfigVersion, Millis, Name};
-use holdline_routing::RouteExplanation;
+use holdline_model::{ConfigVersion, Millis};
 
 use super::ClusterApiError;
 
@@ -17,13 +16,6 @@ pub trait ConfigApi: Send + Sync + 'static {
 
     /// Checks a change and says what it does; commits it unless it is a trial. When this returns it is in force here.
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError>;
-
-    /// Where a call to this URI would go, from a trunk or from a user, and why.
-    async fn test_route(
-        &self,
-        uri: String,
-        from: Option<Name>,
-    ) -> Result<RouteExplanation, ClusterApiError>;
 
     /// Commits that a version is not taken back.
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError>;

@@ -1,12 +1,10 @@
 //! The configuration of the fake cluster.
 
-use std::net::SocketAddr;
 use std::path::Path;
 
 use async_trait::async_trait;
 use holdline_config::{ConfigPlan, SharedConfig, hide_secrets};
-use holdline_model::{ConfigVersion, Hop, Name, Rejection, Target, Transport};
-use holdline_routing::RouteExplanation;
+use holdline_model::{ConfigVersion, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
 use crate::cluster_api::{
@@ -56,17 +54,6 @@ impl ConfigApi for Fake {
             configs.push(ConfigVersion { version, text, at, author, comment, confirm_by });
         }
         Ok(ConfigOutcome { version, changes, warnings, confirm_by })
-    }
-
-    async fn test_route(
-        &self,
-        uri: String,
-        _from: Option<Name>,
-    ) -> Result<RouteExplanation, ClusterApiError> {
-        let local = SocketAddr::from(([127, 0, 0, 1], 5060));
-        let hop = Hop { transport: Transport::Udp, local, peer: local };
-        let targets = vec![Target::new("carrier-a".into(), hop, uri)];
-        Ok(RouteExplanation { steps: vec!["it is a user's".to_owned()], targets })
     }
 
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {

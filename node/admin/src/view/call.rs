@@ -54,6 +54,12 @@ pub struct CallDetailView {
     pub epoch: Option<u64>,
     /// Every owner of the call, in order, the present one last.
     pub owners: Vec<OwnerView>,
+    /// The version of the configuration that decided it; absent or 0 if that was a node's own file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_version: Option<u64>,
+    /// The name of its route, or its prefix; absent if it took none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<String>,
     /// The leg of the caller.
     pub caller: LegView,
     /// The leg of the callee.
@@ -165,11 +171,14 @@ impl CallDetailView {
     #[must_use]
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let answer = record.answer.as_deref();
+        let decision = record.terms().map(|terms| &terms.decision);
         Self {
             call: CallView::new(record, slot),
             step: Some(record.step.0),
             epoch: Some(record.epoch.0),
             owners: owners(record, slot),
+            config_version: decision.map(|it| it.version),
+            route: decision.and_then(|it| it.route.as_deref()).map(str::to_owned),
             caller: LegView::caller(record),
             callee: LegView::callee(record),
             targets: targets(record),
@@ -210,6 +219,8 @@ impl From<&Cdr> for CallDetailView {
             },
             step: None,
             epoch: None,
+            config_version: cdr.decision.as_ref().map(|it| it.version),
+            route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             caller: leg(&cdr.caller_call_id),
             callee: leg(&cdr.callee_call_id),

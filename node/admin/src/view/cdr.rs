@@ -52,6 +52,12 @@ pub struct CdrView {
     pub owners: Vec<OwnerView>,
     /// How often it changed owner.
     pub takeovers: u32,
+    /// The version of the configuration that decided it; absent or 0 if that was a node's own file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_version: Option<u64>,
+    /// The name of its route, or its prefix; absent if it took none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub route: Option<String>,
 }
 
 impl From<&Cdr> for CdrView {
@@ -77,6 +83,8 @@ impl From<&Cdr> for CdrView {
             hangup_by: cdr.hangup_by.as_str().to_owned(),
             owners: cdr.owners.iter().map(OwnerView::from).collect(),
             takeovers: cdr.takeovers,
+            config_version: cdr.decision.as_ref().map(|it| it.version),
+            route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
         }
     }
 }

@@ -52,8 +52,9 @@ impl SideWatch {
 impl Call {
     /// How a side is asked, if it is.
     fn asking(&self, ctx: &Ctx<'_>, side: Side) -> Option<AliveSchedule> {
-        let trunk = self.record.trunk(side).and_then(|trunk| ctx.routing.trunk(trunk));
-        let alive = trunk.and_then(|trunk| trunk.policy.alive);
+        let trunk =
+            self.record.trunk(side).and_then(|trunk| ctx.routing.terms_in(&self.record, trunk));
+        let alive = trunk.and_then(|trunk| trunk.alive);
         let expires = session_timer::is_ours(&self.record).then_some(ctx.options.session_expires);
         let refresh_s = expires.map(|expires| expires.as_secs());
         // RFC 4028 section 7.4: when half of it has passed.

@@ -119,7 +119,9 @@ impl Call {
     ) -> Option<CalleeAnswer> {
         let invite = self.set_up.invite.as_deref()?;
         let caller = dialogs::caller(&self.record, invite, attempt, message, ctx.places());
-        let end_by = ctx.options.max_call_duration.map(|limit| ctx.now + limit);
+        let longest =
+            self.record.terms().map_or(ctx.options.max_call_duration, |it| it.max_duration);
+        let end_by = longest.map(|limit| ctx.now + limit);
         let timer = session_timer::to_caller(&self.record, invite, message);
         let session_by = messages::through::session_by(&self.record, ctx.now, timer, message);
         let response = message.bytes().clone();
@@ -197,8 +199,9 @@ impl Call {
     fn may_redirect(&self, ctx: &Ctx<'_>, attempt: u16) -> bool {
         let target = self.record.targets.get(usize::from(attempt));
         !self.has_two_tenants
-            && target
-                .is_none_or(|it| ctx.routing.may_direct(&it.trunk, &self.record.admission.trunk))
+            && target.is_none_or(|it| {
+                ctx.routing.may_direct(&self.record, &it.trunk, &self.record.admission.trunk)
+            })
     }
 
     /// A target with the session timer that it wants; `None` if it was not ours that it refused.
@@ -245,13 +248,14 @@ impl Call {
         }
     }
 
-    /// No route leads to the dialled number.
+    /// No route leads to the dialled number, or a rule refuses the call.
     pub(super) fn fail_without_route(&mut self, ctx: &mut Ctx<'_>) {
-        self.tell_refused(ctx, Refusal::NoRoute);
+        let (cause, reason) = crate::terms::refusal(&self.record);
+        self.tell_refused(ctx, reason);
         let fail = Fail {
             attempt: 0,
             by: HangupBy::Switch,
-            cause: Cause { status: 404, text: "no route to the dialled number".into() },
+            cause,
             disposition: Disposition::Failed,
             response: Bytes::new(),
             late_answer: None,

@@ -234,14 +234,18 @@ impl Call {
         let event = request.header(HeaderName::Event).unwrap_or_default();
         let event = event.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
         INFORMING.iter().any(|known| event.eq_ignore_ascii_case(known.as_bytes()))
-            || self.record.trunk(side).is_some_and(|it| ctx.routing.trust(it) == Trust::Inside)
+            || self
+                .record
+                .trunk(side)
+                .is_some_and(|it| ctx.routing.trust_in(&self.record, it) == Trust::Inside)
     }
 
     /// Whether a side may have the other one call somebody.
     pub(super) fn may_direct(&self, ctx: &Ctx<'_>, side: Side) -> bool {
         let party = |side| self.record.trunk(side);
         let sides = party(side).zip(party(side.other()));
-        !self.has_two_tenants && sides.is_none_or(|(from, to)| ctx.routing.may_direct(from, to))
+        !self.has_two_tenants
+            && sides.is_none_or(|(from, to)| ctx.routing.may_direct(&self.record, from, to))
     }
 
     /// Whether a number is too far above that of the INVITE to be passed on in an early dialog.

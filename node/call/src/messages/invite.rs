@@ -7,6 +7,7 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 use super::{pass, suffix};
 use crate::dialogs;
+use crate::rewrite::{self, FROM, TO};
 use crate::session_timer::TimerRewrite;
 use holdline_routing::{OurContact, OurVia, is_sips};
 
@@ -27,7 +28,9 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
     }
     builder = pass::with_allow(builder, invite);
     for field in &target.fields {
-        if let Some((name, value)) = field.split_once(": ") {
+        if let Some((name, value)) =
+            field.split_once(": ").filter(|(name, _)| ![FROM, TO].contains(name))
+        {
             builder = builder.header_named(name, value);
         }
     }
@@ -38,7 +41,8 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
         SessionTimer::Off => TimerRewrite::Strip,
         SessionTimer::Pass | SessionTimer::Insert => TimerRewrite::Keep,
     };
-    Some(pass::through(builder, invite, kind, timer).body(invite.body()))
+    let is_removed = |name: &str| rewrite::is_removed(target, name);
+    Some(pass::through_except(builder, invite, kind, timer, is_removed).body(invite.body()))
 }
 
 /// CSeq number of the INVITE to a target.
@@ -85,10 +89,11 @@ fn head(
     to: Option<&[u8]>,
     max_forwards: u32,
 ) -> Option<Builder> {
-    let Target { uri, hop, routes, .. } = record.targets.get(usize::from(attempt))?;
+    let target @ Target { uri, hop, routes, .. } = record.targets.get(usize::from(attempt))?;
     let branch = record.tokens().branch(&suffix::invite(attempt));
     let cseq = invite_cseq(attempt);
-    let dialled = format!("<{}>", record.admission.to);
+    let dialled = rewrite::field(target, TO)
+        .map_or_else(|| format!("<{}>", record.admission.to), str::to_owned);
     let mut builder = Builder::request(method, uri)
         .header_display(HeaderName::Via, OurVia(record.seen(*hop), &branch))
         .header_display(HeaderName::MaxForwards, max_forwards);
@@ -97,7 +102,7 @@ fn head(
     }
     Some(
         builder
-            .header(HeaderName::From, dialogs::callee_from(record, invite)?)
+            .header(HeaderName::From, dialogs::callee_from(record, invite, target)?)
             .header(HeaderName::To, to.unwrap_or(dialled.as_bytes()))
             .header(HeaderName::CallId, record.tokens().callee_call_id())
             .header_display(HeaderName::CSeq, format_args!("{cseq} {method}")),

@@ -29,6 +29,7 @@ pub(crate) use in_dialog::{
     AliveQuestion, ack, bye, bye_again, bye_cseq, fork_ack, fork_branch, fork_bye, question,
 };
 pub(crate) use invite::{cancel, failure_ack, invite, invite_cseq};
+pub use pass::is_editable;
 pub(crate) use pass::{TrustBoundary, cleaned, is_withheld, may_tell};
 pub(crate) use registrar::{challenge, has_bad_registration_extension, registered};
 pub(crate) use reply::{Refuse, has_bad_extension, malformed, ok, options, refuse};

@@ -63,12 +63,23 @@ pub(super) fn with_allow(builder: Builder, from: &Message) -> Builder {
 ///
 /// `timer`: what becomes of its session timer.
 pub(super) fn through(
-    mut builder: Builder,
+    builder: Builder,
     from: &Message,
     kind: MessageKind,
     timer: TimerRewrite,
 ) -> Builder {
-    for header in from.headers() {
+    through_except(builder, from, kind, timer, |_| false)
+}
+
+/// The same without those whose names are removed.
+pub(super) fn through_except(
+    mut builder: Builder,
+    from: &Message,
+    kind: MessageKind,
+    timer: TimerRewrite,
+    is_removed: impl Fn(&str) -> bool,
+) -> Builder {
+    for header in from.headers().filter(|header| !is_removed(header.raw_name)) {
         let is_timer = matches!(header.name, HeaderName::SessionExpires | HeaderName::MinSe);
         if is_timer && timer == TimerRewrite::Strip {
             continue;
@@ -315,6 +326,20 @@ pub(crate) fn cleaned(
     let builder =
         kept.fold(builder, |builder, header| builder.header_named(header.raw_name, header.value));
     Message::parse(builder.body(message.body())).ok()
+}
+
+/// Whether header rules may touch a field: not one that transactions, dialogs, session timers or the body depend on.
+#[must_use]
+pub fn is_editable(raw_name: &str) -> bool {
+    use HeaderName as H;
+    let name = H::from_bytes(raw_name.as_bytes());
+    let passes = matches!(
+        verdict(&Header { name, raw_name, value: &[] }),
+        HeaderRule::Pass | HeaderRule::Told(_)
+    );
+    let is_needed =
+        matches!(name, H::ContentType | H::ContentEncoding | H::SessionExpires | H::MinSe);
+    (passes && !is_needed) || name == H::UserAgent
 }
 
 /// Whether a header field goes through that stands elsewhere than in a message's own.

@@ -16,6 +16,8 @@ pub(crate) enum Refuse {
     BadRequest(&'static str),
     /// 403.
     Forbidden,
+    /// The status of a barring.
+    Barred(u16),
     /// 404.
     NotFound,
     /// 405.
@@ -79,7 +81,7 @@ impl Refuse {
             Self::NotImplemented => 501,
             Self::Unavailable(_) => 503,
             Self::TooLong => 513,
-            Self::Limited { status, .. } => status,
+            Self::Limited { status, .. } | Self::Barred(status) => status,
         }
     }
 }
@@ -89,6 +91,7 @@ pub(crate) fn refuse(request: &Message, hop: Hop, why: Refuse) -> Bytes {
     let reason = match why {
         Refuse::BadRequest(reason) => reason,
         Refuse::Forbidden
+        | Refuse::Barred(_)
         | Refuse::NotFound
         | Refuse::NotAllowed
         | Refuse::BadExtension
@@ -139,6 +142,7 @@ pub(crate) fn refuse(request: &Message, hop: Hop, why: Refuse) -> Bytes {
         }
         Refuse::BadRequest(_)
         | Refuse::Forbidden
+        | Refuse::Barred(_)
         | Refuse::NotFound
         | Refuse::Absent
         | Refuse::TooLong

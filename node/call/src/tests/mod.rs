@@ -27,6 +27,7 @@ mod refusals;
 mod registrar;
 mod registrar_world;
 mod rule_one;
+mod rules;
 mod session;
 mod session_timer;
 mod setup;

@@ -35,7 +35,7 @@ fn limit(world: &mut World, prefix: &str, calls: u32) {
 }
 
 /// A 302 to this URI.
-fn moved(invite: &Message, uri: &str) -> String {
+pub(super) fn moved(invite: &Message, uri: &str) -> String {
     let text = String::from_utf8(response(invite, 302, "").to_vec()).unwrap();
     let own = values(&Message::parse(text.clone().into()).unwrap(), "Contact")[0].clone();
     text.replace(&own, &format!("<{uri}>"))

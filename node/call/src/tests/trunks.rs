@@ -19,6 +19,7 @@ fn view(gates: [(&str, TrunkGate); 2]) -> Input {
         standing: TrunkStanding::Active,
         prober: None,
         latency_ms: None,
+        quality: None,
         calls: 0,
     };
     let trunks = gates.into_iter().map(|(name, gate)| (Name::from(name), health(gate)));
@@ -62,6 +63,7 @@ fn a_new_owner_goes_on_with_the_committed_order_whatever_it_knows_of_the_trunks(
 fn shut_group(world: &mut World) {
     let trunks = world.engine.env.routing.trunks().to_vec();
     let members = ["carrier-a", "carrier-b"].map(|trunk| GroupMember {
+        cost: None,
         trunk: trunk.into(),
         weight: std::num::NonZeroU16::MIN,
         priority: 1,

@@ -91,6 +91,10 @@ impl ScriptedCallee {
         self.call.is_some()
     }
 
+    pub(crate) fn its_invite(&self) -> Option<&Text> {
+        self.call.as_ref().map(|call| &call.invite)
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         self.within.is_idle()
             && self.call.as_ref().is_none_or(|call| call.resends.is_empty())

@@ -15,6 +15,7 @@
 //! | `directory` | the bindings of a user who is called |
 //! | `caller`, `callee`, `within`, `dialog`, `resends`, `text` | the far ends, on SIP code of their own |
 //! | `limit` | what the cluster's limits say to the call |
+//! | `versions` | a configuration that changes with each takeover |
 //! | `trace`, `rule_one`, `topology`, `verdict` | what is judged, and how |
 //! | `sweep` | which points are run |
 //! | `random` | points that no sweep comes to |
@@ -41,5 +42,6 @@ mod text;
 mod topology;
 mod trace;
 mod verdict;
+mod versions;
 mod within;
 mod world;

@@ -50,6 +50,9 @@ impl ModelNode {
     ) -> Self {
         let seed = [u8::try_from(id.0).expect("few nodes"); 32];
         let mut engine = CallEngine::new(options(script), Arc::clone(routing), seed);
+        if script.reconfigured {
+            engine.set_routing(super::versions::routing(routing, id.0));
+        }
         let key = NonceKey::new([7; 32]);
         engine = match users {
             Some(users) => engine.with_registrar(users.registrar(), key, users.of(id)),
@@ -81,6 +84,7 @@ fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
         standing: TrunkStanding::Active,
         prober: None,
         latency_ms: None,
+        quality: None,
         calls: 0,
     };
     let trunks = routing.trunks().iter().map(|trunk| (trunk.name.clone(), health.clone()));

@@ -97,6 +97,8 @@ pub(crate) struct Script {
     pub(crate) race: bool,
     /// What the cluster's limits say.
     pub(crate) limit: Limit,
+    /// Each owner has another version of the configuration, with other rules.
+    pub(crate) reconfigured: bool,
 }
 
 /// How long a call may ring in all scripts.
@@ -153,6 +155,7 @@ const PLAIN: Script = Script {
     admin_after_ms: None,
     race: false,
     limit: Limit::Free,
+    reconfigured: false,
 };
 
 /// A call to a user with two devices that ring together.
@@ -163,7 +166,7 @@ const FORK: Script = Script {
     ..PLAIN
 };
 
-pub(crate) const SCRIPTS: [Script; 61] = [
+pub(crate) const SCRIPTS: [Script; 63] = [
     PLAIN,
     Script {
         name: "callee_hangs_up",
@@ -483,6 +486,20 @@ pub(crate) const SCRIPTS: [Script; 61] = [
         },
         callees: &[CalleePlan { asks: &[Ask { after_ms: 61_000, ..UPDATE }], ..ANSWERS }],
         own: Own::Refresh,
+        ..PLAIN
+    },
+    Script {
+        name: "reconfigured_failover",
+        caller: CallerPlan { asks: &[HOLD], ..ASKS },
+        callees: &[UNAVAILABLE, CalleePlan { challenges: true, ..ANSWERS }],
+        reconfigured: true,
+        ..PLAIN
+    },
+    Script {
+        name: "reconfigured_cancel",
+        caller: CallerPlan { cancel_after_ms: Some(1_000), ..CALLER },
+        callees: &[RINGS],
+        reconfigured: true,
         ..PLAIN
     },
 ];

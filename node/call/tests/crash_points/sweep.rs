@@ -105,6 +105,8 @@ sweeps!(
     session_expires,
     alive,
     refreshed,
+    reconfigured_failover,
+    reconfigured_cancel,
 );
 
 #[test]

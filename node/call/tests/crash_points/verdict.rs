@@ -78,6 +78,9 @@ pub(crate) fn run(point: &Point) -> Run {
     faults.extend(rule_one::faults(&world.trace));
     faults.extend(contradictions(&outcome, point.script.limit));
     faults.extend(bad_bills(&world));
+    if point.script.reconfigured {
+        faults.extend(super::versions::faults(&world));
+    }
     // If all ACKs of a caller are lost before its BYE comes, nobody has the SDP.
     if !world.is_lossy() && world.callees.iter().any(|callee| callee.bare_ack) {
         faults.push("the ACK of a late offer came without SDP".to_owned());

@@ -12,7 +12,10 @@ use holdline_model::{
     CallCommand, CallRecord, ClusterId, Command, Epoch, FormCluster, Hop, Incarnation, Millis,
     Name, NodeId, NodeUp, SlotId, SlotMove, State as _, TransferReason, TransferSlots, Transport,
 };
-use holdline_routing::{Route, Routing, Trunk, TrunkPolicy};
+use holdline_routing::{
+    HeaderAction, Hosts, NumberEdit, NumberRule, Replacement, Route, Routing, Rules, Trunk,
+    TrunkPolicy,
+};
 use holdline_sip::message::{Builder, Message, Method};
 
 use super::dice::FuzzDice;
@@ -51,6 +54,23 @@ fn peer(index: usize) -> SocketAddr {
     ([10, 2, 0, u8::try_from(index + 1).unwrap()], 5060).into()
 }
 
+/// Some of each kind, so that they meet whatever identities and header fields the fuzzer makes.
+fn rules() -> Rules {
+    let edit = NumberEdit::Replace(Replacement::new(".(.*)", "+$1").unwrap());
+    let (numbers, host) =
+        (vec![NumberRule { prefix: String::new(), edit }], || Some("sbc.example".to_owned()));
+    Rules {
+        callee: numbers.clone(),
+        caller: numbers,
+        hosts: Hosts { from: host(), to: host(), asserted: host() },
+        headers: vec![
+            HeaderAction::Copy { from: "From".into(), to: "Subject".into() },
+            HeaderAction::Remove("C*".into()),
+        ],
+        ..Rules::default()
+    }
+}
+
 fn engine(seed: u64) -> CallEngine {
     let trunk = |index: usize| Trunk {
         name: Name::from(format!("trunk-{index}")),
@@ -63,7 +83,8 @@ fn engine(seed: u64) -> CallEngine {
     };
     let trunks: Vec<Trunk> = (0..3).map(trunk).collect();
     let names = vec!["trunk-1".into(), "trunk-2".into()];
-    let route = Route { trunks: names, ..Route::default() };
+    let rules = if seed.is_multiple_of(2) { rules() } else { Rules::default() };
+    let route = Route { trunks: names, rules, ..Route::default() };
     let routing = Arc::new(Routing::new(trunks, vec![route]).unwrap());
     let options = CallOptions {
         max_calls: NonZeroUsize::new(MAX_CALLS).unwrap(),

@@ -79,6 +79,13 @@ fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         ("caller", leg(&call.trunk_in, &detail.caller)),
         ("callee", leg(call.trunk_out.as_deref().unwrap_or("-"), &detail.callee)),
     ];
+    facts.extend(detail.config_version.map(|version| ("config", format!("version {version}"))));
+    facts.extend(
+        detail
+            .route
+            .as_deref()
+            .map(|id| ("route", if id.is_empty() { "any" } else { id }.to_owned())),
+    );
     facts.extend(owners.map(|owner| ("owner", owner)));
     match &detail.end {
         Some(end) => {

@@ -16,25 +16,45 @@ pub(crate) fn run(
     command: &RouteCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let (to, trunk) = match command {
+    let args = match command {
         RouteCommand::Change(change) => return config_thing::run(target, "route", change, output),
-        RouteCommand::Test { to, trunk } => (to.clone(), trunk.clone()),
+        RouteCommand::Test(args) => args.clone(),
     };
-    let body = json_text(&RouteTestBody { to, trunk })?;
+    let body = json_text(&RouteTestBody {
+        to: args.to.or(args.number),
+        from: args.from,
+        trunk: args.trunk,
+        tenant: args.tenant,
+        pop: args.pop,
+        at: args.at,
+        headers: args.headers,
+        record: args.record,
+    })?;
     let answer = AdminClient::new(target)?.post_body("/v1/route-tests", &body)?;
     if target.output == OutputFormat::Json {
         output.line(&answer.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let RouteTestView { steps, targets } = answer.read()?;
+    let RouteTestView { config_version, steps, targets, limits, status } = answer.read()?;
+    output.line(&match config_version {
+        0 => "by the node's own file".to_owned(),
+        version => format!("by version {version} of the configuration"),
+    })?;
     for step in steps {
         output.line(&step)?;
+    }
+    if status.is_none() {
+        let limits = if limits.is_empty() { "none".to_owned() } else { limits.join(", ") };
+        output.line(&format!("limits that would be asked: {limits}"))?;
     }
     for (number, target) in (1..).zip(targets) {
         output.line(&format!(
             "{number}. {} at {}, trunk {}",
             target.uri, target.address, target.trunk
         ))?;
+        for field in target.headers {
+            output.line(&format!("     {field}"))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -54,6 +54,17 @@ impl<'a> Dialled<'a> {
     }
 }
 
+/// A `sip:`, `sips:` or `tel:` URI with another number; its parameters stay. Other schemes have no place for one.
+#[must_use]
+pub fn with_number(uri: &str, number: &str) -> String {
+    let Some((Dialled { user }, (scheme, rest))) = Dialled::of(uri).zip(uri.split_once(':')) else {
+        return uri.to_owned();
+    };
+    let old = user.split(';').next().unwrap_or_default();
+    let at = if user.is_empty() { "@" } else { "" };
+    format!("{scheme}:{number}{at}{}", rest.strip_prefix(old).unwrap_or(rest))
+}
+
 /// Text without the escapes that it does not need (RFC 3261 section 19.1.2): `%2B1900` is `+1900` to whoever gets
 /// it, so to routes and limits, too.
 #[must_use]

@@ -1,114 +1,109 @@
-//! Why a call would go where it goes: for people, without a call.
+//! Why a call takes its route, and how the trunks of that are doing: for people. Nothing is decided here.
 
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-
-use holdline_model::{Name, Target};
-
-use super::{Routing, Selector, TrunkChoice, TrunkRequest};
-use crate::Names;
+use super::outbound::{Exclusion, callee_rules};
+use super::{FoundRoute, Policy, ResolvedRoute, Route, Routing, Selector, TrunkRequest};
 use crate::trunks::{TrunkGate, TrunkTrials, TrunksView};
+use crate::{Names, Steps};
 
-/// A call that nobody places.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TestedCall {
-    /// The Request-URI.
-    pub uri: String,
-    /// The trunk that it would come from; `None`: it is a user's.
-    pub from: Option<Name>,
-    /// Where it would come from.
-    pub source: IpAddr,
-    /// The address of ours that it would leave from.
-    pub local: SocketAddr,
-    /// The number is one of emergency.
-    pub is_emergency: bool,
-}
-
-/// What would become of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RouteExplanation {
-    /// What was decided, in order, a sentence each.
-    pub steps: Vec<String>,
-    /// Where it would be sent, in the order of trying; empty if it would be refused.
-    pub targets: Vec<Target>,
-}
-
-impl Routing {
-    /// Decides as for a call, by what is known of the trunks, and says why. No trial of a trunk is spent, and nobody's
-    /// turn.
-    #[must_use]
+impl Selector {
+    /// Says what [`Selector::choose`] is about to find, if anybody listens.
     pub fn explain(
         &self,
-        view: &TrunksView,
+        routing: &Routing,
         names: &dyn Names,
-        call: &TestedCall,
-    ) -> RouteExplanation {
-        let mut steps = Vec::new();
-        let from = call.from.as_ref().and_then(|name| self.trunk(name));
-        steps.push(match (from, &call.from) {
-            (Some(trunk), _) => {
-                format!("it comes from trunk \"{}\", tenant {}", trunk.name, trunk.tenant)
-            }
-            (None, Some(name)) => format!("it comes from \"{name}\", which is no trunk"),
-            (None, None) => "it is a user's".to_owned(),
-        });
-        let Some((found, dialled)) = self.find(&call.uri) else {
-            steps.push(format!("no route leads to {}: 404", Self::number(&call.uri)));
-            return RouteExplanation { steps, targets: Vec::new() };
-        };
-        let prefix = self.route_of(&dialled.number()).map_or("", |route| route.prefix.as_str());
-        let strip = match found.strip {
-            0 => String::new(),
-            strip => format!(", without its first {strip} characters"),
-        };
-        let (number, route) = (dialled.number(), if prefix.is_empty() { "any" } else { prefix });
-        steps.push(format!("{number} has the route \"{route}\"{strip}"));
-        let is_emergency = call.is_emergency || found.emergency;
-        if is_emergency {
-            steps.push("it is an emergency call: trunks that are shut are tried, too".to_owned());
+        ask: &TrunkRequest<'_>,
+        steps: &mut Steps,
+    ) {
+        if !steps.are_kept() {
+            return;
         }
-        for member in found.group.tiers.iter().flatten() {
-            let Some(trunk) = self.trunks.get(member.trunk) else { continue };
-            let reaches = is_emergency || from.is_none_or(|from| from.reaches(&trunk.tenant));
-            let gate = view.trunks.get(&trunk.name).map(|health| &health.gate);
+        let Some(dialled) = routing.dialled(ask.uri, &ask.origin) else { return };
+        let number = dialled.number();
+        for ResolvedRoute { route, .. } in routing.routes_of(&number) {
+            let Some(unmet) = route.when.unmet(&ask.origin) else { break };
+            steps.say(|| format!("route {} is for other {unmet}", called(route)));
+        }
+        let Some((found, _)) = routing.find(ask.uri, &ask.origin) else { return };
+        let route = found.route;
+        steps.say(|| format!("{number} has the route {}", called(route)));
+        if route.strip > 0 {
+            steps.say(|| format!("the route strips it to {}", dialled.stripped(route.strip)));
+        }
+        if ask.is_emergency || route.emergency {
+            steps.say(|| "it is an emergency call: trunks that are shut are tried, too".to_owned());
+        }
+        if let Some(group) = &route.group {
+            steps.say(|| {
+                format!("group \"{group}\" deals calls out {}", manner(found.group.policy))
+            });
+        }
+        self.explain_trunks(routing, names, found, ask, steps);
+    }
+
+    fn explain_trunks(
+        &self,
+        routing: &Routing,
+        names: &dyn Names,
+        found: FoundRoute<'_>,
+        ask: &TrunkRequest<'_>,
+        steps: &mut Steps,
+    ) {
+        let tiers = found.group.tiers.iter().enumerate();
+        for (rank, tier, member) in
+            tiers.flat_map(|(rank, tier)| tier.iter().map(move |it| (rank, tier, it)))
+        {
+            let Some(trunk) = routing.trunks.get(member.trunk) else { continue };
+            let health = self.view.trunks.get(&trunk.name);
             let leads_nowhere = trunk.asked().is_some_and(|asked| names.location(asked).is_none());
-            let state = match gate {
-                _ if !reaches => "is another tenant's, and not in `transit`",
-                Some(TrunkGate::Disabled) => "is disabled by an administrator",
-                _ if leads_nowhere => "has a name that leads nowhere",
-                Some(TrunkGate::Shut { .. }) => "is shut, because it fails",
-                Some(TrunkGate::Trial(_)) => "is on trial",
-                Some(TrunkGate::Open) | None => "is usable",
+            let state =
+                match (routing.exclusion(found.route, trunk, ask), health.map(|it| &it.gate)) {
+                    (Some(Exclusion::Transit), _) => "is another tenant's, and not in `transit`",
+                    (Some(Exclusion::CallerId), _) => "may not show this caller ID",
+                    (None, Some(TrunkGate::Disabled)) => "is disabled by an administrator",
+                    _ if leads_nowhere => "has a name that leads nowhere",
+                    (None, Some(TrunkGate::Shut { .. })) => "is shut, because it fails",
+                    (None, Some(TrunkGate::Trial(_))) => "is on trial",
+                    (None, Some(TrunkGate::Open) | None) => "is usable",
+                };
+            let weights: u16 = tier.iter().map(|it| it.weight).sum();
+            let figure = match found.group.policy {
+                Policy::InOrder | Policy::RoundRobin => None,
+                Policy::Weighted | Policy::Hash(_) => {
+                    Some(format!(", share {} %", member.weight * 100 / weights))
+                }
+                Policy::LeastCalls => health.map(|it| format!(", {} calls", it.calls)),
+                Policy::LowestLatency => {
+                    health.and_then(|it| it.latency_ms).map(|ms| format!(", {ms} ms"))
+                }
+                Policy::LeastCost => member
+                    .cost
+                    .map(|cost| format!(", cost {}.{:06}", cost / 1_000_000, cost % 1_000_000)),
+                Policy::BestQuality => {
+                    health.and_then(|it| it.quality).map(|ner| format!(", quality {ner} %"))
+                }
             };
-            steps.push(format!("trunk \"{}\" {state}", trunk.name));
-        }
-        let ask = TrunkRequest {
-            uri: &call.uri,
-            call_id: "route-test",
-            source: call.source,
-            local: call.local,
-            from,
-            is_emergency: call.is_emergency,
-        };
-        let mut selector = Selector::new(0);
-        selector.set_view(Arc::new(view.untouched()));
-        let (outcome, targets) = match selector.choose(self, names, &ask) {
-            TrunkChoice::Targets(targets) => return RouteExplanation { steps, targets },
-            TrunkChoice::NoRoute => ("no route leads there: 404", Vec::new()),
-            TrunkChoice::NoTransit => ("none of them may be reached from there: 403", Vec::new()),
-            TrunkChoice::NotSecure => {
-                ("none of them is reached by TLS, which sips: asks for", Vec::new())
+            let (figure, spare) =
+                (figure.unwrap_or_default(), if rank > 0 { ", in reserve" } else { "" });
+            steps.say(|| format!("trunk \"{}\" {state}{figure}{spare}", trunk.name));
+            let mut number =
+                routing.dialled(ask.uri, &ask.origin).map(|it| it.number()).unwrap_or_default();
+            number = number.chars().skip(found.route.strip).collect();
+            let is_emergency = ask.is_emergency || found.route.emergency;
+            for (stage, rules) in callee_rules(found.route, trunk, is_emergency) {
+                let new = rules.called(&number).into_owned();
+                if new != number {
+                    steps.say(|| format!("{}: callee {number} → {new}", stage.at(&trunk.name)));
+                }
+                number = new;
             }
-            TrunkChoice::AllDown { .. } => ("none of them takes calls now: 503", Vec::new()),
-        };
-        steps.push(outcome.to_owned());
-        RouteExplanation { steps, targets }
+        }
     }
 }
 
 impl TrunksView {
-    /// The same, with trials of its own.
-    fn untouched(&self) -> Self {
+    /// The same with trials of its own: a call that nobody places spends none.
+    #[must_use]
+    pub fn untouched(&self) -> Self {
         let mut view = self.clone();
         for health in view.trunks.values_mut() {
             if let TrunkGate::Trial(trials) = &health.gate {
@@ -120,72 +115,23 @@ impl TrunksView {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{NoNames, Route, Trunk, TrunkHealth, TrunkStanding};
-
-    fn trunk(name: &str, port: u16) -> Trunk {
-        Trunk {
-            name: name.into(),
-            tenant: name.into(),
-            address: SocketAddr::from(([192, 0, 2, 1], port)).into(),
-            transport: holdline_model::Transport::Udp,
-            proxy: None,
-            sources: vec![format!("192.0.2.{}", port % 100).parse().unwrap()],
-            policy: crate::TrunkPolicy::default(),
-        }
+fn called(route: &Route) -> String {
+    match (&route.name, route.prefix.as_str()) {
+        (None, "") => "\"any\"".to_owned(),
+        (None, _) | (_, "") => format!("\"{}\"", route.id()),
+        (Some(name), prefix) => format!("\"{name}\" ({prefix})"),
     }
+}
 
-    fn explain(uri: &str, from: Option<&str>, gate: TrunkGate) -> RouteExplanation {
-        let route = |prefix: &str, trunks: &[&str], strip| Route {
-            prefix: prefix.to_owned(),
-            trunks: trunks.iter().map(|name| Name::from(*name)).collect(),
-            group: None,
-            strip,
-            emergency: false,
-        };
-        let trunks = vec![trunk("a", 5071), trunk("b", 5072)];
-        let routes = vec![route("+49", &["a", "b"], 1), route("+33", &["b"], 0)];
-        let routing = Routing::new(trunks, routes).unwrap();
-        let standing = TrunkStanding::Active;
-        let health = TrunkHealth { gate, standing, prober: None, latency_ms: None, calls: 0 };
-        let mut view = TrunksView::default();
-        view.trunks.insert("a".into(), health);
-        let call = TestedCall {
-            uri: uri.to_owned(),
-            from: from.map(Name::from),
-            source: [192, 0, 2, 9].into(),
-            local: SocketAddr::from(([192, 0, 2, 2], 5060)),
-            is_emergency: false,
-        };
-        routing.explain(&view, &NoNames, &call)
-    }
-
-    #[test]
-    fn each_decision_is_named_and_no_trial_is_spent() {
-        let trials = TrunkTrials::new(1);
-        for _ in 0..2 {
-            let found = explain("sip:+4930@h", None, TrunkGate::Trial(trials.clone()));
-            let steps = [
-                "it is a user's",
-                "+4930 has the route \"+49\", without its first 1 characters",
-                "trunk \"a\" is on trial",
-                "trunk \"b\" is usable",
-            ];
-            assert_eq!(found.steps, steps);
-            let trunks: Vec<_> = found.targets.iter().map(|target| target.trunk.as_str()).collect();
-            assert_eq!(trunks, ["a", "b"]);
-        }
-        assert!(trials.has_any());
-    }
-
-    #[test]
-    fn a_refusal_says_why() {
-        let last = |found: RouteExplanation| found.steps.last().unwrap().clone();
-        let shut = || TrunkGate::Shut { until: None };
-        assert_eq!(last(explain("sip:+1@h", None, shut())), "no route leads to +1: 404");
-        let refused = "none of them may be reached from there: 403";
-        assert_eq!(last(explain("sip:+33@h", Some("a"), shut())), refused);
+const fn manner(policy: Policy) -> &'static str {
+    match policy {
+        Policy::InOrder => "in order",
+        Policy::RoundRobin => "in turn: the order differs from call to call",
+        Policy::Weighted => "by weight: the order differs from call to call",
+        Policy::Hash(_) => "by a hash: the order may differ from call to call",
+        Policy::LeastCalls => "by fewest calls",
+        Policy::LowestLatency => "by latency",
+        Policy::LeastCost => "by cost",
+        Policy::BestQuality => "by quality",
     }
 }

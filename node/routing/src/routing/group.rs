@@ -26,6 +26,8 @@ pub struct GroupMember {
     pub weight: NonZeroU16,
     /// Members with a larger number are tried only after those with a smaller one.
     pub priority: u16,
+    /// What a minute costs, in millionths.
+    pub cost: Option<u64>,
 }
 
 /// How calls are dealt out among trunks of the same priority. The policy puts all of them in order:
@@ -46,6 +48,10 @@ pub enum Policy {
     /// The same trunk for the same caller or number, by rendezvous hashing: when a trunk goes or comes,
     /// only its own share moves.
     Hash(HashOver),
+    /// The cheapest; those that cost the same take turns, those without a cost come last.
+    LeastCost,
+    /// The one that has put most of its recent calls through; those that are about as good take turns.
+    BestQuality,
 }
 
 /// What decides, where the same is to lead to the same trunk.

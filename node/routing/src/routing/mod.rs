@@ -8,11 +8,14 @@
 //! Invariant: every trunk that a route or group names exists, so resolving cannot fail, only find
 //! nothing.
 
+mod destination;
 mod dialled;
 mod error;
 mod explain;
 mod group;
+mod inbound;
 mod order;
+mod outbound;
 mod policy;
 mod route;
 mod select;
@@ -21,26 +24,26 @@ mod trunk;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 
-use holdline_model::{Name, Target, Transport, limits};
+use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
 
+pub use destination::Destination;
 pub use error::RoutingError;
-pub use explain::{RouteExplanation, TestedCall};
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
-pub use holdline_model::{Cidr, InvalidCidr};
+pub use holdline_model::{AliveCheck, Cidr, InvalidCidr, Trust};
+pub use inbound::{InboundCall, ScreenedCall};
 pub use policy::{
-    AliveCheck, PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkProof, TrunkSecret,
-    Trust,
+    PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkProof, TrunkSecret,
 };
 pub use route::Route;
 pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::PlaceDraw;
 pub use trunk::{Trunk, TrunkAddress, TrunkProxy};
 
-use crate::Names;
 use crate::dice::Dice;
 use crate::sender::Sender;
+use crate::{Barring, CallOrigin, Names, Rules};
 use dialled::Dialled;
-pub use dialled::plain;
+pub use dialled::{plain, with_number};
 
 /// All trunks, groups and routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,16 +54,20 @@ pub struct Routing {
     /// Longest prefix first.
     routes: Vec<ResolvedRoute>,
     /// Their places, by prefix.
-    by_prefix: BTreeMap<String, usize>,
+    by_prefix: BTreeMap<String, Vec<usize>>,
+    barrings: Vec<Barring>,
+    /// For the calls of users, by tenant.
+    user_rules: BTreeMap<Name, Rules>,
+    /// A trunk or a route has rules.
+    has_rules: bool,
+    version: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ResolvedRoute {
-    prefix: String,
-    strip: usize,
+    route: Route,
     /// Index into `groups`.
     group: usize,
-    emergency: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,6 +83,7 @@ struct ResolvedMember {
     /// Index into `trunks`.
     trunk: usize,
     weight: u16,
+    cost: Option<u64>,
 }
 
 impl Routing {
@@ -108,17 +116,62 @@ impl Routing {
             resolved_groups.push(resolve_group(group, &index)?);
         }
         let mut resolved: Vec<ResolvedRoute> = Vec::with_capacity(routes.len());
-        let mut prefixes = BTreeSet::new();
+        let mut ids = BTreeSet::new();
         for route in routes {
-            if !prefixes.insert(route.prefix.clone()) {
-                return Err(RoutingError::DuplicateRoute { prefix: route.prefix });
+            if !ids.insert(route.id().to_owned()) {
+                return Err(RoutingError::DuplicateRoute { prefix: route.id().to_owned() });
             }
             resolved.push(resolve_route(route, &index, &names, &mut resolved_groups)?);
         }
-        resolved.sort_by(|a, b| b.prefix.len().cmp(&a.prefix.len()).then(a.prefix.cmp(&b.prefix)));
-        let prefixes = resolved.iter().map(|route| route.prefix.clone());
-        let by_prefix = prefixes.zip(0..).collect();
-        Ok(Self { trunks, groups: resolved_groups, routes: resolved, by_prefix })
+        resolved.sort_by(|ResolvedRoute { route: a, .. }, ResolvedRoute { route: b, .. }| {
+            (b.prefix.len(), &a.prefix, a.rank()).cmp(&(a.prefix.len(), &b.prefix, b.rank()))
+        });
+        let mut by_prefix: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (place, ResolvedRoute { route, .. }) in resolved.iter().enumerate() {
+            by_prefix.entry(route.prefix.clone()).or_default().push(place);
+        }
+        let of_trunks = trunks.iter().flat_map(|it| [&it.policy.inbound, &it.policy.outbound]);
+        let has_rules =
+            of_trunks.chain(resolved.iter().map(|it| &it.route.rules)).any(|it| it != Rules::NONE);
+        Ok(Self {
+            trunks,
+            groups: resolved_groups,
+            routes: resolved,
+            by_prefix,
+            has_rules,
+            ..Self::default()
+        })
+    }
+
+    /// The same with these barrings; the first that is for a call refuses it.
+    #[must_use]
+    pub fn with_barrings(self, barrings: Vec<Barring>) -> Self {
+        Self { barrings, ..self }
+    }
+
+    /// The same with inbound rules for the calls of each tenant's users.
+    #[must_use]
+    pub fn with_user_rules(self, rules: impl IntoIterator<Item = (Name, Rules)>) -> Self {
+        let user_rules = rules.into_iter().filter(|(_, rules)| rules != Rules::NONE).collect();
+        Self { user_rules, ..self }
+    }
+
+    /// The same as this version of the cluster's configuration.
+    #[must_use]
+    pub fn with_version(self, version: u64) -> Self {
+        Self { version, ..self }
+    }
+
+    /// Which version of the cluster's configuration it is; 0: a node's own file.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Whether there is any rule or barring.
+    #[must_use]
+    pub fn has_rules(&self) -> bool {
+        self.has_rules || !self.barrings.is_empty() || !self.user_rules.is_empty()
     }
 
     /// The trunks, as configured.
@@ -139,16 +192,29 @@ impl Routing {
         self.trunk(party).map_or(Trust::Outside, |trunk| trunk.policy.trust)
     }
 
+    /// How a party of a call is dealt with: as when the call was admitted, or as now if its record does not say.
+    /// `None` for users.
+    #[must_use]
+    pub fn terms_in(&self, record: &CallRecord, party: &Name) -> Option<TrunkTerms> {
+        let mut recorded = record.terms().into_iter().flat_map(|terms| &terms.trunks);
+        let recorded = recorded.find(|trunk| trunk.name == *party).cloned();
+        recorded.or_else(|| self.trunk(party).map(Trunk::terms))
+    }
+
+    /// What a party of a call that was admitted is believed and told.
+    #[must_use]
+    pub fn trust_in(&self, record: &CallRecord, party: &Name) -> Trust {
+        self.terms_in(record, party).map_or(Trust::Outside, |terms| terms.trust)
+    }
+
     /// Whether a party may have another one call a number, by REFER or a redirection: who obeys pays. So users may
     /// have users do so, trunks that are believed trunks, and all those who are inside everybody.
-    pub fn may_direct(&self, from: &Name, to: &Name) -> bool {
-        let is_inside = [from, to].into_iter().any(|party| self.trust(party) == Trust::Inside);
-        is_inside
-            || match (self.trunk(from), self.trunk(to)) {
-                (None, None) => true,
-                (Some(from), Some(_)) => from.policy.trust != Trust::Outside,
-                (None, Some(_)) | (Some(_), None) => false,
-            }
+    pub fn may_direct(&self, record: &CallRecord, from: &Name, to: &Name) -> bool {
+        match [from, to].map(|party| self.terms_in(record, party).map(|terms| terms.trust)) {
+            [Some(Trust::Inside), _] | [_, Some(Trust::Inside)] | [None, None] => true,
+            [Some(from), Some(_)] => from != Trust::Outside,
+            [None, Some(_)] | [Some(_), None] => false,
+        }
     }
 
     /// Whether routes lead to other trunks, but calls from this one reach none of them.
@@ -207,9 +273,11 @@ impl Routing {
     /// address of ours that it leaves from.
     #[must_use]
     pub fn targets(&self, request_uri: &str, local: SocketAddr) -> Vec<Target> {
-        let Some((found, dialled)) = self.find(request_uri) else { return Vec::new() };
+        let Some((found, dialled)) = self.find(request_uri, &CallOrigin::default()) else {
+            return Vec::new();
+        };
         let members = found.group.tiers.iter().flatten();
-        let user = dialled.stripped(found.strip);
+        let user = dialled.stripped(found.route.strip);
         let trunks = members.filter_map(|member| self.trunks.get(member.trunk));
         let (mut dice, avoid) = (Dice::new(0), |_| false);
         let mut draw = PlaceDraw { names: &crate::NoNames, avoid: &avoid, dice: &mut dice };
@@ -217,30 +285,52 @@ impl Routing {
         targets.take(limits::MAX_TARGETS).collect()
     }
 
-    fn route_of(&self, number: &str) -> Option<&ResolvedRoute> {
-        let longest = self.routes.first().map_or(0, |route| route.prefix.len());
+    /// The route of a call to a Request-URI.
+    #[must_use]
+    pub fn route(&self, request_uri: &str, origin: &CallOrigin<'_>) -> Option<&Route> {
+        self.find(request_uri, origin).map(|(found, _)| found.route)
+    }
+
+    /// The routes whose prefix a number has, in the order in which they are looked at.
+    fn routes_of(&self, number: &str) -> impl Iterator<Item = &ResolvedRoute> {
+        let longest = self.routes.first().map_or(0, |first| first.route.prefix.len());
         let heads = (0..=longest.min(number.len())).rev().filter_map(|end| number.get(..end));
-        let place = heads.filter_map(|head| self.by_prefix.get(head)).next();
-        place.and_then(|place| self.routes.get(*place))
+        let places = heads.filter_map(|head| self.by_prefix.get(head)).flatten();
+        places.filter_map(|place| self.routes.get(*place))
+    }
+
+    fn route_of(&self, number: &str, origin: &CallOrigin<'_>) -> Option<&ResolvedRoute> {
+        self.routes_of(number).find(|it| it.route.when.unmet(origin).is_none())
     }
 
     /// The number that an emergency call without one goes to: one that a route for emergencies serves, if there is one.
-    fn sos(&self) -> &str {
-        let is_served = |number: &&str| self.route_of(number).is_some_and(|route| route.emergency);
-        let of_route =
-            || self.routes.iter().find(|route| route.emergency).map(|it| it.prefix.as_str());
+    fn sos(&self, origin: &CallOrigin<'_>) -> &str {
+        let is_served =
+            |number: &&str| self.route_of(number, origin).is_some_and(|it| it.route.emergency);
+        let routes = self.routes.iter().filter(|it| it.route.emergency);
+        let mut numbers =
+            EMERGENCY_NUMBERS.into_iter().chain(routes.map(|it| it.route.prefix.as_str()));
         let [first, ..] = EMERGENCY_NUMBERS;
-        EMERGENCY_NUMBERS.into_iter().find(is_served).or_else(of_route).unwrap_or(first)
+        numbers.find(is_served).unwrap_or(first)
+    }
+
+    fn dialled<'a>(&'a self, request_uri: &'a str, origin: &CallOrigin<'_>) -> Option<Dialled<'a>> {
+        if is_sos(request_uri) {
+            Some(Dialled { user: self.sos(origin) })
+        } else {
+            Dialled::of(request_uri)
+        }
     }
 
     /// The route of a Request-URI, and the number taken out of it.
-    fn find<'a>(&'a self, request_uri: &'a str) -> Option<(FoundRoute<'a>, Dialled<'a>)> {
-        let is_sos = is_sos(request_uri);
-        let dialled = if is_sos { Dialled { user: self.sos() } } else { Dialled::of(request_uri)? };
-        let route = self.route_of(&dialled.number())?;
-        let group = self.groups.get(route.group)?;
-        let (index, strip, emergency) = (route.group, route.strip, route.emergency);
-        Some((FoundRoute { index, group, strip, emergency }, dialled))
+    fn find<'a: 'b, 'b>(
+        &'a self,
+        request_uri: &'b str,
+        origin: &CallOrigin<'_>,
+    ) -> Option<(FoundRoute<'a>, Dialled<'b>)> {
+        let dialled = self.dialled(request_uri, origin)?;
+        let ResolvedRoute { route, group: index } = self.route_of(&dialled.number(), origin)?;
+        Some((FoundRoute { index: *index, group: self.groups.get(*index)?, route }, dialled))
     }
 }
 
@@ -262,8 +352,7 @@ struct FoundRoute<'a> {
     /// Of the group, in `groups`.
     index: usize,
     group: &'a ResolvedGroup,
-    strip: usize,
-    emergency: bool,
+    route: &'a Route,
 }
 
 /// Whether what is dialled is a number rather than a name.
@@ -358,7 +447,7 @@ fn resolve_group(
             tiers.push(Vec::new());
         }
         if let Some(tier) = tiers.last_mut() {
-            tier.push(ResolvedMember { trunk, weight: member.weight.get() });
+            tier.push(ResolvedMember { trunk, weight: member.weight.get(), cost: member.cost });
         }
     }
     Ok(ResolvedGroup { policy, when_down, tiers })
@@ -370,7 +459,7 @@ fn resolve_route(
     names: &HashMap<Name, usize>,
     groups: &mut Vec<ResolvedGroup>,
 ) -> Result<ResolvedRoute, RoutingError> {
-    let Route { prefix, trunks, group, strip, emergency } = route;
+    let (prefix, trunks, group) = (route.prefix.clone(), route.trunks.clone(), route.group.clone());
     if prefix.contains(['-', '.', '(', ')']) {
         return Err(RoutingError::SeparatorInPrefix { prefix });
     }
@@ -385,7 +474,7 @@ fn resolve_route(
             groups.len().saturating_sub(1)
         }
     };
-    Ok(ResolvedRoute { prefix, strip, group, emergency })
+    Ok(ResolvedRoute { route, group })
 }
 
 /// A route with trunks of its own: always the first that is usable.
@@ -405,7 +494,7 @@ fn group_of_route(
     let mut tier = Vec::with_capacity(trunks.len());
     for trunk in trunks {
         match index.get(trunk.as_str()) {
-            Some(position) => tier.push(ResolvedMember { trunk: *position, weight: 1 }),
+            Some(position) => tier.push(ResolvedMember { trunk: *position, weight: 1, cost: None }),
             None => return Err(RoutingError::UnknownTrunk { prefix, trunk }),
         }
     }

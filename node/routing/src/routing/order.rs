@@ -13,6 +13,8 @@ pub(super) struct TrunkCandidate<'a> {
     /// Calls it has, and was given since they were counted.
     pub(super) calls: u64,
     pub(super) latency_ms: Option<u32>,
+    pub(super) cost: Option<u64>,
+    pub(super) quality: Option<u8>,
 }
 
 /// What a policy remembers from call to call, for one tier of one group.
@@ -46,6 +48,13 @@ impl PolicyMemory {
                 of.sort_by(|a, b| share(a, b).cmp(&share(b, a)));
             }
             Policy::LowestLatency => self.by_latency(of),
+            Policy::LeastCost => {
+                of.sort_by_key(|trunk| trunk.cost.unwrap_or(u64::MAX));
+                if let Some(cheapest) = of.chunk_by_mut(|a, b| a.cost == b.cost).next() {
+                    self.rotate(cheapest);
+                }
+            }
+            Policy::BestQuality => self.by_quality(of),
             Policy::Hash(HashOver::CallId | HashOver::Source | HashOver::User) => {
                 of.sort_by_cached_key(|trunk| std::cmp::Reverse(score(key, trunk)));
             }
@@ -77,6 +86,24 @@ impl PolicyMemory {
         of.sort_by_key(|trunk| std::cmp::Reverse(owed(trunk)));
         if let Some(owed) = of.first().and_then(|first| self.owed.get_mut(first.position)) {
             *owed -= total;
+        }
+    }
+
+    /// The best first; one that was never measured counts among them. Now and then a call goes to each in turn, or
+    /// nobody would learn that a bad one has mended.
+    fn by_quality(&mut self, of: &mut [TrunkCandidate<'_>]) {
+        let best = of.iter().filter_map(|trunk| trunk.quality).max().unwrap_or(0);
+        let lag = |trunk: &TrunkCandidate<'_>| {
+            (best - trunk.quality.unwrap_or(best)).saturating_sub(ABOUT_PERCENT)
+        };
+        let call = self.calls;
+        of.sort_by_key(lag);
+        if let Some(best) = of.chunk_by_mut(|a, b| lag(a) == lag(b)).next() {
+            self.rotate(best);
+        }
+        if call % SAMPLE_EVERY == SAMPLE_EVERY - 1 {
+            let sampled = call / SAMPLE_EVERY % of.len();
+            of.split_at_mut(sampled + 1).0.rotate_right(1);
         }
     }
 
@@ -112,6 +139,12 @@ fn score(key: &[u8], trunk: &TrunkCandidate<'_>) -> u64 {
 const ABOUT_PART: u32 = 8;
 const ABOUT_MS: u32 = 2;
 
+/// Qualities that differ by so many points are about the same.
+const ABOUT_PERCENT: u8 = 5;
+
+/// One call in so many is dealt out whatever the quality.
+const SAMPLE_EVERY: usize = 20;
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
@@ -119,7 +152,15 @@ mod tests {
     use super::*;
 
     fn trunk(position: usize, name: &str, weight: u16) -> TrunkCandidate<'_> {
-        TrunkCandidate { position, name, weight, calls: 0, latency_ms: None }
+        TrunkCandidate {
+            position,
+            name,
+            weight,
+            calls: 0,
+            latency_ms: None,
+            cost: None,
+            quality: None,
+        }
     }
 
     fn firsts(policy: Policy, trunks: &[TrunkCandidate<'_>], calls: usize) -> String {
@@ -176,6 +217,27 @@ mod tests {
         assert_eq!(firsts(Policy::LowestLatency, &trunks, 4), "bcbc");
         let unmeasured = [with(Some(40), trunk(0, "a", 1)), trunk(1, "b", 1)];
         assert_eq!(firsts(Policy::LowestLatency, &unmeasured, 2), "ba");
+    }
+
+    #[test]
+    fn the_cheapest_take_turns() {
+        let with = |cost, trunk| TrunkCandidate { cost: Some(cost), ..trunk };
+        let trunks = [
+            trunk(0, "a", 1),
+            with(9, trunk(1, "b", 1)),
+            with(7, trunk(2, "c", 1)),
+            with(7, trunk(3, "d", 1)),
+        ];
+        assert_eq!(firsts(Policy::LeastCost, &trunks, 4), "cdcd");
+    }
+
+    #[test]
+    fn the_best_share_the_calls_and_a_bad_one_is_sampled() {
+        let with = |quality, trunk| TrunkCandidate { quality: Some(quality), ..trunk };
+        let trunks =
+            [with(60, trunk(0, "a", 1)), with(97, trunk(1, "b", 1)), with(99, trunk(2, "c", 1))];
+        let firsts = firsts(Policy::BestQuality, &trunks, 600);
+        assert_eq!(['a', 'b', 'c'].map(|name| firsts.matches(name).count()), [10, 310, 280]);
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! How we deal with a trunk, apart from where it is.
 
 use std::fmt;
-use std::num::NonZeroU16;
-use std::time::Duration;
 
-use holdline_model::{Ha1, Name};
+use holdline_model::{AliveCheck, Ha1, Name, Trust};
 use holdline_sip::digest::{Algorithm, ha1};
+
+use crate::Rules;
 
 /// How we deal with a trunk. The default: it is known by its source and asks for no password, it is believed,
 /// and its calls stay within its tenant.
@@ -23,18 +23,10 @@ pub struct TrunkPolicy {
     pub trust: Trust,
     /// The tenants whose users and trunks its calls reach besides those of its own; `*`: all.
     pub transit: Vec<Name>,
-}
-
-/// What a party is believed and told of who calls (RFC 3325). Users' phones are always outside.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Trust {
-    /// It is believed nothing, and told nothing that a caller withholds.
-    Outside,
-    /// It is believed, and told what callers withhold, along with their wish that it goes no further.
-    #[default]
-    Believed,
-    /// It may besides command phones and refer everybody, and is told which user of ours calls.
-    Inside,
+    /// For calls from it, before they are routed.
+    pub inbound: Rules,
+    /// For calls to it, after the rules of their route.
+    pub outbound: Rules,
 }
 
 /// What becomes of a redirection (300, 301, 302) by a trunk.
@@ -45,15 +37,6 @@ pub enum RedirectPolicy {
     Relay,
     /// The call goes to the contacts, as far as routing leads there.
     Follow,
-}
-
-/// How the end of a call is asked whether it is still there: by OPTIONS within the dialog.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AliveCheck {
-    /// How often.
-    pub interval: Duration,
-    /// So many in a row without an answer end the call.
-    pub failures: NonZeroU16,
 }
 
 /// How calls from a trunk prove that they are its own. Every proof that is asked for must hold.

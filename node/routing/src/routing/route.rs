@@ -2,6 +2,8 @@
 
 use holdline_model::Name;
 
+use crate::{Conditions, Rules};
+
 /// Numbers with this prefix go to these trunks, or to this group of trunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
@@ -17,4 +19,27 @@ pub struct Route {
     pub strip: usize,
     /// Calls that must be tried whatever is known of the trunks: they pass through open breakers.
     pub emergency: bool,
+    /// What tells it from other routes with its prefix.
+    pub name: Option<Name>,
+    /// Which calls it is for. Others go on to the next route, and to shorter prefixes.
+    pub when: Conditions,
+    /// Of routes with one prefix, that with the smallest is looked at first; then that with more conditions; then by
+    /// their names. Where they stand in the document does not count.
+    pub priority: u16,
+    /// What it does to its calls, after `strip`.
+    pub rules: Rules,
+}
+
+impl Route {
+    /// What it is known by: its name, else its prefix.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.prefix)
+    }
+
+    /// Its place among those with its prefix.
+    #[must_use]
+    pub fn rank(&self) -> impl Ord {
+        (self.priority, std::cmp::Reverse(self.when.count()), self.id())
+    }
 }

@@ -6,16 +6,17 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use holdline_model::{Millis, Name, Target, limits};
+use holdline_model::{Cause, Millis, Name, Target, limits};
 
 use super::order::{PolicyMemory, TrunkCandidate};
+use super::outbound::Exclusion;
 use super::{
     FoundRoute, HashOver, PlaceDraw, Policy, ResolvedMember, Routing, Trunk, Trust, WhenDown,
 };
-use crate::Names;
 use crate::dice::Dice;
 use crate::sips::{as_dialled, secured};
 use crate::trunks::{TrunkGate, TrunksView};
+use crate::{CallOrigin, Names};
 
 /// A call that looks for trunks.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +34,8 @@ pub struct TrunkRequest<'a> {
     /// It must be tried whatever is known of the trunks: the number is one of emergency. A route can say
     /// so, too.
     pub is_emergency: bool,
+    /// Whose it is and when it comes, with the calling number after the inbound rules.
+    pub origin: CallOrigin<'a>,
 }
 
 /// Where a call goes.
@@ -51,13 +54,15 @@ pub enum TrunkChoice {
         /// When the first of them will be tried again, if that is known.
         until: Option<Millis>,
     },
+    /// Its route leads to no trunk that takes such a call.
+    Refused(Cause),
 }
 
 /// Chooses. Remembers whose turn it is, and what it gave to whom since the calls were counted.
 #[derive(Clone, Debug)]
 pub struct Selector {
     seed: u64,
-    view: Arc<TrunksView>,
+    pub(super) view: Arc<TrunksView>,
     /// Calls given to trunks since the view was made.
     given: BTreeMap<Name, u64>,
     /// By group and tier. Bounded by the configuration.
@@ -110,29 +115,24 @@ impl Selector {
         names: &dyn Names,
         ask: &TrunkRequest<'_>,
     ) -> TrunkChoice {
-        let Some((found, dialled)) = routing.find(ask.uri) else { return TrunkChoice::NoRoute };
-        let is_emergency = ask.is_emergency || found.emergency;
-        let reaches =
-            |trunk: &Trunk| is_emergency || ask.from.is_none_or(|from| from.reaches(&trunk.tenant));
-        let mut members = found.group.tiers.iter().flatten();
-        if !members.any(|member| routing.trunks.get(member.trunk).is_some_and(reaches)) {
-            return TrunkChoice::NoTransit;
-        }
-        let key = key(found.group.policy, ask, &dialled.number());
-        let SortedTrunks { mut usable, down, until } = self.sort(routing, found, &key, &reaches);
-        if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Refuse {
-            return TrunkChoice::AllDown { until };
-        }
-        if usable.is_empty() || is_emergency {
-            usable.extend(down);
-        }
+        let Some((found, dialled)) = routing.find(ask.uri, &ask.origin) else {
+            return TrunkChoice::NoRoute;
+        };
+        let is_emergency = ask.is_emergency || found.route.emergency;
+        let usable = match self.trunks(routing, found, &dialled.number(), ask) {
+            Ok(usable) => usable,
+            Err(refusal) => return refusal,
+        };
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
         let is_believed = ask.from.is_some_and(|from| from.policy.trust != Trust::Outside);
-        let strip = found.strip;
+        let strip = found.route.strip;
         let user = if is_believed { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
-        let targets = self.targets(&usable, &user, ask.local, names);
+        let mut targets = self.targets(&usable, &user, ask.local, names);
+        for target in targets.iter_mut().filter(|_| routing.has_rules) {
+            routing.translate(found.route, target, is_emergency);
+        }
         if targets.is_empty() {
             // An administrator disabled all of them, or it is not known where their names lead.
             return TrunkChoice::AllDown { until: None };
@@ -143,6 +143,40 @@ impl Selector {
             target.uri = as_dialled(ask.uri, &target.uri).into_owned();
         }
         if targets.is_empty() { TrunkChoice::NotSecure } else { TrunkChoice::Targets(targets) }
+    }
+
+    /// The trunks of a route in the order of trying, for a call to `number`; or why there are none.
+    pub(super) fn trunks<'a>(
+        &mut self,
+        routing: &'a Routing,
+        found: FoundRoute<'_>,
+        number: &str,
+        ask: &TrunkRequest<'_>,
+    ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
+        let is_emergency = ask.is_emergency || found.route.emergency;
+        let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, ask);
+        let mut members =
+            found.group.tiers.iter().flatten().filter_map(|it| routing.trunks.get(it.trunk));
+        // If all are left out, the one that came furthest says why.
+        match members.try_fold(Exclusion::Transit, |why, trunk| Some(why.max(exclusion(trunk)?))) {
+            None => {}
+            Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
+            Some(Exclusion::CallerId) => {
+                let text =
+                    format!("no trunk of the route may show caller ID {}", ask.origin.caller);
+                return Err(TrunkChoice::Refused(Cause { status: 403, text: text.into() }));
+            }
+        }
+        let key = key(found.group.policy, ask, number);
+        let reaches = |trunk: &Trunk| exclusion(trunk).is_none();
+        let SortedTrunks { mut usable, down, until } = self.sort(routing, found, &key, &reaches);
+        if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Refuse {
+            return Err(TrunkChoice::AllDown { until });
+        }
+        if usable.is_empty() || is_emergency {
+            usable.extend(down);
+        }
+        Ok(usable)
     }
 
     /// The targets of trunks in order. Those of many addresses leave room for the others.
@@ -208,6 +242,8 @@ impl Selector {
                 weight: member.weight,
                 calls: health.map_or(0, |health| health.calls).saturating_add(given),
                 latency_ms: health.and_then(|health| health.latency_ms),
+                cost: member.cost,
+                quality: health.and_then(|health| health.quality),
             };
             match health.map(|health| &health.gate) {
                 None | Some(TrunkGate::Open) => usable.push(candidate),
@@ -249,6 +285,8 @@ fn key(policy: Policy, ask: &TrunkRequest<'_>, number: &str) -> Vec<u8> {
         | Policy::RoundRobin
         | Policy::Weighted
         | Policy::LeastCalls
+        | Policy::LeastCost
+        | Policy::BestQuality
         | Policy::LowestLatency => Vec::new(),
     }
 }

@@ -5,12 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use holdline_model::{Hop, Name, Target, Transport, limits};
+use holdline_model::{Hop, Name, Target, Transport, TrunkTerms, limits};
 use holdline_sip::locate::{InvalidHost, LocateRequest, Location, ServerAddress};
 
 use crate::Names;
 use crate::dice::Dice;
-use crate::routing::{Cidr, TrunkPolicy, TrunkProof};
+use crate::routing::{Cidr, RedirectPolicy, TrunkPolicy, TrunkProof, Trust};
 use crate::sender::Sender;
 
 /// A peer we exchange calls with.
@@ -51,6 +51,14 @@ pub struct TrunkProxy {
 }
 
 impl Trunk {
+    /// What a call keeps of how we deal with it.
+    #[must_use]
+    pub fn terms(&self) -> TrunkTerms {
+        let TrunkPolicy { trust, alive, redirect, .. } = self.policy;
+        let follows_redirects = redirect == RedirectPolicy::Follow && trust != Trust::Outside;
+        TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects }
+    }
+
     /// How specifically the trunk claims a sender: by its certificate or not, and by the longest prefix
     /// that contains its address. `None`: it is somebody else, or cannot be told from anybody by these.
     pub(crate) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<(bool, u8)> {

@@ -9,6 +9,7 @@ use holdline_sip::locate::ServerAddress;
 use super::breaker::Breaker;
 use super::latency::Latency;
 use super::probe::{ProbeResult, TrunkProbe};
+use super::quality::Quality;
 use super::{
     BreakerOptions, ClusterSays, TrunkEvent, TrunkGate, TrunkHealth, TrunkOptions, TrunkOutput,
     TrunkReport, TrunkStanding, WatchedTrunk,
@@ -31,6 +32,7 @@ pub(super) struct TrunkEntry {
     pub(super) breaker: Breaker,
     pub(super) probe: TrunkProbe,
     pub(super) latency: Latency,
+    pub(super) quality: Quality,
     prober: Option<NodeId>,
     /// What the prober measured, if that is another node.
     latency_there: Option<u32>,
@@ -57,6 +59,7 @@ impl TrunkEntry {
             breaker: Breaker::default(),
             probe: TrunkProbe::default(),
             latency: Latency::default(),
+            quality: Quality::default(),
             prober: None,
             latency_there: None,
             said: None,
@@ -161,6 +164,7 @@ impl TrunkEntry {
             standing: self.probe.standing(),
             prober: self.prober,
             latency_ms: self.latency.ms().or(self.latency_there),
+            quality: self.quality.percent(),
             calls: self.calls_here.saturating_add(elsewhere),
         }
     }

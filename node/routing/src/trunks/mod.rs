@@ -24,6 +24,7 @@ mod options;
 mod probe;
 mod probe_id;
 mod probe_message;
+mod quality;
 mod report;
 mod standing;
 mod view;
@@ -280,6 +281,7 @@ impl Trunks {
     fn news(&mut self, now: Millis, news: &TrunkNews) {
         let Some(entry) = self.entries.get_mut(&news.trunk) else { return };
         self.avoided.heard(now, news);
+        entry.quality.heard(news.heard);
         if let InviteOutcome::First { after_ms } = news.heard {
             entry.latency.measured(after_ms);
         }

@@ -30,6 +30,8 @@ pub struct TrunkHealth {
     pub prober: Option<NodeId>,
     /// Time from a request to its first answer, smoothed, in milliseconds; `None` before the first.
     pub latency_ms: Option<u32>,
+    /// How many of this node's recent calls it has put through, in percent; `None` before the first.
+    pub quality: Option<u8>,
     /// Calls to it that are up or being set up in the whole cluster: exact for this node, as last
     /// gossiped for the others.
     pub calls: u64,

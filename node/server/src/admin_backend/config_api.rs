@@ -1,6 +1,5 @@
 //! The configuration that all nodes share, for the admin API.
 
-use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +9,11 @@ use holdline_admin::cluster_api::{
     ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig,
 };
 use holdline_config::{ConfigError, ConfigPlan, SharedConfig, hide_secrets};
-use holdline_model::{Cidr, Command, ConfigVersion, ConfirmConfig, Format, Name, Rejection};
-use holdline_routing::{RouteExplanation, TestedCall};
+use holdline_model::{Command, ConfigVersion, ConfirmConfig, Format, Rejection};
 use holdline_sip::transaction::TimerConfig;
 use holdline_storage::StateReader;
 
 use super::api::NodeApi;
-use crate::switch::names::KnownNames;
 
 #[async_trait]
 impl ConfigApi for NodeApi {
@@ -74,23 +71,6 @@ impl ConfigApi for NodeApi {
         // It will be, a moment later.
         let _in_time = tokio::time::timeout(IN_FORCE_WITHIN, in_force).await;
         Ok(ConfigOutcome { version, changes, warnings, confirm_by })
-    }
-
-    async fn test_route(
-        &self,
-        uri: String,
-        from: Option<Name>,
-    ) -> Result<RouteExplanation, ClusterApiError> {
-        let config = Arc::clone(&self.config.borrow());
-        let view = Arc::clone(&self.trunk_view.borrow());
-        let trunk = from.as_ref().and_then(|from| config.routing.trunk(from));
-        let source = trunk.and_then(|trunk| trunk.sources.first()).map(Cidr::network);
-        let local = self.state.node(self.me).and_then(|node| node.sip.first().copied());
-        let local = local.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 5060)));
-        let is_emergency = self.protection.is_emergency(&uri);
-        let source = source.unwrap_or_else(|| local.ip());
-        let call = TestedCall { uri, from, source, local, is_emergency };
-        Ok(config.routing.explain(&view, &KnownNames(self.locator.clone()), &call))
     }
 
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {

@@ -31,7 +31,8 @@ impl ConfigDigest {
         });
         digest.add("trunk", trunks);
         digest.add("trunk group", shared.groups.iter().map(|it| (it.name.to_string(), of(it))));
-        digest.add("route", shared.routes.iter().map(|it| (it.prefix.clone(), of(it))));
+        digest.add("route", shared.routes.iter().map(|it| (it.id().to_owned(), of(it))));
+        digest.add("barring", shared.barrings.iter().map(|it| (it.name.to_string(), of(it))));
         digest.kinds.insert("[registrar]".to_owned(), of(&config.registrar));
         // So is how much it takes on.
         let calls = CallOptions { pop: Name::default(), ..config.sip.calls.clone() };

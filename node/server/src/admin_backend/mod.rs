@@ -29,3 +29,4 @@ mod limits_api;
 pub(crate) mod member_changes;
 mod presence;
 mod registrar_api;
+mod route_api;

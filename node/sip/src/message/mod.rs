@@ -83,7 +83,7 @@ pub use method::Method;
 pub use quoted::quoted_invite;
 pub use reason::reason_phrase;
 pub use start::{Start, is_refusal};
-pub use text::SyntaxError;
+pub use text::{ListItems, SyntaxError};
 pub use uri::{Uri, UriError};
 pub use via::{BRANCH_COOKIE, Rport, Via, ViaError};
 pub use view::Header;

@@ -30,6 +30,7 @@ const SPELLED: &[(u16, &str)] = &[
     (481, "Call/Transaction Does Not Exist"),
     (504, "Server Time-out"),
     (606, "Not Acceptable"),
+    (607, "Unwanted"),
     (608, "Rejected"),
 ];
 

@@ -136,12 +136,14 @@ pub enum SyntaxError {
 /// The elements of a comma-separated list, trimmed. Commas in quoted strings and in angle brackets
 /// do not separate. Ends after the first error.
 #[derive(Clone, Debug)]
-pub(super) struct ListItems<'a> {
+pub struct ListItems<'a> {
     rest: Option<&'a [u8]>,
 }
 
 impl<'a> ListItems<'a> {
-    pub(super) fn new(text: &'a [u8]) -> Self {
+    /// Those of a header field's value.
+    #[must_use]
+    pub fn new(text: &'a [u8]) -> Self {
         Self { rest: Some(text) }
     }
 

@@ -93,6 +93,29 @@ impl LimitTable {
         }
     }
 
+    /// The limits that the admission of a call asks, for people. Nothing is taken.
+    #[must_use]
+    pub fn asked_for(&self, record: &CallRecord) -> Vec<String> {
+        let (plan, request) = (&self.plan, AdmissionRequest::of_record(record).request());
+        if plan.is_emergency(request.called) {
+            return Vec::new();
+        }
+        let classes = plan.classes_of(&request).filter_map(|at| plan.classes.get(at));
+        let each = plan.each.iter().filter(|each| each.matcher.takes(&request, None));
+        let trunks = record.targets.iter().map(|target| Some(target.trunk.as_str())).chain([None]);
+        let caps =
+            plan.caps.iter().filter(|cap| trunks.clone().any(|to| cap.matcher.takes(&request, to)));
+        classes
+            .map(|class| format!("class \"{}\"", class.name))
+            .chain(
+                each.map(|each| {
+                    format!("\"{}\" for {}", each.name, value_of(each.by, &request, None))
+                }),
+            )
+            .chain(caps.map(|cap| format!("cap \"{}\" of {} calls", cap.name, cap.calls)))
+            .collect()
+    }
+
     /// The first target to which the call may go, in the order that the proposer has chosen.
     fn pass_caps(
         &self,

@@ -3,9 +3,11 @@
 //! It is written behind the command and behind the record, in the oldest format that can say it, so whatever has
 //! none of it keeps its bytes (`encode_call` in `storage/codec`).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use crate::{Format, Seal};
+use crate::{CallTerms, Format, Seal};
 
 /// What newer formats have added to a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +17,9 @@ pub struct CallAdditions {
     /// The redirection that has led to it, with the contacts that are left if nobody takes the call. Since
     /// [`Format::CONTACTS_LEFT`].
     pub otherwise: Option<Bytes>,
+    /// What the configuration has decided; `None` if that is a node's file without rules. Since
+    /// [`Format::CALL_TERMS`].
+    pub terms: Option<Arc<CallTerms>>,
 }
 
 impl CallAdditions {
@@ -25,6 +30,7 @@ impl CallAdditions {
         Self {
             seal: self.seal.filter(|_| format >= Format::SEALED_CALLS),
             otherwise: self.otherwise.filter(|_| format >= Format::CONTACTS_LEFT),
+            terms: self.terms.filter(|_| format >= Format::CALL_TERMS),
         }
     }
 }
@@ -38,10 +44,14 @@ mod tests {
     fn an_older_format_has_nothing_of_a_newer_one() {
         let call = CallId { slot: SlotId(1), nonce: 2 };
         let seal = Some(TokenKey::new([7; 16]).seal(call));
-        let all = CallAdditions { seal, otherwise: Some(Bytes::from_static(b"302")) };
+        let all = CallAdditions {
+            seal,
+            otherwise: Some(Bytes::from_static(b"302")),
+            terms: Some(Arc::default()),
+        };
         assert_eq!(all.clone().known_in(Format::OLDEST), CallAdditions::default());
         assert_eq!(all.clone().known_in(Format::FORMER_CONTACTS), CallAdditions::default());
-        let sealed = CallAdditions { otherwise: None, ..all };
+        let sealed = CallAdditions { otherwise: None, terms: None, ..all };
         assert_eq!(all.clone().known_in(Format::SEALED_CALLS), sealed);
         assert_eq!(all.clone().known_in(Format::RECORDS_APART), sealed);
         assert_eq!(all.clone().known_in(Format::NEWEST), all);

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::limit::{Demand, Passage};
 use crate::record::{Branches, CallAdditions, Cause, Dialog, HangupBy, SessionState, Side};
-use crate::{Admit, CallId, CallTokens, CdrId, Epoch, Hop, Listener, Millis, Name, Step};
+use crate::{
+    Admit, CallId, CallTerms, CallTokens, CdrId, Epoch, Hop, Listener, Millis, Name, Step,
+};
 
 /// Everything that another node needs to go on with a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +58,12 @@ impl CallRecord {
             Side::Caller => Some(&self.admission.trunk),
             Side::Callee => self.targets.get(usize::from(self.attempt)).map(|target| &target.trunk),
         }
+    }
+
+    /// What the configuration has decided for it.
+    #[must_use]
+    pub fn terms(&self) -> Option<&CallTerms> {
+        self.admission.additions.terms.as_deref()
     }
 
     /// What makes its tags, branches and Call-ID.
@@ -199,7 +207,9 @@ pub struct Target {
     pub together: bool,
     /// Its Route values, each a name-addr, in order: the Path of a registered contact.
     pub routes: Vec<String>,
-    /// Header fields that its INVITE has besides those that pass, each `Name: value`.
+    /// Header fields that its INVITE has besides those that pass, each `Name: value`. Since
+    /// [`crate::Format::CALL_TERMS`] a From or To stands in place of the usual one, and `-Name` or `-Prefix*` keeps
+    /// fields of the caller's from passing.
     pub fields: Vec<String>,
     /// How many redirections led to it (RFC 3261 section 8.1.3.4).
     pub redirects: u8,

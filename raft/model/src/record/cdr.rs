@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::OwnerSpan;
+use crate::record::{OwnerSpan, RouteDecision};
 use crate::{CallId, CdrId, Millis, Name};
 
 /// One finished call, as it is billed.
@@ -51,6 +51,9 @@ pub struct Cdr {
     pub owners: Vec<OwnerSpan>,
     /// How often the call changed owner.
     pub takeovers: u32,
+    /// By what it was routed. Written apart, since [`crate::Format::CALL_TERMS`].
+    #[serde(skip)]
+    pub decision: Option<RouteDecision>,
 }
 
 impl Cdr {
@@ -58,6 +61,14 @@ impl Cdr {
     #[must_use]
     pub fn caller(&self) -> &str {
         user_of(&self.from)
+    }
+
+    /// The caller's URI and the dialled one, before any number rule.
+    #[must_use]
+    pub fn received(&self) -> (&str, &str) {
+        let decision = self.decision.as_ref();
+        let from = decision.and_then(|it| it.received_from.as_ref()).unwrap_or(&self.from);
+        (from, decision.and_then(|it| it.received_to.as_ref()).unwrap_or(&self.to))
     }
 
     /// The dialled number.

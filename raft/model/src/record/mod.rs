@@ -14,6 +14,7 @@ mod node;
 mod roster;
 mod session;
 mod slot;
+mod terms;
 mod trunk;
 mod user;
 
@@ -33,5 +34,6 @@ pub use node::{Listener, NodeRecord, NodeRole, Removal};
 pub use roster::{MemberStanding, Roster, RosterEntry};
 pub use session::{Reinvite, ReliableProvisional, SessionState};
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
+pub use terms::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
 pub use trunk::{DisabledTrunk, DisabledTrunks};
 pub use user::{Ha1, UserRecord};

@@ -74,15 +74,24 @@ fn additions_to_calls_have_golden_bytes() {
     let added = [
         (
             Format::SEALED_CALLS,
-            CallAdditions { seal, otherwise: None },
+            CallAdditions { seal, otherwise: None, terms: None },
             "2b581d47e4636f65f8d50eea31dd7898",
         ),
         (
             Format::CONTACTS_LEFT,
-            CallAdditions { seal, otherwise: otherwise.clone() },
-            "012b581d47e4636f65f8d50eea31dd789803333032",
+            CallAdditions { seal, otherwise: otherwise.clone(), terms: None },
+            "012b581d47e4636f65f8d50eea31dd7898010333303200",
         ),
-        (Format::CONTACTS_LEFT, CallAdditions { seal: None, otherwise }, "0003333032"),
+        (
+            Format::CONTACTS_LEFT,
+            CallAdditions { seal: None, otherwise, terms: None },
+            "00010333303200",
+        ),
+        (
+            Format::CALL_TERMS,
+            CallAdditions { terms: Some(terms().into()), ..CallAdditions::default() },
+            "00000107010172017000010174013c0001fb9301016201016102010a000301",
+        ),
     ];
     for (format, additions, behind) in added {
         let golden = |name| format!("{:02x}{}{behind}", format.0, &golden(name)[2..]);
@@ -97,6 +106,41 @@ fn additions_to_calls_have_golden_bytes() {
         assert_eq!(hex(&bytes), golden("command/admit"));
         assert_eq!(decode_command(&bytes).unwrap(), admit);
     }
+}
+
+fn terms() -> holdline_model::CallTerms {
+    use holdline_model::{AliveCheck, CallTerms, Cause, RouteDecision, TrunkTerms, Trust};
+    let seconds = std::time::Duration::from_secs;
+    let alive = Some(AliveCheck { interval: seconds(10), failures: 3.try_into().unwrap() });
+    CallTerms {
+        decision: RouteDecision {
+            version: 7,
+            route: Some("r".into()),
+            pop: "p".into(),
+            received_from: None,
+            received_to: Some("t".into()),
+        },
+        max_duration: Some(seconds(60)),
+        refusal: Some(Cause { status: 403, text: "b".into() }),
+        trunks: vec![TrunkTerms {
+            name: "a".into(),
+            trust: Trust::Inside,
+            alive,
+            follows_redirects: true,
+        }],
+    }
+}
+
+#[test]
+fn what_decided_a_call_stands_behind_its_cdr() {
+    use holdline_codec::{decode_cdr, encode, encode_cdr};
+    let mut record = cdr(1, 0);
+    let plain = encode(&record).unwrap();
+    assert_eq!(encode_cdr(&record).unwrap(), plain);
+    record.decision = Some(terms().decision);
+    let bytes = encode_cdr(&record).unwrap();
+    assert_eq!(hex(&bytes), format!("06{}07010172017000010174", &hex(&plain)[2..]));
+    assert_eq!(decode_cdr(&bytes).unwrap(), record);
 }
 
 #[test]

@@ -137,6 +137,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: vec![span()],
         takeovers: 1,
+        decision: None,
     }
 }
 

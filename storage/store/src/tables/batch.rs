@@ -321,7 +321,7 @@ impl State for StateBatch {
     }
 
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), StateError> {
-        let bytes = encode(Table::Cdrs, cdr)?;
+        let bytes = cdrs::encode(cdr)?;
         self.writes.cdrs.insert(cdr.id, bytes.into());
         Ok(())
     }

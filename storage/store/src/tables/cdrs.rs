@@ -1,11 +1,38 @@
 //! Table `cdrs`: key group, index (u64), position (u32); value [`holdline_model::Cdr`]. They lie in
 //! the order of the log, so that a cursor is an id.
 
-use holdline_model::{CdrId, GroupId};
+use std::ops::ControlFlow;
 
-use crate::tables::TableKey;
+use holdline_codec as codec;
+use holdline_model::{Cdr, CdrId, GroupId};
+
+use crate::engine::{KeyRange, Read, Table};
+use crate::tables::cache::scan_by;
+use crate::tables::{StateError, TableKey};
 
 /// A call detail record's key.
 pub(super) fn key(group: GroupId, id: CdrId) -> TableKey {
     TableKey::new(group).u64(id.index).u32(id.position)
+}
+
+pub(super) fn encode(cdr: &Cdr) -> Result<Vec<u8>, StateError> {
+    codec::encode_cdr(cdr).map_err(|cause| StateError::Encode { table: Table::Cdrs, cause })
+}
+
+pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<Cdr, StateError> {
+    codec::decode_cdr(bytes).map_err(|cause| StateError::Corrupt {
+        table: Table::Cdrs,
+        key: key.to_vec(),
+        cause,
+    })
+}
+
+/// Calls `visit` with every record of a range, in order, until it breaks.
+pub(super) fn scan(
+    engine: &dyn Read,
+    from: &[u8],
+    to: &[u8],
+    visit: impl FnMut(Cdr) -> ControlFlow<()>,
+) -> Result<(), StateError> {
+    scan_by(engine, Table::Cdrs, KeyRange { from, to }, decode, visit)
 }

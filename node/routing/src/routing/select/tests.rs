@@ -19,7 +19,12 @@ fn trunk(name: &str, last: u8) -> Trunk {
 }
 
 fn member(trunk: &str, weight: u16, priority: u16) -> GroupMember {
-    GroupMember { trunk: trunk.into(), weight: NonZeroU16::new(weight).unwrap(), priority }
+    GroupMember {
+        trunk: trunk.into(),
+        weight: NonZeroU16::new(weight).unwrap(),
+        priority,
+        cost: None,
+    }
 }
 
 /// Two trunks at first, one to fall back upon; emergency calls by the same trunks.
@@ -42,6 +47,7 @@ fn view(gates: &[(&str, TrunkGate)]) -> Arc<TrunksView> {
         standing: TrunkStanding::Active,
         prober: None,
         latency_ms: None,
+        quality: None,
         calls: 0,
     };
     let trunks = gates.iter().map(|(name, gate)| (Name::from(*name), health(gate)));
@@ -62,6 +68,7 @@ fn ask(uri: &str) -> TrunkRequest<'_> {
         local: ([10, 1, 0, 1], 5060).into(),
         from: None,
         is_emergency: false,
+        origin: CallOrigin::default(),
     }
 }
 
@@ -72,6 +79,7 @@ fn chosen(selector: &mut Selector, routing: &Routing, ask: &TrunkRequest<'_>) ->
         }
         TrunkChoice::NoRoute => "no route".to_owned(),
         TrunkChoice::NoTransit => "no transit".to_owned(),
+        TrunkChoice::Refused(cause) => cause.text.to_string(),
         TrunkChoice::NotSecure => "not secure".to_owned(),
         TrunkChoice::AllDown { until } => format!("down until {:?}", until.map(|at| at.0)),
     }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use holdline_codec as codec;
-use holdline_model::{Cdr, CdrId};
+use holdline_model::CdrId;
 use serde::{Deserialize, Serialize};
 
 use super::{CdrRange, end, save};
@@ -56,7 +56,7 @@ impl CdrLot {
             next = successor(id);
             fits
         };
-        let is_own = |id, bytes| codec::decode::<Cdr>(bytes).is_ok_and(|cdr| cdr.id == id);
+        let is_own = |id, bytes| codec::decode_cdr(bytes).is_ok_and(|cdr| cdr.id == id);
         self.checksum == checksum(self.range, &self.records)
             && self.records.iter().all(|(id, bytes)| in_place(*id) && is_own(*id, bytes))
     }

@@ -8,7 +8,6 @@ use holdline_model::{Cdr, CdrId, Millis};
 use super::terms::TermHasher;
 use super::{FIRST, IndexProgress, id_bytes, progress, progress_key, successor, time_key};
 use crate::engine::{Durability, EngineBatch, Table};
-use crate::tables::cache::scan;
 use crate::tables::store::StateShared;
 use crate::tables::{StateError, cdrs, group_range};
 
@@ -65,7 +64,7 @@ fn index_lot(shared: &StateShared, limit: usize) -> Result<IndexState, StateErro
     at.next = at.next.max(floor);
     let to = first_missing(shared);
     let mut state = IndexState { indexed: 0, more: false };
-    scan(engine, Table::Cdrs, &cdrs::key(group, at.next), &to, |cdr: Cdr| {
+    cdrs::scan(engine, &cdrs::key(group, at.next), &to, |cdr: Cdr| {
         if state.indexed == limit {
             state.more = true;
             return ControlFlow::Break(());
@@ -113,7 +112,7 @@ pub(crate) fn oldest(
     let to = if over_gaps { group_range(group).1 } else { first_missing(shared) };
     let mut oldest = OldestCdrs { before: floor, records: 0 };
     let mut left = limit;
-    scan(engine, Table::Cdrs, &cdrs::key(group, floor), &to, |cdr: Cdr| {
+    cdrs::scan(engine, &cdrs::key(group, floor), &to, |cdr: Cdr| {
         if left == 0 || cdr.ended_at >= cutoff || last.is_some_and(|last| cdr.id > last) {
             return ControlFlow::Break(());
         }

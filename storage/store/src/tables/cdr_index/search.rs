@@ -13,7 +13,6 @@ use holdline_model::{Cdr, CdrId, Millis};
 use super::terms::{IndexTerm, TermHasher, TermHint, id_of};
 use super::{BUCKET_MS, FIRST, IndexProgress, LAST, id_from, progress, successor, time_key};
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
-use crate::tables::cache::{decode, scan};
 use crate::tables::query::{CdrPage, CdrQuery};
 use crate::tables::store::StateShared;
 use crate::tables::{CdrRange, CdrReadError, StateError, cdrs, group_range};
@@ -121,7 +120,7 @@ impl PageWalk<'_> {
             }
             let key = cdrs::key(shared.group, candidate);
             if let Some(bytes) = engine.get(Table::Cdrs, &key)?
-                && self.take(decode(Table::Cdrs, &key, &bytes)?) == ControlFlow::Break(())
+                && self.take(cdrs::decode(&key, &bytes)?) == ControlFlow::Break(())
             {
                 return Ok(());
             }
@@ -135,7 +134,7 @@ impl PageWalk<'_> {
         let (_, last) = group_range(shared.group);
         let to = end.map_or(last, |end| cdrs::key(shared.group, end).to_vec());
         let from = cdrs::key(shared.group, self.begin);
-        scan(shared.engine_as_is(), Table::Cdrs, &from, &to, |cdr: Cdr| self.take(cdr))
+        cdrs::scan(shared.engine_as_is(), &from, &to, |cdr: Cdr| self.take(cdr))
     }
 
     /// Takes a record into the page if it is asked for.

@@ -1,0 +1,80 @@
+//! Rules and barrings through real nodes, and what the command line says of them before and after a call.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::sipp::{Scenario, SippPlan};
+use serde_json::Value;
+use tokio::time::Instant;
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// Runs a command until it says all of these.
+async fn says(cluster: &Cluster, command: &str, parts: &[&str]) -> String {
+    let until = Instant::now() + LIMIT;
+    loop {
+        let output = cluster.operator(&command.split(' ').collect::<Vec<_>>()).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if parts.iter().all(|part| said.contains(part)) {
+            return said;
+        }
+        assert!(Instant::now() < until, "{command} lacks one of {parts:?}:\n{said}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn call(cluster: &Cluster, number: &str) -> bool {
+    let from = cluster.site().sipp_caller();
+    let mut plan = SippPlan::caller(Scenario::Ours("uac.xml"), from, cluster.sip(1), 1, 1);
+    plan.number = number.to_owned();
+    plan.start(cluster.folder(), number).unwrap().wait(LIMIT).await.unwrap().successful == 1
+}
+
+#[tokio::test]
+async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
+    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let site = cluster.site();
+    let (office, a, b) = (site.sipp_caller(), site.address(61, 5060), site.address(62, 5060));
+    let _callee =
+        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.folder(), "a").unwrap();
+    let text = format!(
+        "[[trunk]]\nname = 'office'\naddress = '{office}'\n\
+         inbound.callee = [{{ prefix = '9', strip = 1 }}, {{ format = 'e164', country = 49 }}]\n\
+         [[trunk]]\nname = 'a'\naddress = '{a}'\n\
+         outbound = {{ host = 'sbc.example', callee = [{{ strip = 1, prepend = '77' }}] }}\n\
+         [[trunk]]\nname = 'b'\naddress = '{b}'\n\
+         [[route]]\nprefix = '+33'\ntrunks = ['b']\n\
+         [[route]]\nname = 'ours'\nprefix = '+33'\nfrom_trunks = ['office']\ntrunks = ['a']\n\
+         [[barring]]\nname = 'premium'\nprefixes = ['+33899']\nstatus = 603\nreason = 'fraud'\n"
+    );
+    let file = cluster.folder().join("cluster.toml");
+    std::fs::write(&file, &text).unwrap();
+    says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
+    let test = "route test --from +4930555 --to 90033123 --trunk office";
+    let steps = [
+        "callee 90033123 → +33123",
+        "route \"ours\"",
+        "1. sip:7733123@",
+        "From: <sip:+4930555@sbc.example>",
+    ];
+    says(&cluster, test, &steps).await;
+    says(&cluster, "route test +33123", &["is for other source trunks", ", trunk b\n"]).await;
+
+    assert!(call(&cluster, "90033123").await);
+    assert!(!call(&cluster, "90033899").await);
+    let cdrs = says(&cluster, "cdr list --output json", &["barred by premium: fraud"]).await;
+    let cdrs: Value = serde_json::from_str(&cdrs).unwrap();
+    let of = |index: usize, key: &str| cdrs["items"][index][key].as_str().unwrap();
+    let version = format!("version {}", cdrs["items"][0]["config_version"].as_u64().unwrap());
+    says(&cluster, &format!("call show {}", of(0, "call")), &[&version, "ours", "sip:+33123@"])
+        .await;
+
+    std::fs::write(&file, text.replace("['a']", "['b']")).unwrap();
+    says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
+    let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
+    says(&cluster, &format!("route test --record {}", of(0, "id")), &today).await;
+    says(&cluster, &format!("route test --record {}", of(1, "call")), &["refused with 603"]).await;
+    says(&cluster, "route test --record 99999999.0", &["there is no record"]).await;
+}

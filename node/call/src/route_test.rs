@@ -1,0 +1,193 @@
+//! A route test: an engine that nobody listens to admits a made-up INVITE, and says what it decides.
+//!
+//! So the test cannot differ from a call: there is no second routing for it.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdline_model::{CallRecord, Cause, Epoch, Hop, Millis, Name, SlotId, Target};
+use holdline_routing::{Steps, TrunksView};
+use holdline_sip::message::{Builder, HeaderName, Message, Method};
+
+use crate::await_apply::IdentifiedCall;
+use crate::call::ReceivedRequest;
+use crate::out_of_dialog::Caller;
+use crate::transfer::NamedDialogs;
+use crate::{CallEngine, Emergency, Event, Output, Refusal, USERS, messages, terms};
+
+/// A call that nobody places.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TestedCall {
+    /// The caller's URI.
+    pub from: String,
+    /// The Request-URI.
+    pub to: String,
+    /// The trunk that it would come from; `None`: it is a user's.
+    pub trunk: Option<Name>,
+    /// Whose it is, if `from` is no user that is known.
+    pub tenant: Name,
+    /// Further header fields of its INVITE.
+    pub headers: Vec<(String, String)>,
+    /// The site that it would come in at; `None`: the engine's.
+    pub pop: Option<Name>,
+    /// When it would come; `None`: now.
+    pub at: Option<Millis>,
+}
+
+/// What would become of it.
+#[derive(Clone, Debug, Default)]
+pub struct RouteExplanation {
+    /// The version of the configuration.
+    pub version: u64,
+    /// What was decided, in order, a sentence each.
+    pub steps: Vec<String>,
+    /// Why it would be refused.
+    pub refusal: Option<Cause>,
+    /// What would be proposed; `None` if it would be refused at once.
+    pub record: Option<CallRecord>,
+    /// Where it would be sent in the order of trying, with the header fields of each INVITE.
+    pub targets: Vec<(Target, Vec<String>)>,
+    /// The limits that would be asked. The engine knows none: whoever does adds them.
+    pub limits: Vec<String>,
+}
+
+/// The same numbers of emergency, but no call is counted.
+#[derive(Debug)]
+struct Uncounted(Arc<dyn Emergency>);
+
+impl CallEngine {
+    /// Decides as for a call that came over `hop` and has proved whose it is. This uses the engine up: make one for it.
+    #[must_use]
+    pub fn test_route(
+        mut self,
+        now: Millis,
+        hop: Hop,
+        view: &TrunksView,
+        call: &TestedCall,
+    ) -> RouteExplanation {
+        let mut found =
+            RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
+        let Some(message) = call.invite(hop) else {
+            found.refusal = Some(Cause { status: 400, text: "its INVITE cannot be read".into() });
+            return found;
+        };
+        self.steps = Steps::kept();
+        self.selector.set_view(Arc::new(view.untouched()));
+        self.env.emergency = Arc::new(Uncounted(self.env.emergency));
+        self.env.options.pop = call.pop.clone().unwrap_or(self.env.options.pop);
+        let trunk = call.trunk.clone().unwrap_or_else(|| USERS.into());
+        let tenant = self.registrar.tenant_of(&call.from).unwrap_or_else(|| call.tenant.clone());
+        if let Some(Caller { tenant, .. }) = self.caller_now(&trunk, &tenant) {
+            let source = if trunk.as_str() == USERS {
+                "a user".to_owned()
+            } else {
+                format!("trunk \"{trunk}\"")
+            };
+            self.steps.say(|| {
+                format!("it comes from {source}, tenant {tenant}, at PoP {}", self.env.options.pop)
+            });
+        }
+        let (slot, request, caller) =
+            (SlotId(0), ReceivedRequest { hop, message }, Caller { tenant, trunk });
+        self.slots.insert(slot, Epoch(1));
+        let named = NamedDialogs::default();
+        self.place(call.at.unwrap_or(now), IdentifiedCall { request, slot, caller, named }, true);
+        found.record = self
+            .calls
+            .of_slot(slot)
+            .into_iter()
+            .find_map(|id| Some(self.calls.get(id)?.record().clone()));
+        match &found.record {
+            Some(record) if record.targets.is_empty() => {
+                found.refusal = Some(terms::refusal(record).0)
+            }
+            Some(record) => {
+                found.targets = record
+                    .targets
+                    .iter()
+                    .cloned()
+                    .zip((0..).map(|attempt| headers(record, attempt).unwrap_or_default()))
+                    .collect();
+                if let Some(longest) =
+                    record.terms().map_or(self.env.options.max_call_duration, |it| it.max_duration)
+                {
+                    self.steps.say(|| format!("it may last {} s", longest.as_secs()));
+                }
+            }
+            None => found.refusal = Some(self.answer_given()),
+        }
+        RouteExplanation { steps: self.steps.into_sentences(), ..found }
+    }
+
+    /// The refusal among the outputs.
+    fn answer_given(&mut self) -> Cause {
+        let mut cause = Cause { status: 500, text: "the state cannot be read".into() };
+        while let Some(output) = self.poll() {
+            if let Output::Event(Event::Refused { reason, .. }) = output {
+                let words = REASONS.iter().find(|(known, _)| *known == reason);
+                cause.text = words.map_or(reason.as_str(), |(_, words)| words).into();
+            } else if let Output::Send { bytes, .. } = output {
+                cause.status = Message::parse(bytes).ok().and_then(|it| it.status()).unwrap_or(500);
+            }
+        }
+        cause
+    }
+}
+
+impl TestedCall {
+    /// At the end of a URI this stands for the address of ours that the call comes to.
+    pub const HERE: &str = "@here.invalid";
+
+    fn invite(&self, hop: Hop) -> Option<Message> {
+        let [from, to] =
+            [&self.from, &self.to].map(|uri| uri.replace(Self::HERE, &format!("@{}", hop.local)));
+        let builder = Builder::request(&Method::Invite, &to)
+            .header(HeaderName::Via, format!("SIP/2.0/UDP {};branch=z9hG4bKtest", hop.peer))
+            .header(HeaderName::From, format!("<{from}>;tag=test"))
+            .header(HeaderName::To, format!("<{to}>"))
+            .header(HeaderName::CallId, "route-test")
+            .header(HeaderName::CSeq, "1 INVITE")
+            .header(HeaderName::Contact, format!("<sip:{}>", hop.peer));
+        let builder =
+            self.headers.iter().fold(builder, |all, (name, value)| all.header_named(name, value));
+        Message::parse(builder.finish()).ok()
+    }
+}
+
+impl Emergency for Uncounted {
+    fn matches(&self, request_uri: &str) -> bool {
+        self.0.matches(request_uri)
+    }
+
+    fn passes_limits(&self, _source: IpAddr) -> bool {
+        true
+    }
+}
+
+/// The header fields of the INVITE to a target, without what is another in each call.
+fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
+    use HeaderName as H;
+    let received = Message::parse(record.invite.clone()).ok()?;
+    let ours = Message::parse(messages::invite(record, &received, attempt)?).ok()?;
+    let tag = format!(";tag={}", record.tokens().callee_tag());
+    let fields = ours
+        .headers()
+        .filter(|it| !matches!(it.name, H::Via | H::CallId | H::CSeq | H::ContentLength));
+    Some(
+        fields
+            .map(|it| {
+                format!("{}: {}", it.raw_name, String::from_utf8_lossy(it.value).replace(&tag, ""))
+            })
+            .collect(),
+    )
+}
+
+const REASONS: [(Refusal, &str); 7] = [
+    (Refusal::UnknownSource, "the trunk that it comes from is not in the configuration"),
+    (Refusal::Transit, "what it calls is another tenant's, and not in `transit`"),
+    (Refusal::NotSecure, "nothing there is reached by TLS, which sips: asks for"),
+    (Refusal::TrunksDown, "no trunk of its route takes calls now"),
+    (Refusal::UnknownUser, "there is no such user"),
+    (Refusal::Absent, "the user is not registered"),
+    (Refusal::OldFormat, "its rules need format 6, and the cluster is held at an older one"),
+];

@@ -1,0 +1,117 @@
+//! The terms of a new call: what the rules make of its admission, and what it keeps of the configuration.
+
+use std::sync::Arc;
+
+use holdline_model::{
+    Admit, CallId, CallRecord, CallTerms, Cause, Epoch, Format, Millis, RouteDecision, Step,
+    TrunkTerms, limits,
+};
+use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
+use holdline_sip::message::Message;
+
+use crate::messages::Refuse;
+use crate::rewrite::Rewriter;
+use crate::{CallEngine, Refusal, USERS};
+
+impl CallEngine {
+    /// Writes into an admission what the rules say. `replaces`: it takes a dialog's place, and has no route. The refusal,
+    /// if the cluster's format has no room for that.
+    pub(crate) fn apply_rules(
+        &mut self,
+        now: Millis,
+        id: CallId,
+        admit: &mut Admit,
+        invite: &Message,
+        (screened, replaces): (&ScreenedCall, bool),
+    ) -> Result<(), (Refuse, Refusal)> {
+        let routing = &*self.env.routing;
+        if routing.version() == 0 && !routing.has_rules() && screened.refusal.is_none() {
+            return Ok(());
+        }
+        let Admit { tenant, trunk, demand, .. } = &*admit;
+        let origin = CallOrigin { now, pop: &demand.pop, tenant, trunk, caller: &demand.caller };
+        let is_routed =
+            !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
+        let route = routing.route(&admit.to, &origin).filter(|_| is_routed);
+        let (mut refusal, mut longest) = (screened.refusal.clone(), None);
+        let has_terms = self.registrar.directory.format() >= Format::CALL_TERMS;
+        if routing.has_rules() {
+            let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
+            let rewriter = Rewriter { routing, route, record: &record, invite };
+            longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
+            match rewriter.all(&mut self.steps) {
+                Some(targets) if has_terms || (targets == admit.targets && longest.is_none()) => {
+                    admit.targets = targets
+                }
+                // Better as it came than not at all.
+                Some(_) | None if screened.is_emergency => {}
+                Some(_) => {
+                    return Err((
+                        Refuse::Unavailable(self.env.options.retry_after),
+                        Refusal::OldFormat,
+                    ));
+                }
+                None => {
+                    admit.targets.clear();
+                    refusal = Some(Cause {
+                        status: 513,
+                        text: "the header fields that rules write are too large".into(),
+                    });
+                }
+            }
+        }
+        if let Some(cause) = refusal.as_ref().filter(|_| !has_terms) {
+            return Err((Refuse::Barred(cause.status), Refusal::Barred));
+        }
+        admit.additions.terms = Some(Arc::new(CallTerms {
+            decision: decision(routing, route, admit, invite, screened),
+            max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
+            refusal,
+            trunks: trunks(routing, admit),
+        }));
+        Ok(())
+    }
+}
+
+/// Why a call was admitted without targets.
+pub(crate) fn refusal(record: &CallRecord) -> (Cause, Refusal) {
+    match record.terms().and_then(|terms| terms.refusal.clone()) {
+        Some(cause) if cause.status == 513 => (cause, Refusal::TooLong),
+        Some(cause) => (cause, Refusal::Barred),
+        None => {
+            (Cause { status: 404, text: "no route to the dialled number".into() }, Refusal::NoRoute)
+        }
+    }
+}
+
+/// What decided. The admission gets the calling number as routes know it, and the decision what came.
+fn decision(
+    routing: &Routing,
+    route: Option<&Route>,
+    admit: &mut Admit,
+    invite: &Message,
+    screened: &ScreenedCall,
+) -> RouteDecision {
+    let caller = &mut admit.demand.caller;
+    caller.truncate(caller.floor_char_boundary(limits::MAX_LIMIT_TEXT));
+    // A user stays known by its address of record.
+    let number = screened.caller.as_ref().filter(|_| admit.trunk.as_str() != USERS);
+    let from = number.map(|number| with_number(&admit.from, number));
+    RouteDecision {
+        version: routing.version(),
+        route: route.map(|route| route.id().into()),
+        pop: admit.demand.pop.clone(),
+        received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),
+        received_to: screened.uri.as_ref().and(invite.request_uri()).map(str::to_owned),
+    }
+}
+
+fn trunks(routing: &Routing, admit: &Admit) -> Vec<TrunkTerms> {
+    let mut trunks: Vec<TrunkTerms> = Vec::with_capacity(admit.targets.len() + 1);
+    for name in [&admit.trunk].into_iter().chain(admit.targets.iter().map(|target| &target.trunk)) {
+        if trunks.iter().all(|known| known.name != *name) {
+            trunks.extend(routing.trunk(name).map(|trunk| trunk.terms()));
+        }
+    }
+    trunks
+}

@@ -1,0 +1,337 @@
+//! Number rules, header rules and barrings in calls; and what a call keeps when the configuration changes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_model::{Aor, CallId, CallRecord, Format, HangupBy, Hop, LocationRecord, UserRecord};
+use holdline_routing::{
+    Barring, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat, NumberRule,
+    NumberSet, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkGate, TrunkHealth, TrunkStanding,
+    TrunkTrials, TrunksView,
+};
+use holdline_sip::digest::NonceKey;
+use holdline_sip::message::Message;
+
+use super::driver::*;
+use super::redirects::moved;
+use crate::{CallEngine, CallOptions, Directory, RegistrarOptions, TestedCall, Unreadable};
+
+fn written(format: NumberFormat) -> Vec<NumberRule> {
+    vec![NumberRule { prefix: String::new(), edit: NumberEdit::Format(format, Country::new(49)) }]
+}
+
+fn numbers(pattern: &str) -> Option<NumberSet> {
+    Some([pattern].into_iter().collect())
+}
+
+/// The PBX dials as in Germany. Carrier A wants a prefix, our domain and header fields; carrier B national numbers.
+fn version(version: u64, change: impl FnOnce(&mut Vec<Trunk>)) -> Arc<Routing> {
+    let mut trunks = routing().trunks().to_vec();
+    let both =
+        |format| Rules { callee: written(format), caller: written(format), ..Rules::default() };
+    let host = || Some("sbc.example".to_owned());
+    trunks[0].policy.inbound = Rules {
+        caller_ids: numbers("+4930*"),
+        max_duration: Some(Duration::from_secs(60 * version)),
+        ..both(NumberFormat::E164)
+    };
+    trunks[1].policy.redirect = RedirectPolicy::Follow;
+    trunks[1].policy.outbound = Rules {
+        callee: vec![NumberRule {
+            prefix: String::new(),
+            edit: NumberEdit::Splice { strip: 1, prepend: "77".into() },
+        }],
+        hosts: Hosts { from: host(), to: host(), asserted: host() },
+        headers: vec![
+            HeaderAction::Copy { from: "x-custom".into(), to: "Subject".into() },
+            HeaderAction::Remove("X-*".into()),
+            HeaderAction::Remove("Content-*".into()),
+            HeaderAction::Set { name: "X-Account".into(), value: "{tenant} {caller}".into() },
+        ],
+        ..Rules::default()
+    };
+    trunks[2].policy.outbound = both(NumberFormat::National);
+    change(&mut trunks);
+    let any = Route { trunks: vec!["carrier-a".into()], ..Route::default() };
+    let help = Route { prefix: "110".into(), emergency: true, ..any.clone() };
+    let premium = Barring {
+        name: "premium".into(),
+        callees: numbers("+49900*"),
+        status: 603,
+        reason: Some("fraud".into()),
+        ..Barring::default()
+    };
+    let when = Conditions { callers: numbers("+4930666"), ..Conditions::default() };
+    let blocked = Barring { name: "blocked".into(), when, status: 607, ..Barring::default() };
+    let routing = Routing::new(trunks, [routes(), vec![any, help]].concat()).unwrap();
+    Arc::new(routing.with_barrings(vec![premium, blocked]).with_version(version))
+}
+
+fn ruled(change: impl FnOnce(&mut Vec<Trunk>)) -> World {
+    let mut world = World::new();
+    world.engine.set_routing(version(1, change));
+    world
+}
+
+fn dial(world: &mut World, from: &str, to: &str, fields: &str) {
+    let invite =
+        invite_to("1", to, SDP).replace("\"Alice\" <sip:alice", &format!("\"{from}\" <sip:{from}"));
+    world.receive(caller(), invite.replace("Max-Forwards", &format!("{fields}Max-Forwards")));
+}
+
+fn calling(world: &mut World) -> Message {
+    dial(world, "030555", "069123", "P-Asserted-Identity: <tel:030556>\r\n");
+    world.the("INVITE > target0").message()
+}
+
+fn uris(invite: &Message) -> [&str; 3] {
+    [invite.request_uri().unwrap(), invite.from().uri, invite.to().uri]
+}
+
+const PAI: &str = "P-Asserted-Identity";
+
+#[test]
+fn each_trunk_gets_its_own_invite_though_the_next_owner_has_no_such_trunks() {
+    let mut world = ruled(|_| {});
+    let first = calling(&mut world);
+    assert_eq!(
+        uris(&first),
+        [
+            "sip:774969123@198.51.100.1:5060",
+            "sip:+4930555@sbc.example",
+            "sip:774969123@sbc.example"
+        ]
+    );
+    assert_eq!(values(&first, PAI), ["<sip:+4930556@sbc.example;user=phone>"]);
+    assert_eq!(values(&first, "Subject"), ["kept, as \"it is\""]);
+    assert_eq!(values(&first, "X-Account"), ["acme +4930555"]);
+    assert!(values(&first, "X-Custom").is_empty() && first.has_sdp());
+
+    world.take_over_with(Arc::new(Routing::default().with_version(2)));
+    world.pass(400);
+    assert_eq!(world.the("INVITE > target0").bytes, first.bytes());
+    world.receive(target(0), response(&first, 503, ""));
+    let second = world.the("INVITE > target1").message();
+    assert_eq!(
+        uris(&second),
+        ["sip:069123@198.51.100.2:5060", "sip:030555@192.0.2.1", "sip:069123@192.0.2.1"]
+    );
+    assert_eq!(values(&second, PAI), ["<tel:030556>"]);
+    assert_eq!(["X-Custom", "X-Account"].map(|name| values(&second, name).len()), [1, 0]);
+
+    let answer = String::from_utf8(response(&second, 200, SDP).to_vec()).unwrap();
+    world.receive(target(1), answer.replace("X-Callee: kept", "P-Asserted-Identity: <tel:1>"));
+    let ok = world.the("200 INVITE > caller").message();
+    assert_eq!(values(&ok, PAI), ["<tel:1>"], "the trunk is believed as it was");
+    world.receive(caller(), request_from_caller("ACK", 1, &ok, ""));
+    world.receive(target(0), response(&first, 503, ""));
+    assert_eq!(world.the("ACK > target0").message().from().raw, first.from().raw);
+    world.pass(60_000);
+    assert_eq!(world.the("BYE > target1").message().from().raw, second.from().raw);
+    let cdr = world.cdr();
+    assert_eq!(
+        (cdr.caller(), cdr.callee(), cdr.duration_ms, cdr.hangup_by),
+        ("+4930555", "+4969123", 60_000, HangupBy::Timer)
+    );
+    assert_eq!(cdr.received(), ("sip:030555@192.0.2.10", "sip:069123@192.0.2.1"));
+    let decision = cdr.decision.as_ref().unwrap();
+    assert_eq!((decision.version, decision.route.as_deref()), (1, Some("+49")));
+}
+
+#[test]
+fn what_is_refused_has_its_status_and_a_record_that_says_why_whoever_answers() {
+    let large = format!("X-Custom: {}\r\n", "x".repeat(3_000)).repeat(3);
+    for (from, to, fields, status, why) in [
+        ("030555", "0900123", "", 603, "barred by premium: fraud"),
+        ("030666", "069123", "", 607, "barred by blocked"),
+        ("anonymous", "069123", "P-Asserted-Identity: <tel:030666>\r\n", 607, "barred by blocked"),
+        ("040555", "069123", "", 403, "caller ID 040555 is not allowed from pbx"),
+        ("030555", "069123", &large, 513, "the header fields that rules write are too large"),
+    ] {
+        let mut world = ruled(|_| {});
+        world.decide = Decide::Withhold;
+        dial(&mut world, from, to, fields);
+        world.commit_held_in_silence();
+        world.take_over();
+        world.the(&format!("{status} INVITE > caller"));
+        assert_eq!(world.cdr().cause.text.as_str(), why);
+    }
+}
+
+#[test]
+fn a_number_that_may_not_be_shown_is_replaced_everywhere_or_keeps_the_call_from_that_trunk() {
+    let mut world =
+        ruled(|trunks| trunks[0].policy.inbound.default_caller_id = Some("+49300".into()));
+    let forged = "P-Asserted-Identity: <tel:+1911>, <tel:030556>\r\nRemote-Party-ID: \"Bank\" <sip:+1911@h>;screen=yes\r\n";
+    dial(&mut world, "+1911", "069123", forged);
+    let invite = world.the("INVITE > target0").message();
+    assert!(!String::from_utf8_lossy(invite.bytes()).contains("+1911"));
+    assert_eq!(
+        values(&invite, "Remote-Party-ID"),
+        ["\"Bank\" <sip:+49300@sbc.example>;screen=yes"]
+    );
+    for (to, said) in [("069123", "INVITE > target1"), ("001555", "403 INVITE > caller")] {
+        let mut world = ruled(|trunks| trunks[1].policy.outbound.caller_ids = numbers("+1*"));
+        dial(&mut world, "030555", to, "");
+        world.the(said);
+    }
+}
+
+#[test]
+fn no_rule_stands_in_the_way_of_an_emergency_call() {
+    for from in ["030666", "040555"] {
+        let mut world = ruled(|trunks| {
+            trunks[0].policy.inbound.callee = trunks[1].policy.outbound.callee.clone();
+            trunks[1].policy.outbound.caller_ids = numbers("+1*");
+        });
+        dial(&mut world, from, "110", "");
+        assert_eq!(uris(&world.the("INVITE > target0").message())[0], "sip:110@198.51.100.1:5060");
+        assert_eq!(
+            world.record().terms().unwrap().max_duration,
+            CallOptions::default().max_call_duration
+        );
+    }
+}
+
+#[test]
+fn a_redirection_is_no_way_around_a_barring() {
+    for contact in ["tel:+49900123", "tel:0900123", "sip:0049900123@198.51.100.2"] {
+        let mut world = ruled(|_| {});
+        let invite = calling(&mut world);
+        world.receive(target(0), moved(&invite, &format!("{contact}>, <tel:040123")));
+        assert_eq!(
+            uris(&world.the("INVITE > target0").message())[0],
+            "sip:774940123@198.51.100.1:5060"
+        );
+    }
+}
+
+#[test]
+fn a_redirection_after_a_change_is_another_call() {
+    for (then, versions) in [(1, vec![1]), (2, vec![1, 2])] {
+        let mut world = ruled(|_| {});
+        dial(&mut world, "030555", "001555", "");
+        let invite = world.the("INVITE > target0").message();
+        world.engine.set_routing(version(then, |_| {}));
+        world.receive(target(0), moved(&invite, "sip:771555@198.51.100.2"));
+        let invite = world.the("INVITE > target1").message();
+        assert_eq!(
+            uris(&invite),
+            ["sip:001555@198.51.100.2", "sip:030555@192.0.2.1", "sip:001555@192.0.2.1"]
+        );
+        world.receive(target(1), response(&invite, 486, ""));
+        let cdrs = world.state.cdrs.iter().inspect(|cdr| assert_eq!(cdr.callee(), "+1555"));
+        assert_eq!(
+            cdrs.map(|cdr| cdr.decision.as_ref().unwrap().version).collect::<Vec<_>>(),
+            versions
+        );
+    }
+}
+
+#[test]
+fn a_trunk_that_was_removed_is_not_taken_for_a_user_who_may_call_anywhere() {
+    let mut world = ruled(|_| {});
+    let invite = calling(&mut world);
+    world.engine.set_routing(version(2, |trunks| drop(trunks.remove(0))));
+    world.receive(target(0), moved(&invite, "tel:+1555"));
+    assert_eq!(world.summaries(), ["ACK > target0", "302 INVITE > caller"]);
+}
+
+fn tester() -> CallEngine {
+    CallEngine::new(CallOptions::default(), version(1, |_| {}), [0; 32])
+}
+
+fn tested(to: &str) -> TestedCall {
+    let headers = vec![(PAI.into(), "<tel:030556>".into())];
+    let (from, to) = ("sip:030555@192.0.2.10".into(), format!("sip:{to}@192.0.2.1"));
+    TestedCall {
+        from,
+        to,
+        trunk: Some("pbx".into()),
+        pop: Some("fra".into()),
+        headers,
+        ..TestedCall::default()
+    }
+}
+
+#[test]
+fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
+    let trials = TrunkTrials::new(1);
+    let health = TrunkHealth {
+        gate: TrunkGate::Trial(trials.clone()),
+        standing: TrunkStanding::Active,
+        prober: None,
+        latency_ms: None,
+        quality: None,
+        calls: 0,
+    };
+    let view =
+        TrunksView { trunks: [("carrier-a".into(), health)].into(), ..TrunksView::default() };
+    let found = tester().test_route(START, Hop::udp(switch(), caller()), &view, &tested("069123"));
+    let steps = [
+        "it comes from trunk \"pbx\", tenant acme, at PoP fra",
+        "inbound rules: caller 030555 → +4930555",
+        "inbound rules: callee 069123 → +4969123",
+        "+4969123 has the route \"+49\"",
+        "trunk \"carrier-a\" is on trial",
+        "outbound rules of \"carrier-a\": callee +4969123 → 774969123",
+        "trunk \"carrier-b\" is usable",
+        "outbound rules of \"carrier-b\": callee +4969123 → 069123",
+        "outbound rules of \"carrier-b\": caller +4930555 → 030555",
+        "it may last 60 s",
+    ];
+    assert_eq!(found.steps, steps);
+    assert!(trials.has_any());
+    let real = String::from_utf8(calling(&mut ruled(|_| {})).bytes().to_vec()).unwrap();
+    let (target, headers) = &found.targets[0];
+    assert!(
+        headers.len() >= 7 && headers.iter().chain([&target.uri]).all(|it| real.contains(it)),
+        "{headers:?}"
+    );
+}
+
+#[derive(Debug)]
+struct HeldAtFive;
+
+impl Directory for HeldAtFive {
+    fn format(&self) -> Format {
+        Format(5)
+    }
+
+    fn applied(&self) -> u64 {
+        0
+    }
+
+    fn user(&self, _: &Aor) -> Result<Option<UserRecord>, Unreadable> {
+        Ok(None)
+    }
+
+    fn location(&self, _: &Aor) -> Result<Option<LocationRecord>, Unreadable> {
+        Ok(None)
+    }
+
+    fn call(&self, _: CallId) -> Result<Option<CallRecord>, Unreadable> {
+        Ok(None)
+    }
+}
+
+#[test]
+fn an_older_format_gets_nothing_that_an_older_program_would_misread() {
+    for (to, status) in [("069123", Some(503)), ("0900123", Some(603)), ("110", None)] {
+        let engine = tester().with_registrar(
+            RegistrarOptions::default(),
+            NonceKey::new([0; 32]),
+            Arc::new(HeldAtFive),
+        );
+        let found = engine.test_route(
+            START,
+            Hop::udp(switch(), caller()),
+            &TrunksView::default(),
+            &tested(to),
+        );
+        assert_eq!(found.refusal.map(|cause| cause.status), status);
+        assert!(
+            found.record.is_none_or(|it| it.terms().is_none() && it.targets[0].fields.is_empty())
+        );
+    }
+}

@@ -1,0 +1,125 @@
+//! Rules, conditions and barrings as they are written.
+
+use std::path::Path;
+
+use holdline_routing::dice::Dice;
+use holdline_routing::{CallOrigin, InboundCall, Steps, parse_time};
+
+use crate::SharedConfig;
+
+fn read(text: &str) -> Result<(SharedConfig, Vec<String>), String> {
+    SharedConfig::from_toml(text, Path::new("c.toml"), Default::default())
+        .map_err(|error| error.to_string())
+}
+
+/// All examples of the manual are one document.
+fn manual() -> String {
+    let blocks = include_str!("../../../../docs/routing.md").split("```toml\n").skip(1);
+    blocks.filter_map(|block| block.split("```").next()).collect()
+}
+
+/// The route of a call, or why it is refused.
+fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> String {
+    let (routing, uri) = (shared.routing().unwrap(), format!("sip:{number}@h"));
+    let call = InboundCall { origin, uri: &uri, asserted: &[], dialled_by: None };
+    let screened = routing.screen(&call, &|_| false, &mut Steps::kept());
+    let origin =
+        CallOrigin { caller: screened.caller.as_deref().unwrap_or(origin.caller), ..origin };
+    let route =
+        routing.route(&screened.uri.unwrap_or(uri), &origin).map_or("none", |route| route.id());
+    screened.refusal.map_or(route.to_owned(), |cause| format!("{} {}", cause.status, cause.text))
+}
+
+fn office() -> CallOrigin<'static> {
+    let now = parse_time("2030-01-07T12:00:00Z").unwrap();
+    CallOrigin { now, pop: "fra", tenant: "acme", trunk: "office", caller: "0305550123" }
+}
+
+#[test]
+fn the_examples_of_the_manual_do_what_it_says() {
+    let (shared, warnings) = read(&manual()).unwrap();
+    assert_eq!(warnings, [""; 0]);
+    let at = |time| CallOrigin { now: parse_time(time).unwrap(), ..office() };
+    let night = at("2030-01-07T19:00:00Z");
+    let carrier =
+        CallOrigin { trunk: "carrier-a", tenant: "default", caller: "+2345550100", ..night };
+    for (origin, number, expected) in [
+        (office(), "0033123456", "+33"),
+        (night, "0033123456", "france-off-peak"),
+        (CallOrigin { tenant: "other", ..night }, "0033123456", "+33"),
+        (office(), "0012125550123", ""),
+        (CallOrigin { caller: "0305550199", ..office() }, "0012125550123", "fax"),
+        (CallOrigin { caller: "0305550199", pop: "ams", ..office() }, "0012125550123", ""),
+        (CallOrigin { caller: "+49305550199", trunk: "carrier-a", ..office() }, "+1212", ""),
+        (office(), "0900-123456", "403 barred by premium: not in the contract"),
+        (office(), "%30900123456", "403 barred by premium: not in the contract"),
+        (office(), "09001000123", ""),
+        (CallOrigin { tenant: "other", ..office() }, "0900123456", ""),
+        (carrier, "+4930555", "603 barred by wangiri until 2030-01-31T18:00:00Z: ticket 4711"),
+        (CallOrigin { now: at("2030-01-31T18:00:00Z").now, ..carrier }, "+4930555", ""),
+        (carrier, "110", "110"),
+        (carrier, "112", ""),
+    ] {
+        assert_eq!(outcome(&shared, origin, number), expected, "{number} {origin:?}");
+    }
+}
+
+#[test]
+fn each_mistake_is_named_with_its_line() {
+    let mistakes = [
+        ("Europe/Berlin", "Europe/Berln", "did you mean \"Europe/Berlin\""),
+        ("sat,sun", "weekend", "is not a time of the week"),
+        ("[\"office\"]", "[\"ofice\"]", "did you mean \"office\""),
+        ("[\"fra\"]", "[]", "is not a condition"),
+        (r"(\d\d)", r"(\d{99}){99}", "could take long"),
+        ("X-Internal-*", "v", "that rules may touch"),
+        ("copy = \"From\"", "copy = \"Authorization\"", "that rules may touch"),
+        ("\"{tenant}\"", r#""a\r\nVia: b""#, "is not a header field's value"),
+        ("sbc.example.com", "a>;b", "is not a host"),
+        ("status = 603", "status = 200", "is not a status"),
+        ("T18:00:00Z", "T18:00:00", "is not a time with its offset"),
+        ("0.012", "-1", "is not a cost"),
+        ("prepend = \"7701\"", "prepend = \"7\", country = 1", "make no rule"),
+        ("\"fax\"", "\"france-off-peak\"", "stands twice"),
+    ];
+    let text = mistakes.iter().fold(manual(), |text, (good, bad, _)| text.replacen(good, bad, 1));
+    let error = read(&text).unwrap_err();
+    for (good, _, said) in mistakes {
+        let at = format!(
+            "c.toml:{}:",
+            manual().lines().position(|line| line.contains(good)).unwrap() + 1
+        );
+        assert!(
+            error.lines().any(|line| line.starts_with(&at) && line.contains(said)),
+            "{at} {said}\n{error}"
+        );
+    }
+}
+
+#[test]
+fn a_route_that_another_hides_is_warned_of() {
+    let text = manual().replace("name = \"france-off-peak\"", "name = \"late\"\npriority = 2");
+    assert_eq!(
+        read(&text).unwrap().1,
+        ["route \"late\" gets no call: route \"+33\" takes them all first"]
+    );
+}
+
+#[test]
+fn fuzzed_values_are_refused_or_route_without_a_panic() {
+    let pieces = ["", "$", "*", "é", "{", "(", "-", ":", " ", ",", "%", "99999", "0", "+", "|"];
+    let (text, mut dice, mut taken) = (manual(), Dice::new(22), 0);
+    let mut draw = |below: usize| usize::try_from(dice.draw() >> 40).unwrap() % below;
+    let quotes: Vec<usize> = text.match_indices(['"', '\'']).map(|(at, _)| at).collect();
+    for _ in 0..600 {
+        let value = quotes.chunks_exact(2).nth(draw(quotes.len() / 2)).unwrap();
+        let (mut text, at) = (text.clone(), value[0] + 1 + draw(value[1] - value[0]));
+        text.replace_range(at..value[1].min(at + draw(3)), pieces[draw(pieces.len())]);
+        if let Ok((shared, _)) = read(&text) {
+            let number: String = (0..draw(99)).map(|_| pieces[draw(pieces.len())]).collect();
+            outcome(&shared, CallOrigin { caller: &number, ..office() }, &number.replace(' ', ""));
+            taken += 1;
+        }
+    }
+    assert!((50..550).contains(&taken), "{taken}");
+}

@@ -1,0 +1,73 @@
+//! What a trunk has to say about a call that is routed to it: whether it takes it, and how it wants the number.
+
+use holdline_model::Target;
+
+use super::{Route, Routing, Trunk, TrunkRequest, with_number};
+use crate::{RuleStage, Rules};
+
+/// Why a trunk of a call's route is not for this call, whatever its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Exclusion {
+    /// It is another tenant's.
+    Transit,
+    /// It may not show the calling number.
+    CallerId,
+}
+
+impl Routing {
+    /// Why a trunk of a route is not for a call; `None` if it is.
+    pub(super) fn exclusion(
+        &self,
+        route: &Route,
+        trunk: &Trunk,
+        ask: &TrunkRequest<'_>,
+    ) -> Option<Exclusion> {
+        let may_show = || {
+            let caller = route.rules.calling(RuleStage::Route, ask.origin.caller);
+            caller
+                .is_some_and(|it| trunk.policy.outbound.calling(RuleStage::Outbound, &it).is_some())
+        };
+        if ask.is_emergency || route.emergency {
+            None
+        } else if ask.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
+            Some(Exclusion::Transit)
+        } else {
+            (self.has_rules && !may_show()).then_some(Exclusion::CallerId)
+        }
+    }
+
+    /// Gives a target the called number as its route and its trunk want it.
+    pub(super) fn translate(&self, route: &Route, target: &mut Target, is_emergency: bool) {
+        let Some(trunk) = self.trunk(&target.trunk) else { return };
+        for (_, rules) in callee_rules(route, trunk, is_emergency) {
+            if let Some(uri) = Self::translated(&target.uri, rules) {
+                target.uri = uri;
+            }
+        }
+    }
+
+    /// A target that a redirection names for the same call, under the rules of that call's route and of its own trunk;
+    /// `None` if they exclude it.
+    #[must_use]
+    pub fn redirected_to(&self, mut target: Target, ask: &TrunkRequest<'_>) -> Option<Target> {
+        let (trunk, none) = (self.trunk(&target.trunk)?, Route::default());
+        let route = self.route(ask.uri, &ask.origin).unwrap_or(&none);
+        let is_emergency = ask.is_emergency || route.emergency;
+        if callee_rules(route, trunk, is_emergency).any(|(_, rules)| !rules.callee.is_empty()) {
+            let number = self.dialled(ask.uri, &ask.origin)?.number();
+            target.uri = with_number(&target.uri, number.get(route.strip..)?);
+            self.translate(route, &mut target, is_emergency);
+        }
+        self.exclusion(route, trunk, ask).is_none().then_some(target)
+    }
+}
+
+/// The rules for a called number on its way out. A trunk's are made for ordinary numbers: 112 must not become 12.
+pub(super) fn callee_rules<'a>(
+    route: &'a Route,
+    trunk: &'a Trunk,
+    is_emergency: bool,
+) -> impl Iterator<Item = (RuleStage, &'a Rules)> {
+    let outbound = (!is_emergency).then_some((RuleStage::Outbound, &trunk.policy.outbound));
+    [(RuleStage::Route, &route.rules)].into_iter().chain(outbound)
+}

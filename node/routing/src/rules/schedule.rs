@@ -1,0 +1,136 @@
+//! Time-of-day conditions. The zones are those of the IANA database within the program, never the machine's: all nodes
+//! read a configuration alike.
+
+use std::str::FromStr;
+
+use holdline_model::Millis;
+use jiff::Timestamp;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+
+use super::RuleError;
+
+/// Times of the week, by the clocks of one zone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    windows: Vec<TimeWindow>,
+    zone: TimeZone,
+}
+
+/// `mon-fri 08:00-18:00`, `sat,sun` or `22:00-06:00`. One that passes midnight belongs to the day that it begins on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeWindow {
+    /// A bit each, Monday first.
+    days: u8,
+    /// Minutes of the day; the second is not in it.
+    minutes: (u16, u16),
+}
+
+impl Schedule {
+    /// `None` if there is no such zone.
+    #[must_use]
+    pub fn new(windows: Vec<TimeWindow>, zone: &str) -> Option<Self> {
+        Some(Self { windows, zone: TimeZoneDatabase::bundled().get(zone).ok()? })
+    }
+
+    /// The names of all zones.
+    #[must_use]
+    pub fn zones() -> Vec<String> {
+        TimeZoneDatabase::bundled().available().map(|name| name.to_string()).collect()
+    }
+
+    pub(super) fn contains(&self, now: Millis) -> bool {
+        let local = self.zone.to_datetime(timestamp(now));
+        let day = local.weekday().to_monday_zero_offset();
+        let minute = (i16::from(local.hour()) * 60 + i16::from(local.minute())).unsigned_abs();
+        self.windows.iter().any(|&TimeWindow { days, minutes: (from, to) }| {
+            let has = |day: i8| days & (1 << (day % 7)) != 0;
+            if from < to {
+                has(day) && (from..to).contains(&minute)
+            } else {
+                (has(day) && minute >= from) || (has(day + 6) && minute < to)
+            }
+        })
+    }
+}
+
+impl FromStr for TimeWindow {
+    type Err = RuleError;
+
+    fn from_str(text: &str) -> Result<Self, RuleError> {
+        let (on, between) = match text.split_once(' ') {
+            Some(both) => both,
+            None if text.contains(':') => ("mon-sun", text),
+            None => (text, "00:00-24:00"),
+        };
+        let minutes = between.split_once('-').and_then(|(from, to)| minute(from).zip(minute(to)));
+        let window = days(on).zip(minutes.filter(|(from, to)| from != to));
+        window.map(|(days, minutes)| Self { days, minutes }).ok_or_else(|| {
+            RuleError::invalid(
+                text,
+                "a time of the week",
+                r#"write "mon-fri 08:00-18:00", "sat,sun" or "22:00-06:00""#,
+            )
+        })
+    }
+}
+
+/// Reads a moment as RFC 3339 writes it.
+///
+/// # Errors
+/// It is none, or has no offset.
+pub fn parse_time(text: &str) -> Result<Millis, RuleError> {
+    let ms = text.parse::<Timestamp>().ok().and_then(|at| at.as_millisecond().try_into().ok());
+    ms.map(Millis).ok_or_else(|| {
+        RuleError::invalid(text, "a time with its offset", "write 2030-01-31T18:00:00Z")
+    })
+}
+
+pub(super) fn timestamp(at: Millis) -> Timestamp {
+    let at = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    at.unwrap_or(Timestamp::MAX)
+}
+
+fn days(text: &str) -> Option<u8> {
+    let day = |name: &str| DAYS.iter().position(|day| day.eq_ignore_ascii_case(name));
+    text.split(',').try_fold(0, |days, range| {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let (first, last) = (day(first)?, day(last)?);
+        let last = if last < first { last + 7 } else { last };
+        Some((first..=last).fold(days, |days, day| days | (1 << (day % 7))))
+    })
+}
+
+fn minute(text: &str) -> Option<u16> {
+    let (hour, minute) = text.split_once(':')?;
+    let (hour, minute) = (hour.parse::<u8>().ok()?, minute.parse::<u8>().ok()?);
+    Some(u16::from(hour) * 60 + u16::from(minute)).filter(|all| minute < 60 && *all <= 24 * 60)
+}
+
+const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_window_follows_the_clocks_of_its_zone() {
+        // The 5th of January and the 6th of July 2026 are Mondays.
+        for (window, at, expected) in [
+            ("mon-fri 08:00-18:00", "2026-01-05T06:59:59Z", false),
+            ("mon-fri 08:00-18:00", "2026-01-05T07:00:00Z", true),
+            ("mon-fri 08:00-18:00", "2026-07-06T06:00:00Z", true),
+            ("mon-fri 08:00-18:00", "2026-07-06T16:00:00Z", false),
+            ("sun 22:00-06:00", "2026-01-05T04:00:00Z", true),
+            ("mon 22:00-06:00", "2026-01-05T04:00:00Z", false),
+            ("22:00-06:00", "2026-01-05T21:00:00Z", true),
+            ("sat,sun", "2026-01-04T23:00:00Z", false),
+            ("Sat-Mon", "2026-01-04T23:00:00Z", true),
+        ] {
+            let schedule = Schedule::new(vec![window.parse().unwrap()], "Europe/Berlin").unwrap();
+            assert_eq!(schedule.contains(parse_time(at).unwrap()), expected, "{window} {at}");
+        }
+        for wrong in ["", "monday", "8-18", "08:00-08:00", "08:60-10:00", "mon 08:00-24:01"] {
+            assert!(wrong.parse::<TimeWindow>().is_err(), "{wrong}");
+        }
+    }
+}
