@@ -77,4 +77,5 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     says(&cluster, &format!("route test --record {}", of(0, "id")), &today).await;
     says(&cluster, &format!("route test --record {}", of(1, "call")), &["refused with 603"]).await;
     says(&cluster, "route test --record 99999999.0", &["there is no record"]).await;
+    cluster.pass().unwrap();
 }

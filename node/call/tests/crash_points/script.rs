@@ -490,7 +490,8 @@ pub(crate) const SCRIPTS: [Script; 63] = [
     },
     Script {
         name: "reconfigured_failover",
-        caller: CallerPlan { asks: &[HOLD], ..ASKS },
+        // Late enough for the callee to ask again for an ACK that was lost.
+        caller: CallerPlan { asks: &[HOLD], hang_up_after_ms: Some(20_000), ..CALLER },
         callees: &[UNAVAILABLE, CalleePlan { challenges: true, ..ANSWERS }],
         reconfigured: true,
         ..PLAIN
