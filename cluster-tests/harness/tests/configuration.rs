@@ -3,12 +3,15 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
+use holdline_cluster_tests::stage::Stage;
 use holdline_model::Format;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -21,6 +24,25 @@ fn done(command: &mut Command) -> String {
     let (said, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
     assert!(status.success(), "{command:?}: {said}{errors}");
     said
+}
+
+/// Runs a command as it is typed.
+fn say(cluster: &Cluster, line: &str) -> String {
+    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.folder()))
+}
+
+/// Sees that a command is refused, and why.
+fn refused(cluster: &Cluster, line: &str, why: &str) {
+    let mut command = cluster.operator(&line.split(' ').collect::<Vec<_>>());
+    let output = command.current_dir(cluster.folder()).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains(why), "{line}: {said}");
+}
+
+fn write(cluster: &Cluster, name: &str, text: &str) {
+    let path = cluster.folder().join(name);
+    std::fs::write(&path, text).unwrap();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 
 /// What a node's file says of trunks and routes, in a file of its own.
@@ -95,12 +117,11 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     );
     std::fs::write(&file, format!("{text}{more}")).unwrap();
     let planned = done(&mut cluster.operator(&["config", "plan", &path]));
-    assert!(planned.contains("new: numbers with 77, to carrier-c\n"), "{planned}");
+    assert!(planned.contains("new: route \"77\": trunks carrier-c\n"), "{planned}");
     assert!(!call(&cluster, 2, "771", "too-early").await, "nothing was changed yet");
     let applied =
         done(&mut cluster.operator(&["config", "apply", &path, "--comment", "carrier C"]));
     assert!(applied.ends_with("version 2 is in force\n"), "{applied}");
-    in_force(&cluster, 2).await;
     for through in 1..=3 {
         assert!(call(&cluster, through, "771", &format!("through-{through}")).await);
     }
@@ -133,7 +154,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     in_force(&cluster, 3).await;
     assert!(!call(&cluster, 1, "771", "taken-back").await);
     let history = done(&mut cluster.operator(&["config", "history"]));
-    assert!(history.contains("carrier C\n  new: trunk \"carrier-c\""), "{history}");
+    assert!(history.contains("carrier C\n  new: route \"77\""), "{history}");
     callee.end().await.unwrap();
     cluster.pass().unwrap();
 }
@@ -144,8 +165,9 @@ async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
     let (_, text) = import(&mut cluster);
     let change = |text: &str, within: u64| json!({"text": text, "confirm_within_s": within});
     let admin = cluster.admin(1);
+    say(&cluster, "cdr retention set 100d");
     for (version, within) in [(1, 60), (2, 3)] {
-        let text = format!("{text}# {version}\n");
+        let text = format!("{text}[retention]\ncdrs = \"{version}00d\"\n# {version}\n");
         let set = admin.put("/v1/config", &change(&text, within)).await.unwrap();
         assert_eq!(set.status, 200, "{}", set.body);
         if version == 1 {
@@ -159,97 +181,237 @@ async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
     let now: Value = cluster.admin(other).document("/v1/config").await.unwrap();
     assert!(now["text"].as_str().unwrap().ends_with("# 1\n"), "{now}");
     assert_eq!(now["comment"], "version 2 was not confirmed");
+    let kept = cluster.admin(other).document("/v1/cdrs/retention").await.unwrap();
+    assert_eq!(kept["keep_s"], 100 * 86_400, "{kept}");
     cluster.restart(leader).unwrap();
     in_force(&cluster, 3).await;
     cluster.pass().unwrap();
 }
 
-/// A new configuration every half second, each with another route, while calls come in and two leaders die.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_is_lost_to_changes_and_every_version_is_there_once() {
-    const SECONDS: u32 = 16;
-    const RATE: u32 = 60;
+    changes_beside_calls(10, 12).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs an optimised program and a quiet machine: make chaos"]
+async fn three_hundred_calls_a_second_beside_a_change_each_second_and_two_dead_leaders() {
+    changes_beside_calls(100, 60).await;
+}
+
+/// Calls come in at `rate` through each node, a new version every second, and two leaders die. Each version has other
+/// names for the caller's tenant and for the callee's trunk, so a record says which has decided what.
+async fn changes_beside_calls(rate: u32, seconds: u32) {
     let mut cluster = start().await;
     let (_, text) = import(&mut cluster);
+    let marked = |mark: u32| {
+        let text = text.replace("tenant = \"sipp-caller\"", &format!("tenant = \"v{mark}\""));
+        text.replace("sipp-callee", &format!("v{mark}"))
+            + &format!("[[limits.cap]]\nname = \"all\"\ncalls = {}\n", 90_000 + mark)
+    };
+    let mut accepted = vec![(apply(&cluster, 0, &marked(0)).await.unwrap(), 0)];
     let (folder, site) = (cluster.folder().to_owned(), cluster.site());
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
     let callee = callee.start(&folder, "callee").unwrap();
-    let (caller, scenario) = (site.sipp_caller(), Scenario::Ours("uac.xml"));
-    let calls = SECONDS * RATE;
-    let plan = SippPlan::caller(scenario, caller, cluster.sip(1), calls, RATE);
-    let caller = plan.start(&folder, "caller").unwrap();
-    let began = Instant::now();
-    let mut accepted = Vec::new();
-    let mut kills = vec![Duration::from_secs(10), Duration::from_secs(4)];
-    let mut dead = None;
-    for number in 0_u32.. {
-        if began.elapsed() > Duration::from_secs(SECONDS.into()) {
-            break;
-        }
-        if kills.last().is_some_and(|at| began.elapsed() > *at) {
-            kills.pop();
-            if let Some(dead) = dead.take() {
-                cluster.restart(dead).unwrap();
-                cluster.wait_home(LIMIT).await.unwrap();
-            }
+    let callers = [1_u16, 2, 3].map(|node| {
+        let (local, to) = ((site.sipp_caller().ip(), 5070 + node).into(), cluster.sip(node.into()));
+        let plan = SippPlan::caller(Scenario::Ours("uac.xml"), local, to, seconds * rate, rate);
+        SippPlan { hold_ms: 1_500, ..plan }.start(&folder, &format!("caller-{node}")).unwrap()
+    });
+    let (mut each_second, mut dead) = (tokio::time::interval(Duration::from_secs(1)), None);
+    for mark in 1..=seconds {
+        each_second.tick().await;
+        if mark % (seconds / 2) == seconds / 6 {
+            cluster.wait_home(LIMIT).await.unwrap();
             let leader = cluster.leader().await.unwrap();
             cluster.kill(leader).unwrap();
-            dead = Some(leader);
+            dead = Some((leader, mark + 2));
+        } else if let Some((node, _)) = dead.take_if(|(_, back)| *back == mark) {
+            cluster.restart(node).unwrap();
         }
-        let mark = format!("{text}[[route]]\nprefix = \"66{number}\"\ntrunks = [\"callee\"]\n");
-        let running: Vec<u64> = cluster.running().collect();
-        let at = running[usize::try_from(number).unwrap() % running.len()];
-        // One that is refused, or whose outcome is unknown, is looked for below.
-        if let Ok(set) = cluster.admin(at).put("/v1/config", &json!({"text": mark})).await
-            && set.status == 200
-        {
-            let set: Value = serde_json::from_str(&set.body).unwrap();
-            accepted.push((set["version"].as_u64().unwrap(), mark));
-        }
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        accepted.extend(apply(&cluster, mark, &marked(mark)).await.map(|version| (version, mark)));
     }
-    assert!(accepted.len() > 6, "{}", accepted.len());
-    let report = caller.wait(LIMIT * 2).await.unwrap();
-    assert_eq!((report.failed, report.successful), (0, u64::from(calls)), "{}", report.errors);
-    cluster.restart(dead.unwrap()).unwrap();
-    let newest = accepted.last().unwrap().0;
-    in_force(&cluster, newest).await;
+    assert!(accepted.len() > seconds as usize / 2, "{accepted:?}");
+    for caller in callers {
+        let report = caller.wait(LIMIT * 2).await.unwrap();
+        assert_eq!(
+            (report.failed, report.successful),
+            (0, u64::from(seconds * rate)),
+            "{}",
+            report.errors
+        );
+    }
+    let newest = in_force(&cluster, accepted.last().unwrap().0).await;
     for id in 1..=3 {
         let kept: Value = cluster.admin(id).document("/v1/config/versions").await.unwrap();
         let kept = kept.as_array().unwrap();
-        let numbers: Vec<u64> = kept.iter().map(|it| it["version"].as_u64().unwrap()).collect();
-        let expected: Vec<u64> = (1..=numbers[0]).rev().collect();
-        assert_eq!(numbers, expected, "none is left out, none is there twice");
-        for (version, text) in &accepted {
+        assert!(kept.iter().map(|it| it["version"].as_u64().unwrap()).eq((1..=newest).rev()));
+        for (version, mark) in &accepted {
             let found = kept.iter().find(|it| it["version"] == *version).unwrap();
-            assert_eq!(found["text"], **text, "version {version} at node {id}");
+            assert_eq!(found["text"], marked(*mark), "version {version} at node {id}");
         }
     }
+    let deciders = deciders(&cluster, 3 * seconds * rate, &accepted);
+    assert!(deciders > 2, "{deciders}");
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);
+    eprintln!(
+        "{} calls/s for {seconds} s, 2 leaders killed, none lost; {newest} versions, {deciders} decided calls",
+        3 * rate
+    );
     cluster.pass().unwrap();
 }
 
-#[tokio::test]
-async fn a_new_cluster_begins_with_the_configuration_that_it_is_given() {
-    let mut cluster = Cluster::prepare(&ClusterOptions { nodes: 1, ..Default::default() }).unwrap();
-    let (file, text) = import(&mut cluster);
-    let config = cluster.node(1).unwrap().config.clone();
-    let mut command = cluster.command();
-    command.args(["node", "--end-with-parent", "--config"]).arg(&config);
-    let mut node = command.arg("--bootstrap").arg(&file).spawn().unwrap();
-    let until = Instant::now() + LIMIT;
-    loop {
-        let found: Result<Value, _> = cluster.admin(1).document("/v1/config").await;
-        match found {
-            Ok(found) if found["version"] == 1 => {
-                assert_eq!(found["text"], *text);
-                break;
-            }
-            found => assert!(Instant::now() < until, "{found:?}"),
+/// The version that a text has become, if that is known. Without any wait, it is in force wherever the answer says so.
+async fn apply(cluster: &Cluster, turn: u32, text: &str) -> Option<u64> {
+    let running: Vec<u64> = cluster.running().collect();
+    let admin = cluster.admin(running[turn as usize % running.len()]);
+    let set =
+        admin.put("/v1/config", &json!({"text": text})).await.ok().filter(|it| it.status == 200)?;
+    let set: Value = serde_json::from_str(&set.body).unwrap();
+    let (version, behind) =
+        (set["version"].as_u64().unwrap(), set["nodes_behind"].as_array().unwrap());
+    assert!(turn > 0 || behind.is_empty(), "{set}");
+    for id in (1..=3).filter(|id| !behind.contains(&json!(id))) {
+        assert!(running.contains(&id), "{set}");
+        // A node that starts may have no metrics yet.
+        if let Ok(metrics) = cluster.admin(id).metrics().await {
+            assert_eq!(metrics.sum("holdline_config_version", &[]) as u64, version, "node {id}");
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    node.kill().unwrap();
-    node.wait().unwrap();
+    Some(version)
+}
+
+/// Sees that each call has one record, and was decided by one version; how many versions those were.
+fn deciders(cluster: &Cluster, calls: u32, accepted: &[(u64, u32)]) -> usize {
+    let records = say(cluster, "cdr export");
+    assert_eq!(records.lines().count(), calls as usize);
+    let marks = records.lines().map(|line| {
+        let record: Value = serde_json::from_str(line).unwrap();
+        assert_eq!(record["tenant"], record["trunk_out"], "{record}");
+        if let Some((version, _)) =
+            accepted.iter().find(|it| record["tenant"] == format!("v{}", it.1))
+        {
+            assert_eq!(record["config_version"], *version, "{record}");
+        }
+        record["tenant"].as_str().unwrap().to_owned()
+    });
+    marks.collect::<BTreeSet<_>>().len()
+}
+
+const PASSWORD: &str = "correct-horse-battery";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn domains_timers_protection_and_limits_change_without_a_restart() {
+    let mut stage =
+        Stage::open(&ClusterOptions { nodes: 1, ..Default::default() }, 1).await.unwrap();
+    let before = stage.bring_up(1, 1).await.unwrap();
+    let (cluster, admin) = (&stage.cluster, stage.cluster.admin(1));
+    let local = cluster.site().address(62, 5060);
+    let mut phone = Phone::new(local, "8001", "users.test", PASSWORD, local).await.unwrap();
+    assert_ne!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
+    say(cluster, "domain add users.test tenant=acme");
+    write(cluster, "users.csv", &format!("8001@users.test,{PASSWORD}\n"));
+    say(cluster, "user import users.csv");
+    assert!(say(cluster, "user list").contains("acme"));
+    assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
+    // Their own commands write into the document.
+    write(cluster, "limits.toml", "emergency = [\"112\"]\n[[cap]]\nname = \"lines\"\ncalls = 7\n");
+    say(cluster, "limit set limits.toml");
+    say(cluster, "cdr retention set forever");
+    let text = say(cluster, "config show").replace("calls = 7", "calls = 8");
+    assert!(
+        text.contains("[emergency]\nnumbers = [\"112\"]") && text.contains("\"forever\""),
+        "{text}"
+    );
+    let text = text.replace("[protection]", "[protection]\nshield = false")
+        + "[sip]\nmax_call_duration_ms = 1000\n[registrar]\nmin_expires_s = 900\n";
+    write(cluster, "c.toml", &text);
+    assert_ne!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
+    say(cluster, "config apply c.toml");
+    assert_eq!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
+    assert_eq!(admin.document("/v1/limits").await.unwrap()["config"]["cap"][0]["calls"], 8);
+    assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 423);
+    let starved = "[[limits.class]]\nname = \"x\"\nassured = \"1/h\"\nburst = 1\nmatch.operation = [\"api\"]\n";
+    write(cluster, "c.toml", &(text + starved));
+    refused(cluster, "config apply c.toml", "This would cut you off");
+    say(cluster, "config apply c.toml --confirm 5m");
+    say(cluster, "config rollback");
+    let after = stage.bring_up(1, 1).await.unwrap();
+    stage.wait_over(&after).await.unwrap();
+    assert_eq!(stage.cdrs_of(&after).await.unwrap()[0].hangup_by, "timer");
+    stage.hang_up(&before).await.unwrap();
+    assert_ne!(stage.cdrs_of(&before).await.unwrap()[1].hangup_by, "timer");
+    stage.cluster.pass().unwrap();
+}
+
+/// Whether some words lie in a file, or in any beneath a folder.
+fn holds(path: &Path, words: &str) -> bool {
+    match std::fs::read_dir(path) {
+        Ok(mut files) => files.any(|file| holds(&file.unwrap().path(), words)),
+        Err(_) => String::from_utf8_lossy(&std::fs::read(path).unwrap()).contains(words),
+    }
+}
+
+#[tokio::test]
+async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and_a_restore() {
+    let mut cluster = Cluster::prepare(&ClusterOptions { nodes: 1, ..Default::default() }).unwrap();
+    let trunk = format!(
+        "[[trunk]]\nname = \"c\"\naddress = \"127.0.0.1:9\"\ncredentials = {{ username = \"its-user\", password = \"{PASSWORD}\" }}\n"
+    );
+    cluster.bootstrap(&trunk).unwrap();
+    cluster.start_all().await.unwrap();
+    in_force(&cluster, 1).await;
+    say(&cluster, "key rotate --cluster");
+    write(&cluster, "backup.key", &"07".repeat(32));
+    say(&cluster, "snapshot save c.hlb --key-file backup.key");
+    cluster.kill(1).unwrap();
+    let (data, lost) = (cluster.folder().join("node-1"), cluster.folder().join("lost"));
+    assert!(holds(&data, "its-user") && !holds(&data, PASSWORD));
+    std::fs::rename(&data, lost).unwrap();
+    let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
+    write(&cluster, "node-1.toml", &file.replace(&"5e".repeat(32), &"6f".repeat(32)));
+    let restore = "snapshot restore c.hlb --key-file backup.key --config node-1.toml";
+    refused(&cluster, restore, "--old-cluster-key-file");
+    write(&cluster, "password", PASSWORD);
+    for (how, is_lost) in
+        [("--old-cluster-key-file lost/cluster.key", false), ("--without-secrets", true)]
+    {
+        say(&cluster, &format!("{restore} {how}"));
+        cluster.start_all().await.unwrap();
+        let said = say(&cluster, "trunk set c credentials.password=@password");
+        assert_eq!(said.contains("is replaced"), is_lost, "{said}");
+        cluster.kill(1).unwrap();
+        std::fs::remove_dir_all(&data).unwrap();
+    }
+    assert!(!holds(&cluster.folder().join("node-1.log"), PASSWORD));
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cluster_of_format_5_gets_a_configuration_with_calls_up_when_no_node_is_held() {
+    let options = ClusterOptions { format_at_most: Some(5), ..Default::default() };
+    let mut stage = Stage::open(&options, 1).await.unwrap();
+    let mut calls = stage.bring_up(6, 3).await.unwrap();
+    import(&mut stage.cluster);
+    for id in 1..=3 {
+        let cluster = &mut stage.cluster;
+        if id == 3 {
+            refused(cluster, "config apply cluster.toml", "has format 5, and this needs format 6");
+            say(cluster, "config plan cluster.toml");
+            say(cluster, "cdr retention set forever");
+        }
+        cluster.kill(id).unwrap();
+        let file = std::fs::read_to_string(&cluster.node(id).unwrap().config).unwrap();
+        write(cluster, &format!("node-{id}.toml"), &file.replace("format_at_most = 5", ""));
+        cluster.restart(id).unwrap();
+        cluster.wait_home(LIMIT).await.unwrap();
+    }
+    assert_eq!(say(&stage.cluster, "config apply cluster.toml"), "version 1 is in force\n");
+    assert!(say(&stage.cluster, "config show").contains("cdrs = \"forever\""));
+    calls.extend(stage.bring_up(6, 1).await.unwrap());
+    stage.hang_up(&calls).await.unwrap();
+    let verdict = stage.judge_answered(calls).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    stage.cluster.pass().unwrap();
 }

@@ -87,7 +87,7 @@ impl Fake {
         }
         let (name, cursor) = ("billing".into(), CdrId { index: 4700, position: 0 });
         fake.keeping.lock().unwrap().sinks.push(CdrSink { name, cursor, at: START });
-        let text = "[[trunk]]\nname = \"a\"\naddress = \"192.0.2.7:5060\"\n".to_owned();
+        let text = config::TEXT.to_owned();
         let (author, comment) = ("ops".to_owned(), "the first".to_owned());
         let confirm_by = Some(START.plus_ms(60_000));
         let first = ConfigVersion { version: 1, text, at: START, author, comment, confirm_by };

@@ -64,8 +64,15 @@ pub(super) fn is_free(path: &str) -> bool {
     FREE.iter().any(|free| path.starts_with(free))
 }
 
-const FREE: [&str; 6] =
-    ["/metrics", "/v1/openapi.json", "/v1/limits", "/v1/caps", "/v1/protection", "/v1/tokens"];
+const FREE: [&str; 7] = [
+    "/metrics",
+    "/v1/openapi.json",
+    "/v1/limits",
+    "/v1/caps",
+    "/v1/config",
+    "/v1/protection",
+    "/v1/tokens",
+];
 
 /// How often it is looked for a token while it may come, and how many times.
 const LOOK_EVERY: Duration = Duration::from_millis(10);

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use holdline_config::EditError;
+use holdline_config::{EditError, PlanError};
 use holdline_guard::BanError;
 use holdline_model::Rejection;
 use holdline_raft::ChangeError;
@@ -109,12 +109,10 @@ impl From<ClusterApiError> for Problem {
                 detail,
                 "see whether the id is of this cluster; if this node was asked with consistency=stale, ask without",
             ),
-            ClusterApiError::FaultyConfig(_)
-            | ClusterApiError::ConfigEdit(_)
-            | ClusterApiError::NoConfig
+            ClusterApiError::Config(_)
+            | ClusterApiError::Lockout(_)
             | ClusterApiError::ConfigChanged { .. }
             | ClusterApiError::Refused(Rejection::ConfigVersion { .. })
-            | ClusterApiError::UnknownConfig(_)
             | ClusterApiError::OldFormat { .. } => Self::of_config(&error, detail),
             ClusterApiError::Refused(_) => {
                 ChangeRefused::problem(detail, "remove what is not needed, or correct the request")
@@ -132,28 +130,27 @@ impl From<ClusterApiError> for Problem {
 impl Problem {
     fn of_config(error: &ClusterApiError, detail: String) -> Self {
         match error {
-            ClusterApiError::ConfigEdit(EditError::Unknown(..)) => {
+            ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => {
                 NotFound::problem(detail, "GET /v1/config has the configuration")
             }
-            ClusterApiError::ConfigEdit(EditError::Needed { .. }) => {
+            ClusterApiError::Config(PlanError::Edit(EditError::Needed { .. })) => {
                 StillNeeded::problem(detail, "change or remove those first")
             }
-            ClusterApiError::ConfigEdit(EditError::OtherForm(_) | EditError::Malformed(_)) => {
-                FaultyConfig::problem(detail, "send the whole text to PUT /v1/config")
+            ClusterApiError::Config(PlanError::Edit(EditError::Exists(..))) => {
+                ExistsAlready::problem(detail, "change it with set (PATCH), or choose another name")
             }
-            ClusterApiError::NoConfig => FaultyConfig::problem(
+            ClusterApiError::Lockout(_) => kind::Lockout::problem(
                 detail,
-                "take over a node's file first: holdline config import node.toml > cluster.toml, then holdline config \
-                 apply cluster.toml",
+                "nothing was changed; try it with --confirm 5m (confirm_within_s), or insist with --force (force=true)",
             ),
-            ClusterApiError::UnknownConfig(_) => {
+            ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
                 NotFound::problem(detail, "GET /v1/config/versions lists those that are kept")
             }
             ClusterApiError::OldFormat { .. } => NotAvailable::problem(
                 detail,
                 "upgrade all nodes, or remove cluster.format_at_most (docs/upgrade.md)",
             ),
-            ClusterApiError::FaultyConfig(_) => FaultyConfig::problem(
+            ClusterApiError::Config(_) => FaultyConfig::problem(
                 detail,
                 "nothing was changed; mend it (docs/configuration.md) and send it again",
             ),

@@ -15,7 +15,7 @@ pub(super) use cdr::{
     CdrArgs, CdrExportArgs, CdrListArgs, ExportFormat, KeyArgs, RetentionCommand, SinkCommand,
     SnapshotCommand,
 };
-pub(super) use config::{ApplyArgs, ConfigCommand};
+pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ThingArgs, ThingCommand};
 pub(super) use user::{PasswordArgs, RegistrationCommand, UserAddArgs, UserCommand};
 
 use super::credentials::{self, TokenFile};
@@ -83,7 +83,17 @@ pub(super) enum CliCommand {
     /// Add, change and remove trunk groups of the cluster's configuration
     Group {
         #[command(subcommand)]
-        command: ThingCommand,
+        command: SectionCommand,
+    },
+    /// Add, change and remove tenants of the cluster's configuration
+    Tenant {
+        #[command(subcommand)]
+        command: SectionCommand,
+    },
+    /// Add, change and remove the domains whose users register here
+    Domain {
+        #[command(subcommand)]
+        command: SectionCommand,
     },
     /// Show how the cluster is
     Status,
@@ -179,7 +189,7 @@ pub(super) struct NodeArgs {
     /// Join the cluster of this node, host:port; cluster.members in the file does not count then
     #[arg(long, value_name = "SEED")]
     pub(super) join: Option<String>,
-    /// The first configuration of a new cluster: trunks and routes for all nodes (docs/configuration.md)
+    /// The first configuration of a new cluster, for all nodes (docs/configuration.md)
     #[arg(long, value_name = "FILE")]
     pub(super) bootstrap: Option<PathBuf>,
     /// End when the process that started this one ends
@@ -487,30 +497,7 @@ pub(super) enum RouteCommand {
     /// Say where a call would go, and why; none is placed
     Test(Box<route::RouteTestArgs>),
     #[command(flatten)]
-    Change(ThingCommand),
-}
-
-/// Changes of one thing in the cluster's configuration.
-#[derive(Debug, Subcommand)]
-pub(super) enum ThingCommand {
-    /// Add one to the cluster's configuration, or replace the one of that name
-    Add(ThingArgs),
-    /// Change some of its keys; KEY= gives one its default back
-    Set(ThingArgs),
-    /// Remove one that nothing leads to
-    Remove {
-        /// Its name; of a route the prefix, any for every number
-        name: String,
-    },
-}
-
-#[derive(Debug, ClapArgs)]
-pub(super) struct ThingArgs {
-    /// Its name; of a route the prefix, any for every number
-    pub(super) name: String,
-    /// As in deploy/node.toml: address=192.0.2.30:5060, trunks=carrier-a,carrier-b
-    #[arg(value_name = "KEY=VALUE", required = true)]
-    pub(super) keys: Vec<String>,
+    Change(SectionCommand),
 }
 
 #[derive(Debug, Subcommand)]

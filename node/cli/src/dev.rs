@@ -24,6 +24,12 @@ pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> 
     let (dir, temporary) = folder(args.dir.as_deref())?;
     let plan = DevPlan::new(dir, args.nodes, args.callee.clone(), key)?;
     plan.check_ports()?;
+    if plan.bootstrap_path().exists() {
+        output.line(&format!(
+            "This cluster ran before and keeps its configuration; for other callees: holdline config apply {}",
+            plan.bootstrap_path().display()
+        ))?;
+    }
     plan.write()?;
     // One thread: the children end with the thread that started them.
     let runtime = Builder::new_current_thread().enable_all().build().map_err(DevError::Runtime)?;

@@ -421,7 +421,7 @@ fn a_configuration_is_checked_and_the_example_is_printed() {
     let path = file.to_str().unwrap();
     let ran = holdline(&["config", "check", path, "-o", "json"]);
     let expected =
-        format!("{path}: good: node 1 of 3 in cluster \"example\", 3 trunks, 2 routes\n");
+        format!("{path}: good: node 1 of 3 in cluster \"example\", 0 trunks, 0 routes\n");
     assert_eq!(ran.out, expected);
 }
 

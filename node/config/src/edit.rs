@@ -1,16 +1,21 @@
-//! Changes of single trunks, trunk groups and routes within the text of a configuration. The rest of the text stays as
-//! its authors wrote it.
+//! Single things within the text of a configuration: read, added, changed, removed. The rest of the text stays as its
+//! authors wrote it.
 
 use std::collections::BTreeMap;
 
-use toml_edit::{ArrayOfTables, DocumentMut, Item, Table, value};
+use toml::Value;
+use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike, value};
+
+use super::changes;
+use super::error::nearest;
+use super::shared::RawShared;
 
 /// A change of one thing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigEdit {
     /// What kind of thing.
     pub section: ConfigSection,
-    /// Its name, or a route's prefix.
+    /// Its name; of a route without one the prefix, `any` for every number.
     pub name: String,
     /// What becomes of it.
     pub change: ThingChange,
@@ -25,25 +30,41 @@ pub enum ConfigSection {
     TrunkGroup,
     /// `[[route]]`
     Route,
+    /// `[[tenant]]`
+    Tenant,
+    /// `[[domain]]`
+    Domain,
 }
 
-/// What becomes of a thing. The keys are those of its section, without its name.
+/// What becomes of a thing. The keys are those of its section; with dots those of tables within it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ThingChange {
+    /// It is added, and must not be there.
+    Add(ThingKeys),
     /// It has these keys and no others; it is added if it is not there.
-    Put(BTreeMap<String, toml::Value>),
-    /// These keys change; `None`: the default.
-    Set(BTreeMap<String, Option<toml::Value>>),
+    Put(ThingKeys),
+    /// These keys change.
+    Set(ThingKeys),
     /// It goes.
     Remove,
 }
 
+/// `None`: the default.
+type ThingKeys = BTreeMap<String, Option<Value>>;
+
 /// A thing is not changed.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
-    /// There is none of that name.
-    #[error("there is no {0} \"{1}\" in the configuration")]
-    Unknown(&'static str, String),
+    /// There is none of that name; the nearest.
+    #[error("there is no {0} \"{1}\" in the configuration{meant}",
+        meant = .2.as_ref().map(|name| format!(" (did you mean \"{name}\"?)")).unwrap_or_default())]
+    Unknown(&'static str, String, Option<String>),
+    /// There is one of that name.
+    #[error("there is a {0} \"{1}\" in the configuration")]
+    Exists(&'static str, String),
+    /// Its keys give it another name.
+    #[error("these keys would give {0} \"{1}\" another name: add a new one, and remove this")]
+    Renamed(&'static str, String),
     /// Something else leads to it.
     #[error("{} \"{name}\" is needed by {}", .section, .by.join(", "))]
     Needed {
@@ -54,23 +75,75 @@ pub enum EditError {
         /// What leads to it.
         by: Vec<String>,
     },
-    /// The text says it in another way.
-    #[error(
-        "the configuration does not have each {0} in a [[{0}]] of its own: use holdline config edit"
-    )]
-    OtherForm(&'static str),
-    /// The text is no TOML.
-    #[error("{0}")]
+    /// The text is no TOML. The line is not quoted: it may hold a secret.
+    #[error("{}", .0.message())]
     Malformed(#[from] toml_edit::TomlError),
+    /// A value has no form in TOML.
+    #[error("{0}")]
+    Unwritable(#[from] toml::ser::Error),
 }
 
 impl ConfigSection {
-    const fn names(self) -> (&'static str, &'static str) {
+    /// Its header, and the keys by which others name one of its things.
+    const fn keys(self) -> (&'static str, &'static [&'static str]) {
         match self {
-            Self::Trunk => ("trunk", "name"),
-            Self::TrunkGroup => ("trunk_group", "name"),
-            Self::Route => ("route", "prefix"),
+            Self::Trunk => {
+                ("trunk", &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"])
+            }
+            Self::TrunkGroup => ("trunk_group", &["group"]),
+            Self::Route => ("route", &[]),
+            Self::Tenant => ("tenant", &["tenant", "tenants", "transit", "match.tenant"]),
+            Self::Domain => ("domain", &[]),
         }
+    }
+
+    /// Its things in a text, in their order, with their names.
+    #[must_use]
+    pub fn list(self, text: &str) -> Vec<(String, toml::Table)> {
+        let root: toml::Table = text.parse().unwrap_or_default();
+        let all = root.get(self.keys().0).and_then(Value::as_array).into_iter().flatten();
+        let named = |table: &toml::Table| {
+            (identity(|key| table.get(key)?.as_str()).to_owned(), table.clone())
+        };
+        all.filter_map(Value::as_table).map(named).collect()
+    }
+
+    /// One of them.
+    ///
+    /// # Errors
+    /// [`EditError::Unknown`].
+    pub fn find(self, text: &str, name: &str) -> Result<toml::Table, EditError> {
+        let found = self.list(text).into_iter().find(|thing| thing.0 == name);
+        found.map(|thing| thing.1).ok_or_else(|| self.unknown(text, name))
+    }
+
+    fn unknown(self, text: &str, name: &str) -> EditError {
+        let name: String = name.chars().take(256).collect();
+        let meant = nearest(&name, self.list(text).iter().map(|thing| thing.0.as_str()));
+        EditError::Unknown(self.keys().0, name, meant)
+    }
+
+    /// What somebody means by `KEY=TEXT`: the first reading that has the key's type. So `+49` is no number, and `a,b` a
+    /// list where one is needed.
+    #[must_use]
+    pub fn read_value(self, key: &str, text: &str) -> Value {
+        let literal = |text: &str| text.parse::<Value>().ok();
+        let items = || text.split(',').map(str::trim);
+        let member = |name: &str| Value::from(BTreeMap::from([("trunk", name)]));
+        let written = literal(text).filter(|_| text.starts_with(['"', '\'', '[', '{']));
+        let readings = [
+            Some(text.into()),
+            literal(text),
+            Some(items().collect::<Vec<_>>().into()),
+            literal(&format!("[{text}]")),
+            Some(items().map(member).collect::<Vec<_>>().into()),
+        ];
+        let fits = |value: &Value| {
+            let read =
+                toml::from_str::<RawShared>(&format!("[[{}]]\n{key} = {value}", self.keys().0));
+            !read.is_err_and(|error| error.message().starts_with("invalid type"))
+        };
+        written.or_else(|| readings.into_iter().flatten().find(fits)).unwrap_or_else(|| text.into())
     }
 }
 
@@ -80,130 +153,111 @@ impl ConfigEdit {
     /// # Errors
     /// See [`EditError`]. Whether the new text makes sense is not looked at.
     pub fn apply(&self, text: &str) -> Result<String, EditError> {
-        let (section, key) = self.section.names();
+        let (section, name) = (self.section.keys().0, self.name.clone());
         let mut document: DocumentMut = text.parse()?;
-        let by = self.users(&document);
-        let all = document.entry(section).or_insert(Item::ArrayOfTables(ArrayOfTables::new()));
-        let all = all.as_array_of_tables_mut().ok_or(EditError::OtherForm(section))?;
-        let is_it = |table: &Table| table.get(key).and_then(Item::as_str) == Some(&self.name);
-        let at = all.iter().position(is_it);
-        let unknown = || EditError::Unknown(section, self.name.clone());
-        match &self.change {
-            ThingChange::Put(keys) => {
+        let all = document.remove(section).and_then(|all| all.into_array_of_tables().ok());
+        let mut all: ArrayOfTables = all.unwrap_or_default();
+        let at = all.iter().position(|table| self.is_it(table));
+        match (&self.change, at.and_then(|at| Some((at, all.get_mut(at)?)))) {
+            (ThingChange::Add(_), Some(_)) => return Err(EditError::Exists(section, name)),
+            (ThingChange::Set(_) | ThingChange::Remove, None) => {
+                return Err(self.section.unknown(text, &name));
+            }
+            (ThingChange::Add(keys) | ThingChange::Put(keys), None) => {
                 let mut table = Table::new();
-                table.insert(key, value(&self.name));
-                for (key, to) in keys {
-                    table.insert(key, item(to)?);
-                }
-                match at.and_then(|at| all.get_mut(at)) {
-                    Some(known) => {
-                        // Where it stands, and what is written above it, stay.
-                        *table.decor_mut() = known.decor().clone();
-                        table.set_position(known.position());
-                        *known = table;
-                    }
-                    None => all.push(table),
-                }
+                self.fill(&mut table, keys)?;
+                all.push(table);
             }
-            ThingChange::Set(keys) => {
-                let table = at.and_then(|at| all.get_mut(at)).ok_or_else(unknown)?;
-                for (key, to) in keys {
-                    match to {
-                        Some(to) => table.insert(key, item(to)?),
-                        None => table.remove(key),
-                    };
-                }
-            }
-            ThingChange::Remove => {
-                let at = at.ok_or_else(unknown)?;
+            (ThingChange::Put(keys), Some((_, table))) => self.fill(table, keys)?,
+            (ThingChange::Set(keys), Some((_, table))) => self.set(table, keys)?,
+            (ThingChange::Remove, Some((at, _))) => {
+                let by = self.users(text);
                 if !by.is_empty() {
-                    return Err(EditError::Needed { section, name: self.name.clone(), by });
+                    return Err(EditError::Needed { section, name, by });
                 }
                 all.remove(at);
             }
         }
+        document.insert(section, Item::ArrayOfTables(all));
         Ok(document.to_string())
     }
 
+    fn is_it(&self, table: &Table) -> bool {
+        identity(|key| table.get(key)?.as_str()) == self.name
+    }
+
+    /// Where the table stands, and what is written above it, stay.
+    fn fill(&self, table: &mut Table, keys: &ThingKeys) -> Result<(), EditError> {
+        table.clear();
+        let prefix = if self.name == ANY { "" } else { &self.name };
+        let given = keys.get("prefix").and_then(|given| given.as_ref()?.as_str());
+        match self.section == ConfigSection::Route && given.is_none_or(|given| given == prefix) {
+            true => table.insert("prefix", value(prefix)),
+            false => table.insert("name", value(&self.name)),
+        };
+        self.set(table, keys)
+    }
+
+    fn set(&self, table: &mut Table, keys: &ThingKeys) -> Result<(), EditError> {
+        keys.iter().try_for_each(|(key, to)| set_key(table, key, to.as_ref(), MAX_DEPTH))?;
+        match self.is_it(table) {
+            true => Ok(()),
+            false => Err(EditError::Renamed(self.section.keys().0, self.name.clone())),
+        }
+    }
+
     /// What leads to the thing.
-    fn users(&self, document: &DocumentMut) -> Vec<String> {
-        let tables = |section: &str| {
-            let all = document.get(section).and_then(Item::as_array_of_tables);
-            all.into_iter().flat_map(ArrayOfTables::iter)
+    fn users(&self, text: &str) -> Vec<String> {
+        let leads = |keys: &changes::Keys| {
+            let mut values = self.section.keys().1.iter().filter_map(|key| keys.get(*key));
+            values.any(|value| names(value, &self.name))
         };
-        let text = |table: &Table, key: &str| {
-            table.get(key).and_then(Item::as_str).unwrap_or_default().to_owned()
-        };
-        let lists = |table: &Table, key: &str| {
-            let items = table.get(key).and_then(Item::as_array).into_iter().flatten();
-            let mut names = items.map(|item| {
-                let member = item.as_inline_table().and_then(|member| member.get("trunk"));
-                member.unwrap_or(item).as_str()
-            });
-            names.any(|name| name == Some(&self.name))
-        };
-        let (in_routes, in_groups) = match self.section {
-            ConfigSection::Trunk => ("trunks", true),
-            ConfigSection::TrunkGroup => ("group", false),
-            ConfigSection::Route => return Vec::new(),
-        };
-        let leads = |route: &&Table| lists(route, in_routes) || text(route, in_routes) == self.name;
-        let routes = tables("route").filter(leads);
-        let routes = routes.map(|route| format!("route \"{}\"", text(route, "prefix")));
-        let groups = tables("trunk_group").filter(|group| in_groups && lists(group, "members"));
-        let groups = groups.map(|group| format!("trunk_group \"{}\"", text(group, "name")));
-        routes.chain(groups).collect()
+        changes::things(text).into_iter().filter(|it| leads(&it.1)).map(|it| it.0).collect()
     }
 }
 
-fn item(to: &toml::Value) -> Result<Item, EditError> {
-    Ok(Item::Value(to.to_string().parse()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const TEXT: &str = "# ours\n[[trunk]]\nname = \"a\" # the old one\naddress = \"192.0.2.7:5060\"\n\n\
-        [[trunk]]\nname = \"b\"\naddress = \"192.0.2.8:5060\"\n\n[[trunk_group]]\nname = \"g\"\n\
-        members = [{ trunk = \"a\" }]\n\n# everything else\n[[route]]\nprefix = \"\"\ngroup = \"g\"\n";
-
-    fn edit(section: ConfigSection, name: &str, change: ThingChange) -> Result<String, String> {
-        let edit = ConfigEdit { section, name: name.to_owned(), change };
-        edit.apply(TEXT).map_err(|error| error.to_string())
-    }
-
-    fn text(text: &str) -> toml::Value {
-        toml::Value::String(text.to_owned())
-    }
-
-    #[test]
-    fn one_thing_changes_and_the_rest_stays_as_written() {
-        let keys =
-            [("address".to_owned(), Some(text("192.0.2.9:5060"))), ("probe".to_owned(), None)];
-        let set = edit(ConfigSection::Trunk, "a", ThingChange::Set(keys.into())).unwrap();
-        assert_eq!(set, TEXT.replace("192.0.2.7", "192.0.2.9"));
-        let removed = edit(ConfigSection::Trunk, "b", ThingChange::Remove).unwrap();
-        let gone = "[[trunk]]\nname = \"b\"\naddress = \"192.0.2.8:5060\"\n\n";
-        assert_eq!(removed, TEXT.replace(gone, ""));
-        let trunks = toml::Value::Array(vec![text("b")]);
-        let put = ThingChange::Put([("trunks".to_owned(), trunks)].into());
-        let added = edit(ConfigSection::Route, "+33", put).unwrap();
-        assert!(added.starts_with(TEXT), "{added}");
-        let route = added[TEXT.len()..].trim_start();
-        assert_eq!(route, "[[route]]\nprefix = \"+33\"\ntrunks = [\"b\"]\n");
-    }
-
-    #[test]
-    fn what_is_needed_is_not_removed_and_what_is_not_there_is_not_changed() {
-        let remove = |section, name| edit(section, name, ThingChange::Remove).unwrap_err();
-        let needed = "trunk \"a\" is needed by trunk_group \"g\"";
-        assert_eq!(remove(ConfigSection::Trunk, "a"), needed);
-        let needed = "trunk_group \"g\" is needed by route \"\"";
-        assert_eq!(remove(ConfigSection::TrunkGroup, "g"), needed);
-        let unknown = "there is no route \"+1\" in the configuration";
-        assert_eq!(remove(ConfigSection::Route, "+1"), unknown);
-        let set = edit(ConfigSection::Trunk, "c", ThingChange::Set(BTreeMap::new()));
-        assert_eq!(set.unwrap_err(), "there is no trunk \"c\" in the configuration");
+fn names(value: &Value, name: &str) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(|item| names(item, name)),
+        other => other.get("trunk").unwrap_or(other).as_str() == Some(name),
     }
 }
+
+/// By what a thing is asked for.
+fn identity<'a>(text_of: impl Fn(&str) -> Option<&'a str>) -> &'a str {
+    text_of("name").or_else(|| text_of("prefix")).filter(|name| !name.is_empty()).unwrap_or(ANY)
+}
+
+fn set_key(
+    table: &mut dyn TableLike,
+    key: &str,
+    to: Option<&Value>,
+    depth: u8,
+) -> Result<(), EditError> {
+    if let Some((outer, inner)) = key.split_once('.').filter(|_| depth > 0) {
+        if to.is_some() && !table.get(outer).is_some_and(Item::is_table_like) {
+            table.insert(outer, value(InlineTable::new()));
+        }
+        let within = table.get_mut(outer).and_then(Item::as_table_like_mut);
+        return within.map_or(Ok(()), |within| set_key(within, inner, to, depth - 1));
+    }
+    let Some(to) = to else {
+        table.remove(key);
+        return Ok(());
+    };
+    let mut to: toml_edit::Value = to.to_string().parse()?;
+    if let Some(known) = table.get_mut(key).and_then(Item::as_value_mut) {
+        // Its comments stay.
+        *to.decor_mut() = known.decor().clone();
+        *known = to;
+    } else {
+        table.insert(key, Item::Value(to));
+    }
+    Ok(())
+}
+
+/// The name of the route for every number.
+pub(super) const ANY: &str = "any";
+
+/// Tables within tables.
+const MAX_DEPTH: u8 = 4;

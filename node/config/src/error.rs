@@ -11,6 +11,8 @@ use holdline_raft::OptionsError;
 use holdline_routing::{Cidr, InvalidCidr, RoutingError, RuleError};
 use holdline_sip::transaction::TimerConfigError;
 
+use super::locate::{malformed_next_step, unknown_key_next_step};
+
 /// A configuration was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
@@ -225,9 +227,15 @@ pub enum ConfigFault {
     /// A configuration of all nodes names a file for a secret.
     #[error("a file is one node's, and this configuration is every node's")]
     OneNodesFile,
-    /// Trunks and routes say something else without the rest of their file.
-    #[error("trunks and routes say something else without the rest of this file")]
-    NotApart,
+    /// It is written in another place, which is named.
+    #[error("this has another place in the cluster's configuration")]
+    Elsewhere(&'static str),
+    /// No time for which records are kept.
+    #[error("\"{0}\" is no time of a minute or more")]
+    NotARetention(String),
+    /// The limits contradict each other.
+    #[error(transparent)]
+    Limits(Box<holdline_model::limit::LimitFault>),
     /// A secret is to stay as it is, and there is none.
     #[error("there is no secret here that could stay as it is")]
     NothingToKeep,
@@ -415,7 +423,7 @@ impl ConfigFault {
     #[expect(clippy::too_many_lines, reason = "a table: a line or two for each fault")]
     pub fn next_step(&self) -> String {
         match self {
-            Self::Malformed { message } => malformed_next_step(message).to_owned(),
+            Self::Malformed { message } => malformed_next_step(message),
             Self::UnknownKey { found, known } => unknown_key_next_step(found, known),
             Self::MissingKey { missing } => format!("add \"{missing}\" to this section"),
             Self::OutOfRange { min, max, .. } => format!("give a value from {min} to {max}"),
@@ -447,7 +455,9 @@ impl ConfigFault {
             Self::BadKey { .. } => "make one with: openssl rand -hex 32".to_owned(),
             Self::BadFile { .. } => "create it, or correct the path".to_owned(),
             Self::OneNodesFile => "write password = \"…\": it is never shown again".to_owned(),
-            Self::NotApart => "write each section by itself, beginning with its [[header]]".to_owned(),
+            Self::Elsewhere(place) => format!("write {place}"),
+            Self::NotARetention(_) => "write \"90d\", \"36h\", \"30m\" or \"forever\"".to_owned(),
+            Self::Limits(_) => "see docs/limits.md".to_owned(),
             Self::NothingToKeep => "write it".to_owned(),
             Self::SecretExposed { path, .. } => format!("run: chmod 600 {}", path.display()),
             Self::TokenNeeded { .. } => {
@@ -518,25 +528,6 @@ impl ConfigFault {
                 "write error, warn, info, debug or trace, or a filter such as info,holdline=debug".to_owned()
             }
         }
-    }
-}
-
-fn unknown_key_next_step(found: &str, known: &[String]) -> String {
-    match nearest(found, known.iter().map(String::as_str)) {
-        Some(name) => format!("did you mean \"{name}\"?"),
-        None => format!("known here: {}", known.join(", ")),
-    }
-}
-
-fn malformed_next_step(message: &str) -> &'static str {
-    if message.contains("socket address") {
-        "write an IP address and a port, such as \"192.0.2.10:5060\""
-    } else if message.contains("IP address") {
-        "write an IP address, such as \"192.0.2.10\""
-    } else if message.contains("invalid type") || message.contains("invalid value") {
-        "see `holdline config example` for its form"
-    } else {
-        "see `holdline config example`"
     }
 }
 

@@ -1,89 +1,83 @@
-//! What a node's file says of trunks and routes, as a text for all nodes: with its comments, and with passwords in place
+//! What a node's file says that is the cluster's, as a text for all nodes: with its comments, and with passwords in place
 //! of the files that they lie in.
 
 use std::path::Path;
 
-use toml::de::{DeTable, DeValue};
+use toml::de::DeTable;
+use toml_edit::visit_mut::{self, VisitMut};
+use toml_edit::{DocumentMut, Item, TableLike, value};
 
-use super::{Config, ConfigError, ConfigFault, SharedConfig, locate::ConfigChecker, secret};
+use super::calls::RawCalls;
+use super::locate::ConfigChecker;
+use super::shared::RawShared;
+use super::{Config, ConfigError, SharedConfig};
 
 /// Whether a text is a node's file, not a configuration of all nodes.
 #[must_use]
 pub fn is_of_node(text: &str) -> bool {
-    let table = DeTable::parse(text);
-    table.is_ok_and(|table| {
-        ["node", "cluster", "sip"].iter().any(|it| table.get_ref().contains_key(*it))
-    })
+    let (table, _) = DeTable::parse_recoverable(text);
+    ["node", "cluster"].iter().any(|it| table.get_ref().contains_key(*it))
 }
 
 /// The part of a node's file that all nodes are to have in common.
 ///
 /// # Errors
-/// The file is refused, or says something in a way that cannot be taken over by itself.
+/// The file is refused, or that part is too long.
 pub fn shared_part(path: &Path) -> Result<String, ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
     let text = std::fs::read_to_string(path).map_err(unreadable)?;
-    let config = Config::load(path)?;
-    let part = with_passwords(&sections(&text), path)?;
-    let (shared, _) = SharedConfig::from_toml(&part, path, config.sip.calls.timers)?;
-    if shared.changes(&config.shared).is_empty() {
-        return Ok(part);
-    }
-    let mut check = ConfigChecker::new(&text, path);
-    check.fault("trunk", 0..0, ConfigFault::NotApart);
-    Err(check.into_error())
+    Config::load(path)?;
+    let part = document(&text, &ConfigChecker::new(&text, path));
+    SharedConfig::from_toml(&part, path)?;
+    Ok(part)
 }
 
-/// The sections, each with the comments above it.
-fn sections(text: &str) -> String {
-    let (mut part, mut above, mut is_shared) = (String::new(), String::new(), false);
-    for line in text.split_inclusive('\n') {
-        let start = line.trim_start();
-        if start.starts_with('#') || start.trim().is_empty() {
-            above.push_str(line);
-            continue;
+/// The same of a text. What is wrong with that is told by whoever reads it.
+pub(super) fn document(text: &str, check: &ConfigChecker<'_>) -> String {
+    let mut document: DocumentMut = text.parse().unwrap_or_default();
+    document.set_trailing("");
+    document.retain(|key, _| has_key::<RawShared>(key));
+    if let Some(sip) = document.get_mut("sip").and_then(Item::as_table_like_mut) {
+        let keys: Vec<String> = sip.iter().map(|(key, _)| key.to_owned()).collect();
+        for own in keys.iter().filter(|key| !has_key::<RawCalls>(key)) {
+            sip.remove(own);
         }
-        if let Some(header) = start.strip_prefix('[') {
-            let name = header.trim_start_matches('[').split(['.', ']']).next().unwrap_or_default();
-            is_shared = SHARED.contains(&name.trim());
-        }
-        if is_shared {
-            part.push_str(&above);
-            part.push_str(line);
-        }
-        above.clear();
     }
-    part
+    let registrar = document.get_mut("registrar").and_then(Item::as_table_like_mut);
+    let domains = registrar.and_then(|registrar| registrar.remove("domains"));
+    document.retain(|_, section| !section.as_table_like().is_some_and(TableLike::is_empty));
+    NodeFiles(check).visit_document_mut(&mut document);
+    let domains = domains.iter().filter_map(Item::as_array).flatten().filter_map(|it| it.as_str());
+    domains
+        .fold(document.to_string(), |text, name| format!("{text}\n[[domain]]\nname = \"{name}\"\n"))
 }
 
-/// `password = "…"` for each `password_file = "…"`.
-fn with_passwords(text: &str, path: &Path) -> Result<String, ConfigError> {
-    let mut check = ConfigChecker::new(text, path);
-    let mut parts = Vec::new();
-    if let Ok(table) = DeTable::parse(text) {
-        let trunks = table.get_ref().get("trunk").and_then(|trunks| trunks.get_ref().as_array());
-        let trunks = trunks.into_iter().flat_map(|trunks| trunks.iter());
-        let tables = trunks.filter_map(|trunk| trunk.get_ref().as_table());
-        let secrets = tables.flat_map(|trunk| [trunk.get("credentials"), trunk.get("peer")]);
-        for secret in secrets.flatten().filter_map(|secret| secret.get_ref().as_table()) {
-            let Some((key, file)) = secret.get_key_value("password_file") else { continue };
-            let DeValue::String(name) = file.get_ref() else { continue };
-            match check.secret(Path::new(&**name)) {
-                Ok(password) => {
-                    parts.push((key.span(), "password".to_owned()));
-                    parts.push((file.span(), toml::Value::String(password).to_string()));
-                }
-                Err(fault) => check.fault("trunk.password_file", file.span(), fault),
+fn has_key<T: serde::de::DeserializeOwned>(key: &str) -> bool {
+    let read = toml::from_str::<T>(&format!("{key} = 0"));
+    !read.is_err_and(|error| error.message().starts_with("unknown field"))
+}
+
+/// Puts passwords in place of their files, and whole paths in place of relative ones.
+struct NodeFiles<'a>(&'a ConfigChecker<'a>);
+
+impl VisitMut for NodeFiles<'_> {
+    fn visit_table_like_mut(&mut self, table: &mut dyn TableLike) {
+        let file = table.get("password_file").and_then(Item::as_str);
+        if let Some(Ok(password)) = file.map(|file| self.0.secret(Path::new(file))) {
+            table.remove("password_file");
+            table.insert("password", value(password));
+        }
+        for key in ["tls_certificate", "tls_key"] {
+            let file = table.get(key).and_then(Item::as_str);
+            if let Some(Ok(path)) =
+                file.map(|it| std::path::absolute(self.0.resolve(Path::new(it))))
+            {
+                table.insert(key, value(path.display().to_string()));
             }
         }
+        visit_mut::visit_table_like_mut(self, table);
     }
-    check.finish()?;
-    parts.sort_by_key(|(span, _)| span.start);
-    Ok(secret::replace(text, parts.iter().map(|(span, part)| (span.clone(), part.as_str()))))
 }
-
-/// The sections that are every node's.
-const SHARED: [&str; 6] = ["trunk", "trunk_group", "route", "barring", "probe", "breaker"];
 
 #[cfg(test)]
 mod tests {
@@ -111,5 +105,13 @@ mod tests {
         let expected = shared.replace("password_file = \"a.password\"", "password = 'p\"1'");
         assert_eq!(shared_part(&path).unwrap(), expected);
         assert!(is_of_node(&text) && !is_of_node(shared));
+        let more = "t1_ms = 400\nmax_calls = 7\n[registrar]\ndomains = [\"a.example\"]\nmax_branches = 2\n\
+            [protection]\nshield = false\n";
+        std::fs::write(&path, text + more).unwrap();
+        let (read, _) = SharedConfig::from_toml(&shared_part(&path).unwrap(), &path).unwrap();
+        assert_eq!(
+            SharedConfig { domains: Vec::new(), ..read },
+            Config::load(&path).unwrap().shared
+        );
     }
 }

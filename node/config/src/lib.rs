@@ -12,6 +12,7 @@
 
 mod admin;
 mod barring;
+mod calls;
 mod changes;
 mod cluster;
 mod cluster_key;
@@ -23,7 +24,9 @@ mod example;
 pub mod files;
 mod floating;
 pub mod hex;
+mod history;
 mod import;
+mod limits;
 mod listener;
 mod load;
 mod locate;
@@ -33,10 +36,12 @@ mod protection;
 mod registrar;
 mod route;
 mod rules;
+mod seal;
 mod secret;
 mod shared;
 mod sip;
 mod storage;
+mod tenant;
 mod trunk;
 mod trunk_group;
 mod trunk_health;
@@ -44,29 +49,32 @@ mod trunk_policy;
 mod trunk_tls;
 
 pub use admin::{AdminConfig, AdminPlace, AdminToken};
-pub use changes::ConfigPlan;
 pub use cluster::{ClusterConfig, ConfiguredMember, cluster_id};
 pub use cluster_key::ClusterKey;
 pub use dns::DnsConfig;
 pub use edit::{ConfigEdit, ConfigSection, EditError, ThingChange};
 pub use error::{ConfigError, ConfigFault, LocatedFault};
-pub use example::EXAMPLE;
+pub use example::{CLUSTER_EXAMPLE, EXAMPLE};
 pub use floating::FloatingConfig;
+pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
 pub use import::{is_of_node, shared_part};
+pub use limits::Quotas;
 pub use log::{LogConfig, LogFormat};
 pub use node::NodeConfig;
 pub use protection::ProtectionConfig;
-pub use secret::{UNCHANGED, hide_secrets, read_secret, restore_secrets};
+pub use seal::{ConfigSeal, ForeignSecret};
+pub use secret::{UNCHANGED, hide_secrets, is_secret, read_secret, with_some_secrets};
 pub use shared::SharedConfig;
 pub use sip::SipConfig;
 pub use storage::{StorageConfig, Watermarks};
+pub use tenant::{DomainConfig, TenantConfig};
 pub use trunk::TrunkConfig;
 pub use trunk_tls::TrunkTls;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
-use holdline_call::RegistrarOptions;
+use holdline_call::CallOptions;
 use holdline_routing::{Cidr, Route, Routing, RoutingError, Trunk, TrunkGroup};
 use holdline_storage::FolderIdentity;
 
@@ -79,16 +87,14 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// Its SIP side.
     pub sip: SipConfig,
-    /// Trunks and routes, for as long as the cluster has no configuration of its own.
+    /// What nodes share, for as long as the cluster has no configuration of its own.
     pub shared: SharedConfig,
-    /// The text of the first configuration that a new cluster is to have.
-    pub bootstrap: Option<String>,
+    /// The same as a text for all nodes, its secrets sealed.
+    pub document: String,
+    /// A cluster without a configuration is to have that as its first.
+    pub bootstraps: bool,
     /// How names are asked for.
     pub dns: DnsConfig,
-    /// Domains of users, and how they register.
-    pub registrar: RegistrarOptions,
-    /// What the node does against noisy neighbours and overload.
-    pub protection: ProtectionConfig,
     /// The admin API.
     pub admin: AdminConfig,
     /// The log.
@@ -126,18 +132,34 @@ impl Config {
         load::text(text, path, None)
     }
 
-    /// Has a new cluster begin with the configuration in a file, in place of what this node's says of trunks and
-    /// routes.
+    /// Has a new cluster begin with the configuration in a file, in place of what this node's says of what nodes
+    /// share.
     ///
     /// # Errors
     /// The file cannot be read, or is refused ([`SharedConfig::from_toml`]).
     pub fn bootstrap(&mut self, path: &Path) -> Result<(), ConfigError> {
         let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
         let text = std::fs::read_to_string(path).map_err(unreadable)?;
-        let (shared, warnings) = SharedConfig::from_toml(&text, path, self.sip.calls.timers)?;
+        let (shared, warnings) = SharedConfig::from_toml(&text, path)?;
         self.warnings.extend(warnings);
-        (self.shared, self.bootstrap) = (shared, Some(text));
+        let document = ConfigSeal::new(&self.cluster.key).seal(&text);
+        let lost = changes::left_out(&self.document, &document);
+        if !lost.is_empty() {
+            let (lost, path) = (lost.join(", "), path.display());
+            self.warnings.push(format!(
+                "what this node's file says in {lost} does not count: move it to {path}"
+            ));
+        }
+        (self.shared, self.document, self.bootstraps) = (shared, document, true);
         Ok(())
+    }
+
+    /// The options of calls at this node.
+    #[must_use]
+    pub fn call_options(&self, shared: &SharedConfig) -> CallOptions {
+        let (pop, max_calls) = (self.node.pop.clone(), self.sip.max_calls);
+        let max_tombstones = shared.calls.max_tombstones.max(max_calls);
+        CallOptions { pop, max_calls, max_tombstones, ..shared.calls.clone() }
     }
 
     /// Whose data this node's folder holds.

@@ -26,7 +26,7 @@ use super::storage::RawStorage;
 use super::trunk::RawTrunk;
 use super::trunk_group::RawTrunkGroup;
 use super::trunk_health::{RawBreaker, RawProbe};
-use super::{Config, secret};
+use super::{Config, ConfigSeal, import, secret};
 
 /// The file as it is written.
 #[derive(Debug, Deserialize)]
@@ -83,12 +83,11 @@ pub(super) fn file(path: &Path, join: Option<&str>) -> Result<Config, ConfigErro
 
 /// `join` has the node join that seed, whatever the text says of members.
 pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config, ConfigError> {
-    let mut raw: RawConfig =
-        toml::from_str(text).map_err(|error| ConfigChecker::refused(text, path, &error))?;
+    let mut check = ConfigChecker::new(text, path);
+    let Some(mut raw) = check.read::<RawConfig>() else { return Err(check.into_error()) };
     if let Some(seed) = join {
         raw.cluster.get_mut().set_join(seed);
     }
-    let mut check = ConfigChecker::new(text, path);
     let node_span = raw.node.span();
     let node = raw.node.into_inner().build(&mut check);
     let cluster_span = raw.cluster.span();
@@ -96,24 +95,34 @@ pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config
     let cluster = raw.cluster.into_inner().build(&mut check, cluster_span.clone(), this);
     let node = node.in_cluster(&mut check, node_span, &cluster);
     let sip_span = raw.sip.span();
-    let mut sip = raw.sip.into_inner().build(&mut check, sip_span, node.threads, node.role);
-    let RawConfig { trunk, trunk_group, route, barring, probe, breaker, .. } = raw;
-    let shared = RawShared { trunk, trunk_group, route, barring, probe, breaker };
-    let shared = shared.build(&mut check, &sip.listeners, sip.tls.as_ref(), sip.calls.timers);
+    let calls = Some(Spanned::new(sip_span.clone(), raw.sip.get_mut().take_calls()));
+    let sip = raw.sip.into_inner().build(&mut check, sip_span, node.threads, node.role);
+    let RawConfig {
+        trunk, trunk_group, route, barring, probe, breaker, registrar, protection, ..
+    } = raw;
+    let shared = RawShared {
+        trunk,
+        trunk_group,
+        route,
+        barring,
+        probe,
+        breaker,
+        sip: calls,
+        registrar,
+        protection,
+        ..RawShared::default()
+    };
+    let shared = shared.build(&mut check, &sip.listeners, sip.tls.as_ref());
     let dns = raw.dns.build(&mut check);
-    let registrar = raw.registrar.build(&mut check);
-    let mut protection = raw.protection.build(&mut check);
-    // Behind one address there are many phones.
-    protection.allow.extend(&registrar.edge_proxies);
-    sip.connections.known.clone_from(&protection.allow);
-    sip.connections.web_origins.get_or_insert_with(|| registrar.domains.clone());
     let (admin, admin_span) = raw.admin.build(&mut check);
     let log = raw.log.build(&mut check);
     let storage = raw.storage.build(&mut check);
     shared_addresses(&mut check, cluster.rpc, admin.listen, admin_span.unwrap_or(cluster_span));
-    if shared.routes.is_empty() && registrar.domains.is_empty() {
+    if !shared.trunks.is_empty() && shared.routes.is_empty() && shared.registrar.domains.is_empty()
+    {
         check.warn("there is no [[route]]: every call will be answered 404".to_owned());
     }
+    let document = ConfigSeal::new(&cluster.key).seal(&import::document(text, &check));
     let mut warnings = check.finish()?;
     warnings.extend(shared.check(text, path)?);
     Ok(Config {
@@ -121,10 +130,9 @@ pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config
         cluster,
         sip,
         shared,
-        bootstrap: None,
+        document,
+        bootstraps: false,
         dns,
-        registrar,
-        protection,
         admin,
         log,
         storage,

@@ -1,12 +1,14 @@
 //! From byte offsets in the file to lines and columns, and from the TOML reader's errors to
 //! [`ConfigFault`]s. Collects faults, so that an operator sees all of them at once.
 
+mod recover;
+
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
 
-use super::error::{ConfigError, ConfigFault, LocatedFault};
+use super::error::{ConfigError, ConfigFault, LocatedFault, nearest};
 use super::secret;
 
 /// The text being checked, and the faults found in it so far.
@@ -17,16 +19,45 @@ pub(super) struct ConfigChecker<'a> {
     faults: Vec<LocatedFault>,
     warnings: Vec<String>,
     is_of_all_nodes: bool,
+    /// Sections in which something was replaced so that the rest can be read.
+    mended: Vec<String>,
+    /// Lines that are no TOML: nothing else is said of them.
+    broken: Vec<usize>,
+    mender: recover::Mender,
 }
 
 impl<'a> ConfigChecker<'a> {
     pub(super) const fn new(text: &'a str, path: &'a Path) -> Self {
-        Self { text, path, faults: Vec::new(), warnings: Vec::new(), is_of_all_nodes: false }
+        Self {
+            text,
+            path,
+            faults: Vec::new(),
+            warnings: Vec::new(),
+            is_of_all_nodes: false,
+            mended: Vec::new(),
+            broken: Vec::new(),
+            mender: recover::Mender::new(text),
+        }
     }
 
     /// For a text that all nodes are to read alike.
     pub(super) fn of_all_nodes(self) -> Self {
         Self { is_of_all_nodes: true, ..self }
+    }
+
+    pub(super) const fn is_of_all_nodes(&self) -> bool {
+        self.is_of_all_nodes
+    }
+
+    /// Whether a section was not read as it is written.
+    pub(super) fn was_mended(&self, section: &str) -> bool {
+        self.mended.iter().any(|mended| mended == section)
+    }
+
+    /// Where some words stand first after a place; that place if nowhere.
+    pub(super) fn find(&self, words: &str, after: Range<usize>) -> Range<usize> {
+        let found = self.text.get(after.start..).and_then(|rest| rest.find(words));
+        found.map(|at| after.start + at).map_or(after, |at| at..at + words.len())
     }
 
     /// Reads a secret from a file.
@@ -56,7 +87,14 @@ impl<'a> ConfigChecker<'a> {
     }
 
     pub(super) fn fault(&mut self, key: impl Into<String>, span: Range<usize>, fault: ConfigFault) {
+        // Beyond the text lie the stand-ins for values whose faults were told.
+        if span.start > self.text.len() || self.faults.len() >= MAX_FAULTS {
+            return;
+        }
         let (line, column) = position(self.text, span.start);
+        if self.broken.contains(&line) || self.mender.has_caused(&span, &fault) {
+            return;
+        }
         let path = self.path.to_owned();
         self.faults.push(LocatedFault { path, line, column, key: key.into(), fault });
     }
@@ -85,31 +123,13 @@ impl<'a> ConfigChecker<'a> {
 
     /// The warnings, if there was no fault.
     pub(super) fn finish(self) -> Result<Vec<String>, ConfigError> {
-        if self.faults.is_empty() {
-            Ok(self.warnings)
-        } else {
-            Err(ConfigError::Faults(self.faults))
-        }
+        if self.faults.is_empty() { Ok(self.warnings) } else { Err(self.into_error()) }
     }
 
     /// The faults found so far.
-    pub(super) fn into_error(self) -> ConfigError {
+    pub(super) fn into_error(mut self) -> ConfigError {
+        self.faults.sort_by_key(|fault| fault.line);
         ConfigError::Faults(self.faults)
-    }
-
-    /// What the TOML reader objected to.
-    pub(super) fn refused(text: &str, path: &Path, error: &toml::de::Error) -> ConfigError {
-        let span = error.span().unwrap_or(0..0);
-        let (line, column) = position(text, span.start);
-        let fault = from_message(error.message());
-        let key = match &fault {
-            ConfigFault::UnknownKey { .. } | ConfigFault::MissingKey { .. } => {
-                section_at(text, span.start)
-            }
-            _ => key_at(text, span.start),
-        };
-        let path = path.to_owned();
-        ConfigError::Faults(vec![LocatedFault { path, line, column, key, fault }])
     }
 }
 
@@ -123,7 +143,47 @@ fn from_message(message: &str) -> ConfigFault {
     if message.starts_with("missing field `") {
         return ConfigFault::MissingKey { missing: quoted.next().unwrap_or_default() };
     }
-    ConfigFault::Malformed { message: message.trim().to_owned() }
+    let message = message.trim();
+    let Some((found, expected)) = message.rsplit_once(", expected ") else {
+        return ConfigFault::Malformed { message: message.to_owned() };
+    };
+    let expected = match expected {
+        "u8" => "a number from 0 to 255",
+        "u16" => "a number from 0 to 65535",
+        "u32" | "u64" | "usize" => "a whole number",
+        "a boolean" => "true or false",
+        "a sequence" => "a list: [ … ]",
+        table if table.starts_with("struct ") => "a table: { key = … }",
+        other => other,
+    };
+    ConfigFault::Malformed { message: format!("{found}, expected {expected}") }
+}
+
+pub(super) fn unknown_key_next_step(found: &str, known: &[String]) -> String {
+    let meant = nearest(found, known.iter().map(String::as_str));
+    let meant = meant.map(|name| format!("did you mean \"{name}\"? ")).unwrap_or_default();
+    format!("{meant}known here: {}", known.join(", "))
+}
+
+pub(super) fn malformed_next_step(message: &str) -> String {
+    let mut quoted = message.split('`').skip(1).step_by(2);
+    if message.starts_with("unknown variant") {
+        let meant = quoted.next().and_then(|found| nearest(found, quoted));
+        return meant.map_or_else(
+            || "write one of these".to_owned(),
+            |it| format!("did you mean \"{it}\"?"),
+        );
+    }
+    let step = if message.contains("socket address") {
+        "write an IP address and a port, such as \"192.0.2.10:5060\""
+    } else if message.contains("IP address") {
+        "write an IP address, such as \"192.0.2.10\""
+    } else if message.contains("invalid type") || message.contains("invalid value") {
+        "see `holdline config example` for its form"
+    } else {
+        "see `holdline config example`"
+    };
+    step.to_owned()
 }
 
 /// Line and column, from 1, of a byte offset.
@@ -173,3 +233,6 @@ pub(super) fn is_name(text: &str) -> bool {
 }
 
 const NAME_BYTES: usize = 64;
+
+/// So many faults of one text are told at most.
+const MAX_FAULTS: usize = 50;

@@ -161,7 +161,9 @@ fn number(
     default: u64,
     range: std::ops::Range<u64>,
 ) -> u64 {
-    raw.map_or(default, |raw| check.range(&format!("protection.{key}"), raw, range))
+    // Defaults are multiples of what is given: what is out of range is not computed with.
+    let most = range.end;
+    raw.map_or(default, |raw| check.range(&format!("protection.{key}"), raw, range).min(most))
 }
 
 fn rate(per_second: u64, burst: u64) -> MeterRate {

@@ -41,9 +41,19 @@ enum WhenFull {
 }
 
 impl RawRegistrar {
-    pub(super) fn build(self, check: &mut ConfigChecker<'_>) -> RegistrarOptions {
+    /// `domains`: the names of the `[[domain]]`s.
+    pub(super) fn build(
+        self,
+        check: &mut ConfigChecker<'_>,
+        domains: &[Spanned<String>],
+    ) -> RegistrarOptions {
+        if let Some(first) = self.domains.first().filter(|_| check.is_of_all_nodes()) {
+            let fault = ConfigFault::Elsewhere("a [[domain]] with name = \"…\" for each");
+            check.fault("registrar.domains", first.span(), fault);
+        }
+        let key = if domains.is_empty() { "registrar.domains" } else { "domain.name" };
         let mut options = RegistrarOptions::default();
-        for domain in &self.domains {
+        for domain in self.domains.iter().chain(domains) {
             let text = domain.get_ref().to_ascii_lowercase();
             let fault = if holdline_model::Aor::new("user", &text).is_err() {
                 Some(ConfigFault::NotAName { found: text.clone() })
@@ -53,7 +63,7 @@ impl RawRegistrar {
                 None
             };
             if let Some(fault) = fault {
-                check.fault("registrar.domains", domain.span(), fault);
+                check.fault(key, domain.span(), fault);
             }
             options.domains.push(text);
         }

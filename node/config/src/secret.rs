@@ -57,8 +57,12 @@ pub fn hide_secrets(text: &str) -> String {
 /// The text with the secrets of `before` where it says [`UNCHANGED`]. `path`: what errors call it.
 ///
 /// # Errors
-/// There is no such secret in `before`.
-pub fn restore_secrets(text: &str, before: &str, path: &Path) -> Result<String, ConfigError> {
+/// There is no such secret in `before`; with it the other faults of the text.
+pub(super) fn restore_secrets(
+    text: &str,
+    before: &str,
+    path: &Path,
+) -> Result<String, ConfigError> {
     let known = secrets(before);
     let mut check = ConfigChecker::new(text, path);
     let mut restored = Vec::new();
@@ -74,15 +78,54 @@ pub fn restore_secrets(text: &str, before: &str, path: &Path) -> Result<String, 
             None => check.fault(place, span, ConfigFault::NothingToKeep),
         }
     }
-    check.finish()?;
-    Ok(replace(text, restored.into_iter()))
+    let text = replace(text, restored.into_iter());
+    let Err(ConfigError::Faults(mut faults)) = check.finish() else { return Ok(text) };
+    if let Err(ConfigError::Faults(more)) = crate::SharedConfig::from_toml(&text, path) {
+        faults.extend(more);
+        faults.sort_by_key(|fault| fault.line);
+    }
+    Err(ConfigError::Faults(faults))
+}
+
+/// A text that was shown, with something of the right form for each [`UNCHANGED`]: to check it without a cluster.
+#[must_use]
+pub fn with_some_secrets(text: &str) -> String {
+    let Ok(text) = rewrite::<std::convert::Infallible>(text, |place, secret| {
+        Ok(if secret.contains(UNCHANGED) {
+            of_digits(place, "0".repeat(64))
+        } else {
+            secret.to_owned()
+        })
+    });
+    text
+}
+
+/// A secret for a place, made of 64 hexadecimal digits.
+pub(super) fn of_digits(place: &str, mut digits: String) -> String {
+    digits.truncate(if place.ends_with("ha1_sha256") { 64 } else { 32 });
+    format!("\"{digits}\"")
+}
+
+/// Whether a key, with or without those that lead to it, is that of a secret.
+#[must_use]
+pub fn is_secret(key: &str) -> bool {
+    key.rsplit('.').next().is_some_and(|key| NAMES.contains(&key))
+}
+
+/// The text with something else for each secret, made of its place and of it as it is written.
+pub(super) fn rewrite<E>(
+    text: &str,
+    other: impl Fn(&str, &str) -> Result<String, E>,
+) -> Result<String, E> {
+    let mut parts = Vec::new();
+    for FoundSecret { place, span } in secrets(text) {
+        parts.push((span.clone(), other(&place, text.get(span).unwrap_or_default())?));
+    }
+    Ok(replace(text, parts.iter().map(|(span, part)| (span.clone(), part.as_str()))))
 }
 
 /// `parts` in the order of the text.
-pub(super) fn replace<'a>(
-    text: &str,
-    parts: impl Iterator<Item = (Range<usize>, &'a str)>,
-) -> String {
+fn replace<'a>(text: &str, parts: impl Iterator<Item = (Range<usize>, &'a str)>) -> String {
     let mut whole = String::with_capacity(text.len());
     let mut done = 0;
     for (span, part) in parts {
@@ -94,9 +137,9 @@ pub(super) fn replace<'a>(
     whole
 }
 
-/// Those in a text, in its order; none if it is not TOML.
+/// Those in a text, in its order, as far as it is TOML.
 fn secrets(text: &str) -> Vec<FoundSecret> {
-    let Ok(table) = DeTable::parse(text) else { return Vec::new() };
+    let (table, _) = DeTable::parse_recoverable(text);
     let mut found = Vec::new();
     for (key, value) in table.get_ref() {
         look(key.get_ref(), key.get_ref(), value, &mut found);
@@ -130,7 +173,7 @@ fn look(place: &str, key: &str, value: &Spanned<DeValue<'_>>, found: &mut Vec<Fo
 pub const UNCHANGED: &str = "<unchanged>";
 
 /// The keys of secrets.
-const NAMES: [&str; 4] = ["token", "password", "ha1_md5", "ha1_sha256"];
+pub(super) const NAMES: [&str; 4] = ["token", "password", "ha1_md5", "ha1_sha256"];
 
 /// The permission bits of users who are neither the owner nor in the group.
 pub(super) const READABLE_BY_ALL: u32 = 0o007;
@@ -166,8 +209,8 @@ mod tests {
     fn what_was_not_there_cannot_stay() {
         let renamed = hide_secrets(TEXT).replace("name = \"b\"", "name = \"c\"");
         let error = restore(&renamed).unwrap_err();
-        assert!(error.starts_with("c.toml:8:12: trunk \"c\".peer.password: "), "{error}");
-        assert_eq!(error.lines().count(), 1, "{error}");
+        assert!(error.contains("c.toml:8:12: trunk \"c\".peer.password: "), "{error}");
+        assert!(error.contains("\"address\" is missing"), "and all else: {error}");
     }
 
     #[test]

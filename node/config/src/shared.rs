@@ -1,30 +1,37 @@
-//! What all nodes are to have in common: trunks, trunk groups, routes, and how trunks are watched.
+//! What all nodes are to have in common: everything but what is one node's own.
 //!
 //! It stands in each node's file, until the cluster has a configuration of its own: then that counts, on all nodes, from
 //! one entry of the log on. What such a text says does not depend on the node that reads it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use holdline_call::{CallOptions, RegistrarOptions};
+use holdline_model::limit::LimitConfig;
 use holdline_model::{Cidr, Listener, limits};
 use holdline_routing::{
     Barring, Route, Routing, RoutingError, TrunkAddress, TrunkGroup, TrunkOptions,
 };
-use holdline_sip::transaction::TimerConfig;
 use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::barring::RawBarring;
-use super::error::{ConfigError, ConfigFault};
+use super::calls::RawCalls;
+use super::error::{ConfigError, ConfigFault, nearest};
+use super::limits::{Quotas, RawEmergency, RawRetention};
 use super::locate::ConfigChecker;
+use super::protection::{ProtectionConfig, RawProtection};
+use super::registrar::RawRegistrar;
 use super::route::RawRoute;
+use super::tenant::{self, DomainConfig, RawDomain, RawTenant, TenantConfig};
 use super::trunk::RawTrunk;
 use super::trunk_group::RawTrunkGroup;
 use super::trunk_health::{RawBreaker, RawProbe};
 use super::{TrunkConfig, barring, route, routing, trunk, trunk_group, trunk_health};
 
 /// What all nodes are to have in common.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SharedConfig {
     /// The peers that calls are exchanged with; names are unique.
     pub trunks: Vec<TrunkConfig>,
@@ -36,6 +43,18 @@ pub struct SharedConfig {
     pub barrings: Vec<Barring>,
     /// How trunks are watched.
     pub trunk_health: TrunkOptions,
+    /// The tenants of which something is said.
+    pub tenants: Vec<TenantConfig>,
+    /// What is said of the registrar's domains.
+    pub domains: Vec<DomainConfig>,
+    /// Timers and options of calls; site and number of calls are each node's own ([`crate::Config::call_options`]).
+    pub calls: CallOptions,
+    /// Domains of users, and how they register.
+    pub registrar: RegistrarOptions,
+    /// What each node does against noisy neighbours and overload.
+    pub protection: ProtectionConfig,
+    /// Limits and retention.
+    pub quotas: Quotas,
 }
 
 /// As it is written.
@@ -54,27 +73,36 @@ pub(super) struct RawShared {
     pub(super) probe: RawProbe,
     #[serde(default)]
     pub(super) breaker: RawBreaker,
+    #[serde(default)]
+    pub(super) tenant: Vec<RawTenant>,
+    #[serde(default)]
+    pub(super) domain: Vec<RawDomain>,
+    pub(super) sip: Option<Spanned<RawCalls>>,
+    #[serde(default)]
+    pub(super) registrar: RawRegistrar,
+    #[serde(default)]
+    pub(super) protection: RawProtection,
+    pub(super) limits: Option<Spanned<LimitConfig>>,
+    #[serde(default)]
+    pub(super) emergency: RawEmergency,
+    #[serde(default)]
+    pub(super) retention: RawRetention,
 }
 
 impl SharedConfig {
     /// Checks the text of the cluster's own configuration; with it what is allowed but probably not meant. `path` is
-    /// what errors call it, `timers` are those of this node's calls.
+    /// what errors call it.
     ///
     /// # Errors
-    /// It is no TOML, is too long, has an unknown key or contradicts itself; all contradictions at once.
-    pub fn from_toml(
-        text: &str,
-        path: &Path,
-        timers: TimerConfig,
-    ) -> Result<(Self, Vec<String>), ConfigError> {
+    /// It is no TOML, is too long, has an unknown key or contradicts itself; all faults at once.
+    pub fn from_toml(text: &str, path: &Path) -> Result<(Self, Vec<String>), ConfigError> {
         if text.len() > limits::MAX_CONFIG_BYTES {
             let size = u64::try_from(text.len()).unwrap_or(u64::MAX);
             let limit = u64::try_from(limits::MAX_CONFIG_BYTES).unwrap_or(u64::MAX);
             return Err(ConfigError::TooLarge { path: path.to_owned(), size, limit });
         }
-        let raw: RawShared =
-            toml::from_str(text).map_err(|error| ConfigChecker::refused(text, path, &error))?;
         let mut check = ConfigChecker::new(text, path).of_all_nodes();
+        let Some(raw) = check.read::<RawShared>() else { return Err(check.into_error()) };
         // What a node listens for, and whom it asks for certificates, is its own affair.
         let any = TlsFiles {
             certificate: PathBuf::new(),
@@ -82,10 +110,11 @@ impl SharedConfig {
             ca: None,
             clients: ClientCertificates::Asked,
         };
-        let shared = raw.build(&mut check, &[], Some(&any), timers);
+        let shared = raw.build(&mut check, &[], Some(&any));
         let mut warnings = check.finish()?;
         warnings.extend(shared.check(text, path)?);
         warnings.extend(shared.unused());
+        warnings.extend(shared.misspelt_tenants());
         Ok((shared, warnings))
     }
 
@@ -97,7 +126,7 @@ impl SharedConfig {
         Ok(routing(&self.trunks, &self.groups, &self.routes)?.with_barrings(self.barrings.clone()))
     }
 
-    /// Where the trunks are and call from: sources that are neither limited nor banned.
+    /// Sources that are neither limited nor banned: where the trunks are and call from, and those that are allowed.
     #[must_use]
     pub fn sources(&self) -> Vec<Cidr> {
         let of_trunk = |trunk: &TrunkConfig| {
@@ -107,7 +136,7 @@ impl SharedConfig {
             };
             next.into_iter().chain(trunk.sources.clone().unwrap_or_default()).collect::<Vec<_>>()
         };
-        self.trunks.iter().flat_map(of_trunk).collect()
+        self.trunks.iter().flat_map(of_trunk).chain(self.protection.allow.iter().copied()).collect()
     }
 
     /// What only trunks, groups and routes together can get wrong; what is probably not meant.
@@ -127,6 +156,21 @@ impl SharedConfig {
             )
         });
         Ok(confined.collect())
+    }
+
+    /// Tenants without a section whose names are nearly that of one.
+    fn misspelt_tenants(&self) -> Vec<String> {
+        let of_trunks =
+            self.trunks.iter().flat_map(|it| it.policy.transit.iter().chain([&it.tenant]));
+        let named = of_trunks.chain(self.domains.iter().flat_map(|domain| &domain.tenant));
+        let known: BTreeSet<&str> = self.tenants.iter().map(|it| it.name.as_str()).collect();
+        let named: BTreeSet<&str> =
+            named.map(|name| name.as_str()).filter(|it| *it != "*").collect();
+        let misspelt = named.difference(&known).take(MAX_SPELT).filter_map(|name| {
+            let meant = nearest(name, known.iter().copied())?;
+            Some(format!("tenant \"{name}\" has no [[tenant]]; did you mean \"{meant}\"?"))
+        });
+        misspelt.collect()
     }
 
     /// What leads nowhere.
@@ -157,23 +201,47 @@ impl RawShared {
         check: &mut ConfigChecker<'_>,
         listeners: &[Listener],
         tls: Option<&TlsFiles>,
-        timers: TimerConfig,
     ) -> SharedConfig {
         let trunks = trunk::build_all(check, self.trunk, listeners, tls);
         let groups = trunk_group::build_all(check, self.trunk_group, &trunks);
         let routes = route::build_all(check, self.route, &trunks, &groups);
-        let trunk_health = trunk_health::build(check, self.probe, self.breaker, timers);
         let barrings = barring::build_all(check, self.barring, &trunks);
-        SharedConfig { trunks, groups, routes, barrings, trunk_health }
+        let sip = self.sip.unwrap_or_else(|| Spanned::new(0..0, RawCalls::default()));
+        let calls = sip.get_ref().build(check, sip.span());
+        let trunk_health = trunk_health::build(check, self.probe, self.breaker, calls.timers);
+        let tenants = tenant::build_all(check, self.tenant);
+        let names: Vec<_> = self.domain.iter().map(|domain| domain.name.clone()).collect();
+        let registrar = self.registrar.build(check, &names);
+        let domains = self.domain.into_iter().map(|domain| domain.build(check)).collect();
+        let mut protection = self.protection.build(check);
+        // Behind one address there are many phones.
+        protection.allow.extend(&registrar.edge_proxies);
+        let quotas = Quotas::build(check, self.limits, self.emergency, self.retention);
+        SharedConfig {
+            trunks,
+            groups,
+            routes,
+            barrings,
+            trunk_health,
+            tenants,
+            domains,
+            calls,
+            registrar,
+            protection,
+            quotas,
+        }
     }
 }
+
+/// So many names are held against all others at most.
+const MAX_SPELT: usize = 64;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<(SharedConfig, Vec<String>), String> {
-        let read = SharedConfig::from_toml(text, Path::new("c.toml"), TimerConfig::default());
+        let read = SharedConfig::from_toml(text, Path::new("c.toml"));
         read.map_err(|error| error.to_string())
     }
 

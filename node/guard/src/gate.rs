@@ -3,7 +3,7 @@
 //! Open, it only counts. When [`crate::OverloadController`] sets a pace, whoever is ahead of it is refused
 //! with a time to wait. Emergency calls pass and count.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 /// See the module's page. All methods take a few nanoseconds and never wait.
 #[derive(Debug)]
@@ -17,8 +17,8 @@ pub struct AdmissionGate {
     emergencies: AtomicU64,
     /// Nobody but emergency calls is let in.
     closed: AtomicBool,
-    retry_after_s: u32,
-    retry_spread_s: u32,
+    retry_after_s: AtomicU32,
+    retry_spread_s: AtomicU32,
 }
 
 /// A call was refused.
@@ -51,9 +51,15 @@ impl AdmissionGate {
             refused: AtomicU64::new(0),
             emergencies: AtomicU64::new(0),
             closed: AtomicBool::new(false),
-            retry_after_s,
-            retry_spread_s,
+            retry_after_s: AtomicU32::new(retry_after_s),
+            retry_spread_s: AtomicU32::new(retry_spread_s),
         }
+    }
+
+    /// What Retry-After says from now on, as for [`AdmissionGate::new`].
+    pub fn set_retry_after(&self, retry_after_s: u32, retry_spread_s: u32) {
+        self.retry_after_s.store(retry_after_s, Ordering::Relaxed);
+        self.retry_spread_s.store(retry_spread_s, Ordering::Relaxed);
     }
 
     /// Lets in so many per second from now on; `None`: all.
@@ -88,9 +94,9 @@ impl AdmissionGate {
             return Ok(());
         }
         let nth = self.refused.fetch_add(1, Ordering::Relaxed);
-        let spread = nth % (u64::from(self.retry_spread_s) + 1);
+        let spread = nth % (u64::from(self.retry_spread_s.load(seen)) + 1);
         let spread = u32::try_from(spread).unwrap_or(0);
-        Err(GateClosed { retry_after_s: self.retry_after_s.saturating_add(spread) })
+        Err(GateClosed { retry_after_s: self.retry_after_s.load(seen).saturating_add(spread) })
     }
 
     /// How many came since the start.

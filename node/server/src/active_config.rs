@@ -3,14 +3,16 @@
 //! A new version is an entry of the log. It is read beside apply, and then whole: whoever routes a call has one version
 //! or the next. What a program cannot read (a newer one has written it) stays out of force here, and is told.
 //!
-//! Invariant: all nodes that have applied the same entries act by the same trunks and routes.
+//! Invariant: all nodes that have applied the same entries act by the same configuration: shards wait for it to be
+//! read ([`in_force`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdline_cluster::gossip::GossipBroadcast;
-use holdline_config::{Config, SharedConfig};
+use holdline_config::{Config, ConfigSeal, PlanError, SharedConfig};
 use holdline_model::{ConfigVersion, Name};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
@@ -35,8 +37,6 @@ pub(crate) struct ActiveConfig {
     pub(crate) version: u64,
     pub(crate) shared: SharedConfig,
     pub(crate) routing: Arc<Routing>,
-    pub(crate) calls: holdline_call::CallOptions,
-    pub(crate) registrar: holdline_call::RegistrarOptions,
     /// By which nodes compare what they are configured with.
     pub(crate) digest: ConfigDigest,
 }
@@ -71,17 +71,13 @@ impl ActiveConfig {
         let version = newest.map_or(0, |newest| newest.version);
         let shared = match newest.filter(|newest| !newest.text.is_empty()) {
             Some(newest) => {
-                let (path, timers) = (Path::new("configuration"), config.sip.calls.timers);
-                SharedConfig::from_toml(&newest.text, path, timers)
-                    .map_err(|cause| NodeError::Config { version, cause })?
-                    .0
+                read(config, &newest.text).map_err(|cause| NodeError::Config { version, cause })?
             }
             None => config.shared.clone(),
         };
         let routing = Arc::new(shared.routing()?.with_version(version));
-        let digest = ConfigDigest::of(config, &shared);
-        let (calls, registrar) = (config.sip.calls.clone(), config.registrar.clone());
-        Ok(Self { version, shared, routing, calls, registrar, digest })
+        let digest = ConfigDigest::of(&shared);
+        Ok(Self { version, shared, routing, digest })
     }
 
     /// The trunks that have names.
@@ -106,12 +102,13 @@ impl ActiveConfig {
         trunks.collect()
     }
 
-    /// The trunks are no strangers from now on.
-    pub(crate) fn trust_trunks(&self, config: &Config, protection: &Protection, ports: &Ports) {
+    /// The node protects itself as this says from now on: trunks, and pages of its domains, are no strangers.
+    pub(crate) fn protect(&self, protection: &Protection, ports: &Ports) {
         let sources = self.shared.sources();
-        protection.trust(&sources);
+        protection.configure(&self.shared.protection, &sources);
         if let Some(streams) = ports.streams() {
-            streams.set_known([&*config.protection.allow, &*sources].concat());
+            streams.set_known(sources);
+            streams.set_domains(self.shared.registrar.domains.clone());
         }
     }
 
@@ -122,11 +119,28 @@ impl ActiveConfig {
     }
 }
 
+/// Waits until this node acts by a version or a later one; whether it does in time.
+pub(crate) async fn in_force(
+    active: &watch::Receiver<Arc<ActiveConfig>>,
+    version: u64,
+    within: Duration,
+) -> bool {
+    let mut active = active.clone();
+    let reached = active.wait_for(|active| active.version >= version);
+    matches!(tokio::time::timeout(within, reached).await, Ok(Ok(_)))
+}
+
+/// What a stored text says.
+fn read(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
+    let text = ConfigSeal::new(&config.cluster.key).open(text)?;
+    Ok(SharedConfig::from_toml(&text, Path::new("configuration"))?.0)
+}
+
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
     // The newest version that was looked at, readable or not.
     let mut seen = follower.active.borrow().version;
-    follower.tell();
+    follower.tell(&follower.active.borrow());
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -153,7 +167,7 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
 impl ConfigFollower {
     /// What protects the node from strangers first: a new trunk is none.
     fn put_in_force(&self, config: ActiveConfig, stop: &CancellationToken) {
-        config.trust_trunks(&self.config, &self.protection, &self.ports);
+        config.protect(&self.protection, &self.ports);
         let trunks = &config.shared.trunks;
         let tls = self.config.sip.tls.as_ref();
         let (peers, faults) = trunk_certificates(trunks, tls, &self.tasks, stop);
@@ -162,12 +176,11 @@ impl ConfigFollower {
         }
         self.tls_peers.replace(peers);
         info!(version = config.version, "the cluster's configuration is in force");
+        self.tell(&config);
         self.active.send_replace(Arc::new(config));
-        self.tell();
     }
 
-    fn tell(&self) {
-        let active = self.active.borrow();
+    fn tell(&self, active: &ActiveConfig) {
         let version = u32::try_from(active.version).unwrap_or(u32::MAX);
         gauge!("holdline_config_version").set(f64::from(version));
         self.broadcast.say(config_digest::TOPIC, active.digest.text());

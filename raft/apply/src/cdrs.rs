@@ -18,7 +18,10 @@ pub(crate) fn apply<S: State>(
 ) -> Result<ApplyOutcome, S::Error> {
     let mut keeping = state.cdr_keeping()?;
     let outcome = match command {
-        CdrCommand::Retain(retain) => set_retention(&mut keeping, *retain),
+        CdrCommand::Retain(retain) => match crate::config::bypassed(state)? {
+            Some(rejection) => Err(rejection),
+            None => set_retention(&mut keeping, *retain),
+        },
         CdrCommand::Cursor(cursor) => set_cursor(&mut keeping, position, cursor),
         CdrCommand::Purge(purge) => raise_floor(&mut keeping, position, *purge),
     };
@@ -34,7 +37,7 @@ pub(crate) fn apply<S: State>(
     Ok(Ok(Reply::At(position.index)))
 }
 
-fn set_retention(keeping: &mut CdrKeeping, retain: RetainCdrs) -> Result<(), Rejection> {
+pub(crate) fn set_retention(keeping: &mut CdrKeeping, retain: RetainCdrs) -> Result<(), Rejection> {
     let current = keeping.version;
     let is_repeated =
         retain.expected.is_some_and(|expected| expected.checked_add(1) == Some(current));

@@ -1,21 +1,28 @@
 //! `SetConfig` and `ConfirmConfig`: versions of the configuration that all nodes share.
 //!
 //! What the text says is not looked at: programs of several versions apply the same entry, and must come to the same
-//! state. Who proposes it has checked it (ADR 9).
+//! state. Who proposes it has checked it (ADR 9), and names its limits and retention beside it.
+//!
+//! Invariant: while the cluster has a configuration, limits and retention change only with its versions.
 
-use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, Reply, State, limits};
+use holdline_limit::LimitState;
+use holdline_model::{
+    ConfigVersion, ConfirmConfig, Rejection, Reply, RetainCdrs, SetConfig, State, limits,
+};
 
-use crate::{Action, ApplyOutcome, LogPosition};
+use crate::{Action, ApplyOutcome, LogPosition, cdrs};
 
-pub(crate) fn set<S: State>(
+pub(crate) fn set<S: LimitState>(
     state: &mut S,
     position: LogPosition,
-    new: &ConfigVersion,
+    set: &SetConfig,
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
-    let current = state.config()?.map_or(0, |config| config.version);
+    let (new, newest) = (&set.config, state.config()?);
+    let current = newest.as_ref().map_or(0, |config| config.version);
+    let is_confirmed = newest.is_none_or(|config| config.confirm_by.is_none());
     let named = new.version;
-    if current.checked_add(1) != Some(named) {
+    if current.checked_add(1) != Some(named) || (set.if_unconfirmed && is_confirmed) {
         return Ok(Err(Rejection::ConfigVersion { named, current }));
     }
     let notes = [&new.author, &new.comment];
@@ -30,6 +37,9 @@ pub(crate) fn set<S: State>(
             return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
         }
     }
+    if let Err(rejection) = set_limits_and_retention(state, set, actions)? {
+        return Ok(Err(rejection));
+    }
     state.put_config(new)?;
     crate::access::audit_config(state, new)?;
     if let Some(old) = named.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {
@@ -37,6 +47,37 @@ pub(crate) fn set<S: State>(
     }
     actions.push(Action::ConfigChanged(named));
     Ok(Ok(Reply::At(position.index)))
+}
+
+/// Both, or neither. What stays as it is keeps its version, and buckets are not touched.
+fn set_limits_and_retention<S: LimitState>(
+    state: &mut S,
+    set: &SetConfig,
+    actions: &mut Vec<Action>,
+) -> Result<Result<(), Rejection>, S::Error> {
+    let (at, keep_ms) = (set.config.at, set.cdr_keep_ms);
+    let mut keeping = state.cdr_keeping()?;
+    let retains = keeping.keep_ms != keep_ms;
+    let retain = RetainCdrs { expected: Some(set.retention_seen), keep_ms, at };
+    if retains && let Err(rejection) = cdrs::set_retention(&mut keeping, retain) {
+        return Ok(Err(rejection));
+    }
+    if state.limits(|table| table.settings().config != set.limits)? {
+        if let Err(rejection) = state.limits(|table| table.set(set.limits_seen, &set.limits, at))? {
+            return Ok(Err(rejection));
+        }
+        actions.push(Action::LimitsChanged(set.limits_seen + 1));
+    }
+    if retains {
+        state.put_cdr_keeping(&keeping)?;
+    }
+    Ok(Ok(()))
+}
+
+/// What a command is told that would change limits or retention beside the configuration, if there is one.
+pub(crate) fn bypassed<S: State>(state: &S) -> Result<Option<Rejection>, S::Error> {
+    let newest = state.config()?.filter(|config| !config.text.is_empty());
+    Ok(newest.map(|config| Rejection::ConfigVersion { named: 0, current: config.version }))
 }
 
 pub(crate) fn confirm<S: State>(

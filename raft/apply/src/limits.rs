@@ -12,6 +12,9 @@ pub(crate) fn set<S: LimitState>(
     set: &SetLimits,
     actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
+    if let Some(rejection) = crate::config::bypassed(state)? {
+        return Ok(Err(rejection));
+    }
     let outcome = state.limits(|table| table.set(set.expected, &set.config, set.at))?;
     Ok(outcome.map(|()| {
         actions.push(Action::LimitsChanged(set.expected + 1));

@@ -18,9 +18,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, Cause, ClusterId, ClusterRecord, Command, Disposition,
-    End, Fail, GroupId, HangupBy, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply, SlotRecord,
-    State as _, Sweep, TransferReason, limits,
+    CallChange, CallCommand, CallRecord, Cause, ClusterId, ClusterRecord, Command, ConfigVersion,
+    Disposition, End, Fail, GroupId, HangupBy, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply,
+    SlotRecord, State as _, Sweep, TransferReason, limits,
 };
 use holdline_storage::{Engine, LogOptions, LogStore, SnapshotStore, StateBatch, StateStore};
 use openraft::Membership;
@@ -41,6 +41,8 @@ pub struct Restore<'a> {
     pub cluster: ClusterId,
     /// Its members.
     pub members: BTreeMap<NodeId, Member>,
+    /// Versions of the configuration that take the place of the backup's: sealed with the new cluster's key.
+    pub configs: Vec<ConfigVersion>,
     /// When the backup was taken.
     pub at: Millis,
 }
@@ -88,6 +90,7 @@ impl Restore<'_> {
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
         self.take_members(&mut batch, cluster)?;
+        self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
         let slots_dealt = self.deal_slots(&mut batch)?;
         commit(batch, &applied)?;
         let (mut index, calls_ended) = self.end_calls(&store, &applied)?;

@@ -36,8 +36,8 @@ pub use command::{
     CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, Counted, Early, End, Fail,
     FormCluster, HoldNode, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
     RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings, RemoveNode, RemoveUser,
-    Reply, ResetLimits, RetainCdrs, SetDraining, SetFormat, SetHomes, SetLimits, SetTokenKey,
-    SetTrunk, SlotHome, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
+    Reply, ResetLimits, RetainCdrs, SetConfig, SetDraining, SetFormat, SetHomes, SetLimits,
+    SetTokenKey, SetTrunk, SlotHome, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
 };
 pub use format::Format;
 pub use hop::{Hop, Transport};

@@ -138,6 +138,22 @@ impl Cluster {
         Ok(Self { site, program, nodes, folder: Some(folder), token, passed: false, options })
     }
 
+    /// Has the nodes start with `--bootstrap`: with what the first one's file says that is the cluster's, and `more`.
+    ///
+    /// # Errors
+    /// That cannot be read or written.
+    pub fn bootstrap(&mut self, more: &str) -> Result<(), ClusterError> {
+        let path = self.folder().join("cluster.toml");
+        let imported =
+            self.command().args(["config", "import"]).arg(&self.node(1)?.config).output();
+        let written = imported.and_then(|output| match output.status.success() {
+            true => write_secret(&path, &(String::from_utf8_lossy(&output.stdout) + more)),
+            false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr))),
+        });
+        self.nodes.values_mut().for_each(|node| node.bootstrap = Some(path.clone()));
+        written.map_err(|cause| ClusterError::File { path, cause })
+    }
+
     /// Starts a node that joins, at the addresses of number `place`; does not wait. It gets that
     /// number only if it is the next one.
     ///

@@ -1,6 +1,6 @@
 //! Why the cluster could not answer a request.
 
-use holdline_config::{ConfigError, EditError};
+use holdline_config::PlanError;
 use holdline_model::{CallId, CdrId, Format, Name, NodeId, Rejection};
 use holdline_raft::ChangeError;
 use holdline_storage::{CdrReadError, StateError};
@@ -60,15 +60,12 @@ pub enum ClusterApiError {
     /// A record was named that is later than all there are.
     #[error("there is no call detail record {0}, nor any after it, up to entry {1} of the log")]
     BeyondRecords(CdrId, u64),
-    /// A configuration contradicts itself.
+    /// A change of the configuration cannot be made.
     #[error("{0}")]
-    FaultyConfig(#[from] ConfigError),
-    /// A trunk, trunk group or route is not changed.
-    #[error("{0}")]
-    ConfigEdit(#[from] EditError),
-    /// There is no configuration to change.
-    #[error("the cluster has no configuration of its own: each node goes by its file")]
-    NoConfig,
+    Config(#[from] PlanError),
+    /// It would cut off whoever asks for it; how.
+    #[error("{}", .0.join("; "))]
+    Lockout(Vec<String>),
     /// Somebody else has changed the configuration.
     #[error("{}", config_changed(*.expected, *.current, .since))]
     ConfigChanged {
@@ -79,9 +76,6 @@ pub enum ClusterApiError {
         /// What was changed since, a sentence each.
         since: Vec<String>,
     },
-    /// A version of the configuration is not kept, or never was.
-    #[error("there is no version {0} of the configuration")]
-    UnknownConfig(u64),
     /// Some nodes run an older program.
     #[error("the cluster has format {found}, and this needs format {needed}")]
     OldFormat {

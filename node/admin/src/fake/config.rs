@@ -1,59 +1,61 @@
 //! The configuration of the fake cluster.
 
-use std::path::Path;
-
 use async_trait::async_trait;
-use holdline_config::{ConfigPlan, SharedConfig, hide_secrets};
-use holdline_model::{ConfigVersion, Rejection};
+use holdline_config::{ClusterKey, ConfigHistory, ConfigSeal, Quotas};
+use holdline_model::{Name, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
-use crate::cluster_api::{
-    ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig,
-};
+use crate::cluster_api::{ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome};
+
+impl Fake {
+    fn history(&self) -> ConfigHistory {
+        ConfigHistory {
+            versions: self.configs.lock().unwrap().iter().cloned().map(Into::into).collect(),
+            of_node: String::new(),
+            seal: ConfigSeal::new(&ClusterKey::first([1; 32])),
+            quotas: Quotas::default(),
+            limits_version: 0,
+            retention_version: 0,
+        }
+    }
+}
+
+/// One of each thing that nothing leads to.
+pub(super) const TEXT: &str = "[[trunk]]\nname = \"a\"\naddress = \"192.0.2.7:5060\"\n\
+    [[trunk]]\nname = \"carrier-a\"\naddress = \"192.0.2.9:5060\"\n\
+    [[trunk_group]]\nname = \"carriers\"\nmembers = [{ trunk = \"a\" }]\n\
+    [[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n[[tenant]]\nname = \"acme\"\n[[domain]]\nname = \"example.com\"\n";
 
 #[async_trait]
 impl ConfigApi for Fake {
     async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError> {
-        let configs = self.configs.lock().unwrap();
-        let facts = configs.iter().map(|config| {
-            let text = hide_secrets(&config.text);
-            let changes = vec![format!("changed: version {}", config.version)];
-            ConfigFacts { config: ConfigVersion { text, ..config.clone() }, changes }
-        });
-        Ok(facts.collect())
+        Ok(ConfigFacts::all(&self.history())?)
+    }
+
+    async fn config(&self) -> Result<ConfigFacts, ClusterApiError> {
+        Ok(ConfigFacts::of(&self.history(), self.history().current())?)
+    }
+
+    async fn config_diff(
+        &self,
+        from: u64,
+        to: Option<u64>,
+    ) -> Result<Vec<String>, ClusterApiError> {
+        Ok(self.history().diff(from, to.unwrap_or_else(|| self.history().current()))?)
+    }
+
+    fn tenant_of_domain(&self, _domain: &str) -> Option<Name> {
+        None
     }
 
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError> {
         self.majority()?;
-        let mut configs = self.configs.lock().unwrap();
-        let current = configs.last().map_or(0, |config| config.version);
-        if let Some(expected) = change.expected.filter(|expected| *expected != current) {
-            let since = vec!["new: trunk \"b\"".to_owned()];
-            return Err(ClusterApiError::ConfigChanged { expected, current, since });
+        let history = self.history();
+        let (outcome, plan) = change.plan(&history, "fra", START)?;
+        if outcome.version > history.current() {
+            self.configs.lock().unwrap().push(plan.command.config);
         }
-        let text = match change.to {
-            NewConfig::Text(text) => text,
-            NewConfig::Edited(edit) => {
-                edit.apply(&configs.last().ok_or(ClusterApiError::NoConfig)?.text)?
-            }
-            NewConfig::Version(version) => {
-                let found = configs.iter().find(|config| config.version == version);
-                found.ok_or(ClusterApiError::UnknownConfig(version))?.text.clone()
-            }
-        };
-        let timers = holdline_sip::transaction::TimerConfig::default();
-        let before = (configs.last().map_or("", |config| &config.text), SharedConfig::default());
-        let plan =
-            ConfigPlan::new(&text, Path::new("configuration"), timers, (before.0, &before.1))?;
-        let ConfigPlan { text, changes, warnings, .. } = plan;
-        let confirm_by = change.confirm_within.map(|within| START + within);
-        let ConfigChange { author, comment, is_trial, .. } = change;
-        let version = current + u64::from(!is_trial);
-        if !is_trial {
-            let at = START;
-            configs.push(ConfigVersion { version, text, at, author, comment, confirm_by });
-        }
-        Ok(ConfigOutcome { version, changes, warnings, confirm_by })
+        Ok(outcome)
     }
 
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {

@@ -1,24 +1,25 @@
 //! `GET` and `PUT /v1/config`, its versions, `POST /v1/config/confirm`: the configuration that all nodes share, as one
 //! document. A change names the version that it was made for, so that two administrators do not undo each other's.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::extract::State;
 use holdline_model::ConfigVersion;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::cluster_api::{ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
+use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
+use crate::cluster_api::{ConfigFacts, NewConfig};
 use crate::params::{QueryParams, RequestBody};
-use crate::problem::kind::{BadRequest, ConfigChanged, FaultyConfig, NotFound};
+use crate::problem::kind::{
+    BadRequest, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
+};
 use crate::view::time::{self, Timestamp};
 use crate::{AdminOptions, Problem};
 
 /// A version of the configuration that all nodes share.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ConfigView {
-    /// 0: the cluster has none, and each node goes by its own file.
+    /// 0: the cluster has none, each node goes by its own file, and the text is this node's.
     pub version: u64,
     /// When it came into force.
     pub at: Option<Timestamp>,
@@ -45,12 +46,22 @@ pub struct ConfigChangedView {
     pub warnings: Vec<String>,
     /// It is taken back unless it is confirmed by then.
     pub confirm_by: Option<Timestamp>,
+    /// Members that have not said that they act by it. They do when they have caught up.
+    pub nodes_behind: Vec<u64>,
+}
+
+/// What differs between two versions.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ConfigDiffView {
+    /// A sentence each.
+    pub changes: Vec<String>,
 }
 
 impl ConfigView {
     fn new(facts: ConfigFacts) -> Self {
         let ConfigVersion { version, text, at, author, comment, confirm_by } = facts.config;
-        let (at, confirm_by) = (Some(time::format(at)), confirm_by.map(time::format));
+        let (at, confirm_by) =
+            ((version > 0).then(|| time::format(at)), confirm_by.map(time::format));
         Self { version, at, author, comment, confirm_by, changes: facts.changes, text }
     }
 }
@@ -58,11 +69,15 @@ impl ConfigView {
 /// The configuration that all nodes share
 #[utoipa::path(
     get, path = "/v1/config", operation_id = "getConfig", tag = "configuration",
-    responses((status = 200, description = "The version in force", body = ConfigView)),
+    responses((status = 200, description = "The version in force", body = ConfigView, headers(
+        ("etag" = String, description = "The version, for If-Match"),
+    ))),
 )]
-pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<ConfigView>, Problem> {
-    let newest = options.api.configs().await?.pop();
-    Ok(Json(newest.map(ConfigView::new).unwrap_or_default()))
+pub(crate) async fn show(
+    State(options): State<AdminOptions>,
+) -> Result<Tagged<ConfigView>, Problem> {
+    let view = ConfigView::new(options.api.config().await?);
+    Ok(tagged(view.version, view))
 }
 
 /// Its versions, the newest first
@@ -80,12 +95,24 @@ pub(crate) async fn versions(
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct ConfigQuery {
-    /// Only if this is the version in force
-    version: Option<u64>,
-    /// Say what would change, and change nothing
-    #[serde(default)]
-    dry_run: bool,
+pub(crate) struct DiffQuery {
+    /// The older version; 0: this node's file
+    #[param(example = 0)]
+    from: u64,
+    /// The newer one; without it that in force
+    to: Option<u64>,
+}
+
+/// What differs between two versions
+#[utoipa::path(
+    get, path = "/v1/config/diff", operation_id = "diffConfig", tag = "configuration", params(DiffQuery),
+    responses((status = 200, description = "In sentences", body = ConfigDiffView), BadRequest, NotFound),
+)]
+pub(crate) async fn diff(
+    State(options): State<AdminOptions>,
+    QueryParams(query): QueryParams<DiffQuery>,
+) -> Result<Json<ConfigDiffView>, Problem> {
+    Ok(Json(ConfigDiffView { changes: options.api.config_diff(query.from, query.to).await? }))
 }
 
 /// A new version.
@@ -112,57 +139,32 @@ pub struct ConfigBody {
 
 /// Put a new version in force, on all nodes with the next call; calls that are up stay as they are
 #[utoipa::path(
-    put, path = "/v1/config", operation_id = "setConfig", tag = "configuration", params(ConfigQuery),
+    put, path = "/v1/config", operation_id = "setConfig", tag = "configuration",
+    params(ConfigQuery, ConfigHeaders),
     request_body(content = ConfigBody, example = json!({
         "text": "[[trunk]]\nname = \"carrier-c\"\naddress = \"192.0.2.30:5060\"\n",
         "comment": "a new carrier",
     })),
     responses(
         (status = 200, description = "What it changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, FaultyConfig,
+        BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
     ),
 )]
 pub(crate) async fn replace(
-    State(options): State<AdminOptions>,
-    QueryParams(query): QueryParams<ConfigQuery>,
+    mut request: ChangeRequest,
     RequestBody(body): RequestBody,
-) -> Result<Json<ConfigChangedView>, Problem> {
+) -> Result<Tagged<ConfigChangedView>, Problem> {
     let body: ConfigBody = serde_json::from_slice(&body).map_err(|error| malformed(&error))?;
-    let to = match (body.text.clone(), body.back_to) {
+    let to = match (body.text, body.back_to) {
         (Some(text), None) => NewConfig::Text(text),
         (None, Some(version)) => NewConfig::Version(version),
         (Some(_), Some(_)) | (None, None) => return Err(malformed(&"it has not one of both")),
     };
-    if body.confirm_within_s.is_some_and(|within| !(1..=86_400).contains(&within)) {
-        return Err(malformed(&"confirm_within_s is not from 1 to 86400"));
-    }
-    let more = ConfigBody { text: None, back_to: None, ..body };
-    changed(&options, &query, to, Some(more)).await
-}
-
-/// Makes a change, and says what it changed.
-pub(super) async fn changed(
-    options: &AdminOptions,
-    query: &ConfigQuery,
-    to: NewConfig,
-    more: Option<ConfigBody>,
-) -> Result<Json<ConfigChangedView>, Problem> {
-    let more = more.unwrap_or_default();
-    let change = ConfigChange {
-        to,
-        expected: query.version,
-        author: more.author,
-        comment: more.comment,
-        confirm_within: more.confirm_within_s.map(Duration::from_secs),
-        is_trial: query.dry_run,
-    };
-    let outcome = options.api.change_config(change).await?;
-    let ConfigOutcome { version, changes, warnings, confirm_by } = outcome;
-    if !query.dry_run {
-        tracing::info!(version, "an administrator changes the configuration");
-    }
-    let confirm_by = confirm_by.map(time::format);
-    Ok(Json(ConfigChangedView { version, changes, warnings, confirm_by }))
+    let query = &mut request.query;
+    query.comment.get_or_insert(body.comment);
+    query.confirm_within_s = query.confirm_within_s.or(body.confirm_within_s);
+    request.author = body.author;
+    request.make(to).await
 }
 
 fn malformed(cause: &dyn std::fmt::Display) -> Problem {
@@ -190,7 +192,7 @@ pub(crate) struct ConfirmQuery {
 pub(crate) async fn confirm(
     State(options): State<AdminOptions>,
     QueryParams(query): QueryParams<ConfirmQuery>,
-) -> Result<Json<ConfigView>, Problem> {
+) -> Result<Tagged<ConfigView>, Problem> {
     options.api.confirm_config(query.version).await?;
     show(State(options)).await
 }

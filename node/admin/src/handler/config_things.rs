@@ -1,122 +1,198 @@
-//! `PUT`, `PATCH` and `DELETE` of one trunk, trunk group or route: each is a new version of the configuration that all
-//! nodes share, made from the one in force.
+//! Trunks, groups, routes, tenants and domains, one by one. Each change is a new version of the configuration that all
+//! nodes share, made from the one in force. Their keys are those of the document, and not known here.
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::extract::State;
-use holdline_config::{ConfigEdit, ConfigSection, ThingChange};
-use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
+use holdline_config::{ConfigEdit, ConfigSection, PlanError, ThingChange};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use utoipa::ToSchema;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
 
-use super::config::{ConfigChangedView, ConfigQuery, changed};
-use crate::cluster_api::NewConfig;
-use crate::params::{PathParams, QueryParams, RequestBody};
-use crate::problem::kind::{BadRequest, ConfigChanged, FaultyConfig, NotFound, StillNeeded};
+use super::config::ConfigChangedView;
+use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
+use crate::cluster_api::{ClusterApiError, NewConfig};
+use crate::params::{PathParams, RequestBody};
+use crate::problem::kind::{
+    BadRequest, ConfigChanged, ExistsAlready, FaultyConfig, Lockout, NotFound, PreconditionFailed,
+    StillNeeded,
+};
+use crate::view::PageView;
 use crate::{AdminOptions, Problem};
 
-/// The kinds of things that can be changed one by one.
-#[derive(Clone, Copy, Debug, Deserialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum ThingKind {
-    Trunk,
-    TrunkGroup,
-    Route,
+/// A thing of the configuration.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ThingView {
+    /// Its name; of a route without one the prefix, `any` for every number.
+    pub name: String,
+    /// Its keys, as PUT takes them; secrets read `<unchanged>`, and stay when they are sent back so.
+    #[schema(value_type = Object)]
+    pub config: toml::Table,
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Path)]
-pub(crate) struct ThingPath {
-    /// The kind of thing
-    #[param(inline, example = "trunk")]
-    kind: ThingKind,
-    /// Its name; of a route the prefix, `any` for every number
-    #[param(max_length = 64, example = "a")]
+/// The endpoints of one kind: its section, path and examples; the ids of its changes; path and ids of its reads.
+macro_rules! things {
+    ($kind:ident: $section:ident, $path:tt, $name:tt, $keys:tt;
+     $put:tt $set:tt $remove:tt $(; $all:tt $list:tt $show:tt)?) => {
+        pub(super) mod $kind {
+            use super::*;
+
+            const SECTION: ConfigSection = ConfigSection::$section;
+
+            pub(crate) fn router() -> OpenApiRouter<AdminOptions> {
+                let router = OpenApiRouter::default().routes(routes!(put, set, remove));
+                $(
+                    /// All of them, in the order of the configuration; one page
+                    #[utoipa::path(
+                        get, path = $all, operation_id = $list, tag = "configuration",
+                        responses((status = 200, description = "All", body = PageView<ThingView>)),
+                    )]
+                    async fn list(
+                        State(options): State<AdminOptions>,
+                    ) -> Result<Tagged<PageView<ThingView>>, Problem> {
+                        all(&options, SECTION).await
+                    }
+
+                    /// One of them, as the configuration has it
+                    #[utoipa::path(
+                        get, path = $path, operation_id = $show, tag = "configuration",
+                        params(("name" = String, Path, description = "Which", example = $name)),
+                        responses((status = 200, description = "Its keys", body = ThingView, headers(
+                            ("etag" = String, description = "The configuration's version, for If-Match"),
+                        )), BadRequest, NotFound),
+                    )]
+                    async fn show(
+                        State(options): State<AdminOptions>,
+                        PathParams(name): PathParams<String>,
+                    ) -> Result<Tagged<ThingView>, Problem> {
+                        one(&options, SECTION, name).await
+                    }
+
+                    let router = router.routes(routes!(list)).routes(routes!(show));
+                )?
+                router
+            }
+
+            /// Add it, or replace the one of that name
+            #[utoipa::path(
+                put, path = $path, operation_id = $put, tag = "configuration",
+                params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
+                request_body(content = Object, description = "Its keys, as in deploy/cluster.toml", example = json!($keys)),
+                responses(
+                    (status = 200, description = "What it changes", body = ConfigChangedView),
+                    BadRequest, ExistsAlready, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+                ),
+            )]
+            async fn put(
+                request: ChangeRequest,
+                PathParams(name): PathParams<String>,
+                RequestBody(body): RequestBody,
+            ) -> Result<Tagged<ConfigChangedView>, Problem> {
+                request.make(edit(SECTION, name, ThingChange::Put(keys(&body)?))).await
+            }
+
+            /// Change some of its keys; `null` gives one its default back
+            #[utoipa::path(
+                patch, path = $path, operation_id = $set, tag = "configuration",
+                params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
+                request_body(content = Object, description = "A JSON merge patch (RFC 7396)", example = json!($keys)),
+                responses(
+                    (status = 200, description = "What it changes", body = ConfigChangedView),
+                    BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+                ),
+            )]
+            async fn set(
+                request: ChangeRequest,
+                PathParams(name): PathParams<String>,
+                RequestBody(body): RequestBody,
+            ) -> Result<Tagged<ConfigChangedView>, Problem> {
+                request.make(edit(SECTION, name, ThingChange::Set(keys(&body)?))).await
+            }
+
+            /// Remove it, if nothing leads to it
+            #[utoipa::path(
+                delete, path = $path, operation_id = $remove, tag = "configuration",
+                params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
+                responses(
+                    (status = 200, description = "What it changes", body = ConfigChangedView),
+                    BadRequest, NotFound, StillNeeded, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+                ),
+            )]
+            async fn remove(
+                request: ChangeRequest,
+                PathParams(name): PathParams<String>,
+            ) -> Result<Tagged<ConfigChangedView>, Problem> {
+                request.make(edit(SECTION, name, ThingChange::Remove)).await
+            }
+        }
+    };
+}
+
+// Trunks are read with their state, in `trunk` and `trunks`.
+things! {
+    trunks: Trunk, "/v1/trunks/{name}", "carrier-a", {"address": "192.0.2.30:5060"};
+    "putTrunk" "setTrunk" "removeTrunk"
+}
+things! {
+    groups: TrunkGroup, "/v1/groups/{name}", "carriers", {"members": [{"trunk": "carrier-a", "weight": 3}]};
+    "putGroup" "setGroup" "removeGroup"; "/v1/groups" "listGroups" "getGroup"
+}
+things! {
+    routes: Route, "/v1/routes/{name}", "any", {"trunks": ["carrier-a"]};
+    "putRoute" "setRoute" "removeRoute"; "/v1/routes" "listRoutes" "getRoute"
+}
+things! {
+    tenants: Tenant, "/v1/tenants/{name}", "acme", {"description": "Acme Ltd"};
+    "putTenant" "setTenant" "removeTenant"; "/v1/tenants" "listTenants" "getTenant"
+}
+things! {
+    domains: Domain, "/v1/domains/{name}", "example.com", {"tenant": "acme"};
+    "putDomain" "setDomain" "removeDomain"; "/v1/domains" "listDomains" "getDomain"
+}
+
+async fn all(
+    options: &AdminOptions,
+    section: ConfigSection,
+) -> Result<Tagged<PageView<ThingView>>, Problem> {
+    let newest = options.api.config().await?.config;
+    let items =
+        section.list(&newest.text).into_iter().map(|(name, config)| ThingView { name, config });
+    Ok(tagged(newest.version, PageView { items: items.collect(), next: None }))
+}
+
+async fn one(
+    options: &AdminOptions,
+    section: ConfigSection,
     name: String,
+) -> Result<Tagged<ThingView>, Problem> {
+    let newest = options.api.config().await?.config;
+    let config = section
+        .find(&newest.text, &name)
+        .map_err(|it| ClusterApiError::from(PlanError::from(it)))?;
+    Ok(tagged(newest.version, ThingView { name, config }))
 }
 
-impl ThingPath {
-    async fn change(
-        self,
-        options: &AdminOptions,
-        query: &ConfigQuery,
-        change: ThingChange,
-    ) -> Result<Json<ConfigChangedView>, Problem> {
-        let section = match self.kind {
-            ThingKind::Trunk => ConfigSection::Trunk,
-            ThingKind::TrunkGroup => ConfigSection::TrunkGroup,
-            ThingKind::Route => ConfigSection::Route,
-        };
-        let is_any = section == ConfigSection::Route && self.name == ANY;
-        let name = if is_any { String::new() } else { self.name };
-        let to = NewConfig::Edited(ConfigEdit { section, name, change });
-        changed(options, query, to, None).await
+const fn edit(section: ConfigSection, name: String, change: ThingChange) -> NewConfig {
+    NewConfig::Edited(ConfigEdit { section, name, change })
+}
+
+/// The keys of a body; those of objects within it with dots, so that they are merged.
+fn keys(body: &[u8]) -> Result<BTreeMap<String, Option<toml::Value>>, Problem> {
+    let malformed = |error: serde_json::Error| {
+        let detail = format!("the body is no object of keys: {error}");
+        BadRequest::problem(detail, "send, for example, {\"address\": \"192.0.2.30:5060\"}")
+    };
+    let mut left = Vec::from_iter(serde_json::from_slice::<Map<_, _>>(body).map_err(malformed)?);
+    let mut keys = BTreeMap::new();
+    while let Some((key, value)) = left.pop() {
+        match value {
+            Value::Object(within) => {
+                left.extend(within.into_iter().map(|(inner, it)| (format!("{key}.{inner}"), it)))
+            }
+            value => keys.extend([(key, serde_json::from_value(value).map_err(malformed)?)]),
+        }
     }
+    Ok(keys)
 }
-
-/// Add a trunk, trunk group or route, or replace the one of that name
-#[utoipa::path(
-    put, path = "/v1/config/{kind}/{name}", operation_id = "putConfigThing", tag = "configuration",
-    params(ThingPath, ConfigQuery),
-    request_body(content = Object, description = "Its keys, as in deploy/node.toml, without the name",
-        example = json!({"address": "192.0.2.30:5060"})),
-    responses(
-        (status = 200, description = "What it changes", body = ConfigChangedView),
-        BadRequest, ConfigChanged, FaultyConfig,
-    ),
-)]
-pub(crate) async fn put(
-    State(options): State<AdminOptions>,
-    PathParams(path): PathParams<ThingPath>,
-    QueryParams(query): QueryParams<ConfigQuery>,
-    RequestBody(body): RequestBody,
-) -> Result<Json<ConfigChangedView>, Problem> {
-    let keys = serde_json::from_slice(&body).map_err(|error| malformed(&error))?;
-    path.change(&options, &query, ThingChange::Put(keys)).await
-}
-
-/// Change some keys of a trunk, trunk group or route; `null` gives one its default back
-#[utoipa::path(
-    patch, path = "/v1/config/{kind}/{name}", operation_id = "setConfigThing",
-    tag = "configuration", params(ThingPath, ConfigQuery),
-    request_body(content = Object, description = "The keys that change",
-        example = json!({"address": "192.0.2.31:5060", "probe": null})),
-    responses(
-        (status = 200, description = "What it changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, FaultyConfig,
-    ),
-)]
-pub(crate) async fn set(
-    State(options): State<AdminOptions>,
-    PathParams(path): PathParams<ThingPath>,
-    QueryParams(query): QueryParams<ConfigQuery>,
-    RequestBody(body): RequestBody,
-) -> Result<Json<ConfigChangedView>, Problem> {
-    let keys: BTreeMap<_, _> = serde_json::from_slice(&body).map_err(|error| malformed(&error))?;
-    path.change(&options, &query, ThingChange::Set(keys)).await
-}
-
-/// Remove a trunk, trunk group or route that nothing leads to
-#[utoipa::path(
-    delete, path = "/v1/config/{kind}/{name}", operation_id = "removeConfigThing",
-    tag = "configuration", params(ThingPath, ConfigQuery),
-    responses(
-        (status = 200, description = "What it changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, StillNeeded, FaultyConfig,
-    ),
-)]
-pub(crate) async fn remove(
-    State(options): State<AdminOptions>,
-    PathParams(path): PathParams<ThingPath>,
-    QueryParams(query): QueryParams<ConfigQuery>,
-) -> Result<Json<ConfigChangedView>, Problem> {
-    path.change(&options, &query, ThingChange::Remove).await
-}
-
-fn malformed(error: &serde_json::Error) -> Problem {
-    let detail = format!("the body has not the keys of a thing: {error}");
-    BadRequest::problem(detail, "send, for example, {\"address\": \"192.0.2.30:5060\"}")
-}
-
-/// The name under which the route for every number is asked for.
-const ANY: &str = "any";

@@ -15,6 +15,7 @@ mod cdrs;
 mod certificates;
 mod cluster_health;
 mod config;
+mod config_change;
 mod config_things;
 mod drain;
 mod key;
@@ -39,13 +40,15 @@ mod trunks;
 pub(super) mod users;
 
 pub use cdr_keeping::{CdrKeepingView, CdrSinkView, PurgedView};
-pub use config::{ConfigBody, ConfigChangedView, ConfigView};
+pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
+pub use config_things::ThingView;
 pub use key::KeyView;
 pub use listeners::ListenerView;
 pub use members::{ChangedView, MemberChangeView, MemberView, MembersView, ToleranceView};
 pub use pops::{PopView, PopsView, RoundTripView};
 pub use route_tests::{RouteTargetView, RouteTestBody, RouteTestView};
 pub use tokens::{IdentityView, TokenView};
+pub use trunk::TrunkDetailView;
 
 use axum::http::{HeaderName, StatusCode};
 use utoipa_axum::router::OpenApiRouter;
@@ -106,7 +109,12 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(config::versions))
         .routes(routes!(route_tests::test))
         .routes(routes!(config::confirm))
-        .routes(routes!(config_things::put, config_things::set, config_things::remove))
+        .routes(routes!(config::diff))
+        .merge(config_things::trunks::router())
+        .merge(config_things::groups::router())
+        .merge(config_things::routes::router())
+        .merge(config_things::tenants::router())
+        .merge(config_things::domains::router())
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))
         .routes(routes!(caps::list))

@@ -3,10 +3,12 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use holdline_config::ConfigSection;
 use holdline_model::Name;
-use serde::Deserialize;
-use utoipa::IntoParams;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
+use super::config_change::{Tagged, tagged};
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::ClusterApiError;
 use crate::params::PathParams;
@@ -22,17 +24,33 @@ pub(crate) struct TrunkPath {
     name: String,
 }
 
+/// A trunk: its state, and what the configuration says of it.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TrunkDetailView {
+    /// Its state.
+    #[serde(flatten)]
+    pub trunk: TrunkView,
+    /// Its keys, as PUT takes them; secrets read `<unchanged>`, and stay when they are sent back so.
+    #[schema(value_type = Object)]
+    pub config: toml::Table,
+}
+
 /// One trunk
 #[utoipa::path(
     get, path = "/v1/trunks/{name}", operation_id = "getTrunk", tag = "trunks", params(TrunkPath),
-    responses((status = 200, description = "The trunk", body = TrunkView), NotFound),
+    responses((status = 200, description = "The trunk", body = TrunkDetailView, headers(
+        ("etag" = String, description = "The configuration's version, for If-Match"),
+    )), NotFound),
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(TrunkPath { name }): PathParams<TrunkPath>,
-) -> Result<Json<TrunkView>, Problem> {
-    Ok(Json(find(&options, &caller, &name).await?))
+) -> Result<Tagged<TrunkDetailView>, Problem> {
+    let newest = options.api.config().await?.config;
+    let trunk = find(&options, &caller, &name).await?;
+    let config = ConfigSection::Trunk.find(&newest.text, &name).unwrap_or_default();
+    Ok(tagged(newest.version, TrunkDetailView { trunk, config }))
 }
 
 /// Keep calls from a trunk, on all nodes and over restarts; calls that are up stay up

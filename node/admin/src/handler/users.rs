@@ -41,7 +41,7 @@ impl UsersQuery {
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct WrittenUser {
-    /// Whose calls those are that it makes; if not given the token's tenant, or `default`.
+    /// Whose calls those are that it makes; if not given the token's tenant, its domain's, or `default`.
     tenant: Option<String>,
     /// In clear; only what it is checked by is kept.
     #[schema(min_length = 12)]
@@ -108,12 +108,15 @@ pub(crate) async fn put(
     RequestBody(body): RequestBody,
 ) -> Result<LoggedChange<Json<UserView>>, Problem> {
     let aor = path.aor()?;
-    let written: WrittenUser = serde_json::from_slice(&body).map_err(|error| {
+    let mut written: WrittenUser = serde_json::from_slice(&body).map_err(|error| {
         // What the parser quotes could be a password: only the place is told.
         let (line, column) = (error.line(), error.column());
         let detail = format!("the user cannot be read: line {line}, column {column}");
         BadRequest::problem(detail, "see PUT /v1/users/{id} in GET /v1/openapi.json")
     })?;
+    if written.tenant.is_none() && caller.tenant.is_none() {
+        written.tenant = options.api.tenant_of_domain(aor.domain()).map(|it| it.to_string());
+    }
     let before = options.api.user(aor.clone()).await?.filter(|user| caller.sees(&user.tenant));
     // A tenant replaces only its own.
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());

@@ -56,6 +56,8 @@ problem_kinds! {
     LimitsChanged: CONFLICT "limits-version" "Changed meanwhile";
     StillNeeded: CONFLICT "needed" "Still needed";
     ConfigChanged: CONFLICT "config-version" "Changed meanwhile";
+    Lockout: CONFLICT "lockout" "This would cut you off";
+    PreconditionFailed: PRECONDITION_FAILED "precondition" "Changed meanwhile";
     RecordsGone: GONE "records-gone" "Call detail records are missing";
     BodyTooLarge: PAYLOAD_TOO_LARGE "too-large" "Body too large";
     FaultyLimits: UNPROCESSABLE_ENTITY "limits-fault" "Faulty limits";

@@ -2,6 +2,7 @@
 
 mod access;
 mod cdr_keeping;
+mod config;
 mod consistency;
 mod document;
 mod export;

@@ -32,9 +32,9 @@ use std::sync::Arc;
 use holdline_model::{Millis, Name, Reply};
 use holdline_sip::digest::{NonceKey, NonceReplays};
 
-use crate::Undecided;
 use crate::call::ReceivedRequest;
 use crate::event::Registration;
+use crate::{CallOptions, Undecided};
 
 pub(crate) use authenticate::{ChallengeScope, CheckedRequest, CredentialVerdict, print_of};
 pub use directory::{Directory, NoUsers, Unreadable};
@@ -90,6 +90,18 @@ struct CommittedRegister {
 
 /// How often it is looked whether this node has applied what it waits for, in milliseconds.
 const LOOK_EVERY_MS: u64 = 5;
+
+impl crate::CallEngine {
+    /// Uses other times, limits and domains from now on. Timers that run, and bindings, keep their ends. Its site and
+    /// how many calls it takes are this node's own, and stay.
+    pub fn set_options(&mut self, now: Millis, calls: &CallOptions, registrar: &RegistrarOptions) {
+        let CallOptions { pop, max_calls, max_tombstones, .. } = self.env.options.clone();
+        self.env.options = CallOptions { pop, max_calls, max_tombstones, ..calls.clone() };
+        let life_ms = Millis::from(registrar.nonce_life).0;
+        self.registrar.replays.set_bounds(now, life_ms, registrar.max_nonces);
+        self.registrar.options.clone_from(registrar);
+    }
+}
 
 impl Registrar {
     pub(crate) fn new(

@@ -59,6 +59,12 @@ pub(crate) enum SnapshotCommand {
         config: PathBuf,
         #[command(flatten)]
         key: KeyArgs,
+        /// The key of the cluster that was saved, if the new one has another: it opens the passwords of trunks
+        #[arg(long, value_name = "FILE")]
+        old_cluster_key_file: Option<PathBuf>,
+        /// That key is lost: trunks get passwords that nobody knows, until you set theirs
+        #[arg(long, conflicts_with = "old_cluster_key_file")]
+        without_secrets: bool,
     },
 }
 

@@ -1,14 +1,15 @@
 //! `holdline config`: a node's file, and the configuration that all nodes share.
 
 use std::io::Read;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
-use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigView};
-use holdline_config::{Config, EXAMPLE, SharedConfig, is_of_node, shared_part};
+use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
+use holdline_config::{CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_of_node, shared_part};
 
 use crate::args::{ApplyArgs, ClusterTarget, ConfigCommand, OutputFormat};
-use crate::client::{AdminClient, HttpAnswer};
+use crate::client::{AdminClient, HttpAnswer, encoded};
 use crate::output::Console;
 use crate::{CliError, human};
 
@@ -18,25 +19,27 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        ConfigCommand::Example => output.line(EXAMPLE.trim_end())?,
-        ConfigCommand::Check { file } => check(file, output)?,
+        ConfigCommand::Example { cluster: false } => output.line(EXAMPLE.trim_end())?,
+        ConfigCommand::Example { cluster: true } => output.line(CLUSTER_EXAMPLE.trim_end())?,
+        ConfigCommand::Validate { file } => check(file, output)?,
         ConfigCommand::Import { file } => output.line(shared_part(file)?.trim_end())?,
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
         ConfigCommand::Diff { from, to } => diff(target, *from, *to, output)?,
         ConfigCommand::Plan { file } => {
-            let how = ApplyArgs { if_version: None, comment: String::new(), confirm_within: None };
-            let body = body(Some(read(file)?), None, &how);
-            send(target, &body, &how, true, output)?;
+            apply(target, file, &ApplyArgs { dry_run: true, ..ApplyArgs::default() }, output)?
         }
-        ConfigCommand::Apply { file, how } => {
-            send(target, &body(Some(read(file)?), None, how), how, false, output)?;
-        }
+        ConfigCommand::Apply { file, how } => apply(target, file, how, output)?,
         ConfigCommand::Rollback { version, how } => {
             let in_force = current(target)?.version;
             let back_to = version.unwrap_or_else(|| in_force.saturating_sub(1));
             let how = ApplyArgs { if_version: how.if_version.or(Some(in_force)), ..how.clone() };
-            send(target, &body(None, Some(back_to), &how), &how, false, output)?;
+            send(
+                target,
+                &ConfigBody { back_to: Some(back_to), ..ConfigBody::default() },
+                &how,
+                output,
+            )?;
         }
         ConfigCommand::Edit { how } => edit(target, how, output)?,
         ConfigCommand::Confirm => {
@@ -63,7 +66,8 @@ fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
     // What cannot be read is said below.
     let text = std::fs::read_to_string(file).unwrap_or_default();
     if !text.is_empty() && !is_of_node(&text) {
-        let (shared, warnings) = SharedConfig::from_toml(&text, file, Default::default())?;
+        let (shared, warnings) =
+            SharedConfig::from_toml(&holdline_config::with_some_secrets(&text), file)?;
         warn(output, &warnings);
         let SharedConfig { trunks, routes, .. } = &shared;
         let (trunks, routes) = (trunks.len(), routes.len());
@@ -112,10 +116,8 @@ fn show(target: &ClusterTarget, number: Option<u64>, output: &mut Console) -> Re
     }
     if config.version == 0 {
         output.error(
-            "the cluster has no configuration: each node goes by its own file; holdline config import node.toml makes \
-             one of that",
+            "the cluster has no configuration: each node goes by its own file, and this is that of the node that answers",
         );
-        return Ok(());
     }
     Ok(output.line(config.text.trim_end())?)
 }
@@ -145,55 +147,47 @@ fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError>
     Ok(())
 }
 
-/// What each version between the two has changed; the older ones first.
 fn diff(
     target: &ClusterTarget,
     from: u64,
     to: Option<u64>,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let to = match to {
-        Some(to) => to,
-        None => current(target)?.version,
-    };
-    let (old, new) = (text_of(target, from)?, text_of(target, to)?);
-    for change in old.changes(&new) {
-        output.line(&change)?;
+    let query = [("from", Some(from.to_string())), ("to", to.map(|to| to.to_string()))];
+    let answer = AdminClient::new(target)?.get(&format!("{PATH}/diff"), &query)?;
+    if target.output == OutputFormat::Json {
+        return Ok(output.line(&answer.body)?);
     }
-    Ok(())
+    let ConfigDiffView { changes } = answer.read()?;
+    Ok(changes.iter().try_for_each(|change| output.line(change))?)
 }
 
-fn text_of(target: &ClusterTarget, number: u64) -> Result<SharedConfig, CliError> {
-    if number == 0 {
-        return Ok(SharedConfig::default());
-    }
-    let text = version(target, number)?.text;
-    let name = format!("version {number}");
-    Ok(SharedConfig::from_toml(&text, Path::new(&name), Default::default())?.0)
-}
-
-fn body(text: Option<String>, back_to: Option<u64>, how: &ApplyArgs) -> ConfigBody {
-    let author = ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|name| std::env::var(name).ok());
-    ConfigBody {
-        text,
-        back_to,
-        author: author.unwrap_or_default(),
-        comment: how.comment.clone(),
-        confirm_within_s: how.confirm_within,
-    }
+fn apply(
+    target: &ClusterTarget,
+    file: &Path,
+    how: &ApplyArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    send(target, &ConfigBody { text: Some(read(file)?), ..ConfigBody::default() }, how, output)
 }
 
 fn send(
     target: &ClusterTarget,
     body: &ConfigBody,
     how: &ApplyArgs,
-    is_trial: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let version = how.if_version.map(|version| format!("&version={version}")).unwrap_or_default();
-    let path = format!("{PATH}?dry_run={is_trial}{version}");
-    let answer = AdminClient::new(target)?.put(&path, &json_text(body)?)?;
-    told(target, &answer, is_trial, output)
+    let answer =
+        AdminClient::new(target)?.put(&format!("{PATH}?{}", query(how)), &json_text(body)?)?;
+    told(target, &answer, how.dry_run, output)
+}
+
+/// How a change is made, as a query string.
+pub(super) fn query(how: &ApplyArgs) -> String {
+    let ApplyArgs { if_version, comment, confirm, dry_run, force } = how;
+    let version = if_version.map(|it| format!("&version={it}")).unwrap_or_default();
+    let confirm = confirm.map(|it| format!("&confirm_within_s={it}")).unwrap_or_default();
+    format!("dry_run={dry_run}&force={force}&comment={}{version}{confirm}", encoded(comment))
 }
 
 /// Says what a change has changed, or would.
@@ -219,6 +213,11 @@ pub(super) fn told(
         (true, false) => format!("nothing was changed: version {version} is in force"),
         (false, _) => format!("version {version} is in force"),
     })?;
+    for node in changed.nodes_behind {
+        output.error(&format!(
+            "warning: node {node} has not said that it acts by it; it will when it has caught up"
+        ));
+    }
     if let Some(until) = changed.confirm_by {
         output.line(&format!(
             "it is taken back at {} unless you run: holdline config confirm",
@@ -232,17 +231,23 @@ pub(super) fn told(
 fn edit(target: &ClusterTarget, how: &ApplyArgs, output: &mut Console) -> Result<(), CliError> {
     let ConfigView { version, text, .. } = current(target)?;
     let folder = std::env::temp_dir().join(format!("holdline-config-{}", std::process::id()));
-    std::fs::create_dir(&folder).map_err(|error| file(&folder, error))?;
+    std::fs::DirBuilder::new().mode(0o700).create(&folder).map_err(|error| file(&folder, error))?;
     let path = folder.join("cluster.toml");
-    let edited = edit_file(&path, &text);
+    let how = ApplyArgs { if_version: how.if_version.or(Some(version)), ..how.clone() };
+    let done = match edit_file(&path, &text) {
+        Ok(edited) if edited != text => {
+            if let Err(error) = apply(target, &path, &how, output) {
+                output.error(&format!("your text is kept in {}", path.display()));
+                return Err(error);
+            }
+            Ok(())
+        }
+        Ok(_) => Ok(output.line(&format!("nothing was changed: version {version} is in force"))?),
+        Err(error) => Err(error),
+    };
     // What cannot be removed now goes with the system's temporary files.
     let _removed = std::fs::remove_dir_all(&folder);
-    let edited = edited?;
-    if edited == text {
-        return Ok(output.line(&format!("nothing was changed: version {version} is in force"))?);
-    }
-    let how = ApplyArgs { if_version: how.if_version.or(Some(version)), ..how.clone() };
-    send(target, &body(Some(edited), None, &how), &how, false, output)
+    done
 }
 
 fn edit_file(path: &Path, text: &str) -> Result<String, CliError> {
@@ -261,7 +266,7 @@ fn edit_file(path: &Path, text: &str) -> Result<String, CliError> {
     read(path)
 }
 
-fn read(path: &Path) -> Result<String, CliError> {
+pub(super) fn read(path: &Path) -> Result<String, CliError> {
     let mut text = String::new();
     let read = match path.as_os_str() == "-" {
         true => std::io::stdin().read_to_string(&mut text),

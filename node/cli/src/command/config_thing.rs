@@ -1,76 +1,107 @@
-//! `add`, `set` and `remove` of one trunk, trunk group or route: each is a new version of the cluster's configuration.
+//! `add`, `set`, `remove`, `show` and `list` of the things in the cluster's configuration.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::process::ExitCode;
 
-use serde_json::{Map, Value};
+use holdline_admin::view::{PageView, ThingView};
+use holdline_config::{ConfigSection, is_secret};
+use toml::Value;
 
-use super::config::told;
-use crate::CliError;
-use crate::args::{ClusterTarget, ThingArgs, ThingCommand};
+use super::config::{json_text, query, read, told};
+use crate::args::{ClusterTarget, OutputFormat, SectionCommand, ThingArgs, ThingCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
+use crate::{CliError, human};
 
-/// `kind` as the API calls it.
 pub(super) fn run(
     target: &ClusterTarget,
-    kind: &str,
-    command: &ThingCommand,
+    section: ConfigSection,
+    command: &SectionCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let client = AdminClient::new(target)?;
-    let path = |name: &str| format!("/v1/config/{kind}/{}", encoded(name));
-    let answer = match command {
-        ThingCommand::Add(ThingArgs { name, keys }) => client.put(&path(name), &body(keys)?)?,
-        ThingCommand::Set(ThingArgs { name, keys }) => client.patch(&path(name), &body(keys)?)?,
-        ThingCommand::Remove { name } => client.delete(&path(name))?,
+    let name = match command {
+        SectionCommand::Change(command) => return change(target, section, command, output),
+        SectionCommand::List => String::new(),
+        SectionCommand::Show { name } => format!("/{}", encoded(name)),
     };
-    told(target, &answer, false, output)?;
+    let answer = AdminClient::new(target)?.get(&format!("{}{name}", path(section)), &[])?;
+    match command {
+        _ if target.output == OutputFormat::Json => output.line(&answer.body)?,
+        SectionCommand::List => list(&answer.read::<PageView<ThingView>>()?.items, output)?,
+        _ => show(&answer.read::<ThingView>()?.config, output)?,
+    }
     Ok(ExitCode::SUCCESS)
 }
 
-fn body(keys: &[String]) -> Result<String, CliError> {
-    let mut all = Map::new();
-    for text in keys {
-        let (key, value) = text.split_once('=').ok_or_else(|| CliError::Key(text.clone()))?;
-        all.insert(key.to_owned(), read(key, value));
-    }
-    Ok(Value::Object(all).to_string())
-}
-
-/// A value as it stands in TOML, or a text without its quotes; lists may be written with commas.
-fn read(key: &str, text: &str) -> Value {
-    if text.is_empty() {
-        return Value::Null;
-    }
-    let toml = toml::from_str::<Map<String, Value>>(&format!("value = {text}"));
-    if let Some(value) = toml.ok().and_then(|mut table| table.remove("value")) {
-        return value;
-    }
-    match LISTS.contains(&key) {
-        true => text.split(',').map(|item| Value::from(item.trim())).collect(),
-        false => Value::from(text),
-    }
-}
-
-/// The keys of lists of texts.
-const LISTS: [&str; 4] = ["trunks", "transit", "sources", "auth"];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn values_are_written_as_people_do() {
-        for (key, text, value) in [
-            ("address", "192.0.2.30:5060", serde_json::json!("192.0.2.30:5060")),
-            ("probe", "true", serde_json::json!(true)),
-            ("strip", "2", serde_json::json!(2)),
-            ("trunks", "a,b", serde_json::json!(["a", "b"])),
-            ("trunks", "[\"a\"]", serde_json::json!(["a"])),
-            ("members", "[{ trunk = \"a\" }]", serde_json::json!([{"trunk": "a"}])),
-            ("probe", "", Value::Null),
-        ] {
-            assert_eq!(read(key, text), value, "{key}={text}");
+pub(super) fn change(
+    target: &ClusterTarget,
+    section: ConfigSection,
+    command: &ThingCommand,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let (ThingCommand::Add(ThingArgs { name, how, .. })
+    | ThingCommand::Set(ThingArgs { name, how, .. })
+    | ThingCommand::Remove { name, how }) = command;
+    let path = format!("{}/{}?{}", path(section), encoded(name), query(how));
+    let client = AdminClient::new(target)?;
+    let answer = match command {
+        ThingCommand::Add(args) => {
+            client.put(&format!("{path}&replace=false"), &body(section, &args.keys)?)?
         }
+        ThingCommand::Set(args) => client.patch(&path, &body(section, &args.keys)?)?,
+        ThingCommand::Remove { .. } => client.delete(&path)?,
+    };
+    told(target, &answer, how.dry_run, output)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+const fn path(section: ConfigSection) -> &'static str {
+    match section {
+        ConfigSection::Trunk => "/v1/trunks",
+        ConfigSection::TrunkGroup => "/v1/groups",
+        ConfigSection::Route => "/v1/routes",
+        ConfigSection::Tenant => "/v1/tenants",
+        ConfigSection::Domain => "/v1/domains",
+    }
+}
+
+fn body(section: ConfigSection, keys: &[String]) -> Result<String, CliError> {
+    let mut all = BTreeMap::new();
+    for text in keys {
+        let (key, text) = text.split_once('=').ok_or_else(|| CliError::Key(text.clone()))?;
+        let value = match text.strip_prefix('@').filter(|_| is_secret(key)) {
+            Some(file) => Some(read(Path::new(file))?.trim().into()),
+            None => (!text.is_empty()).then(|| section.read_value(key, text)),
+        };
+        all.insert(key, value);
+    }
+    json_text(&all)
+}
+
+/// As in the document.
+pub(super) fn show(keys: &toml::Table, output: &mut Console) -> std::io::Result<()> {
+    keys.iter().try_for_each(|(key, value)| output.line(&format!("{key} = {value}")))
+}
+
+/// A column for each key that any of them has.
+fn list(things: &[ThingView], output: &mut Console) -> std::io::Result<()> {
+    let keys = things.iter().flat_map(|thing| thing.config.keys());
+    let keys: BTreeSet<&String> = keys.filter(|key| *key != "name").collect();
+    let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
+    let header: Vec<&str> =
+        std::iter::once("NAME").chain(titles.iter().map(String::as_str)).collect();
+    let row = |thing: &ThingView| {
+        let cells = keys.iter().map(|key| human::dash(thing.config.get(*key).map(cell)));
+        std::iter::once(thing.name.clone()).chain(cells).collect()
+    };
+    output.table(&header, &[], things.iter().map(row).collect())
+}
+
+fn cell(value: &Value) -> String {
+    match value.get("trunk").unwrap_or(value) {
+        Value::String(text) if !text.is_empty() => text.clone(),
+        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
     }
 }

@@ -30,6 +30,7 @@ mod user;
 
 use std::process::ExitCode;
 
+use holdline_config::ConfigSection;
 use holdline_server::node_runner::NodeRunner;
 
 use crate::args::{Args, CliCommand, ListCommand, NodeCommand};
@@ -58,7 +59,13 @@ pub(super) fn run(
         CliCommand::Config { command } => config::run(&target, &command, output),
         CliCommand::Route { command } => route::run(&target, &command, output),
         CliCommand::Group { command } => {
-            config_thing::run(&target, "trunk_group", &command, output)
+            config_thing::run(&target, ConfigSection::TrunkGroup, &command, output)
+        }
+        CliCommand::Tenant { command } => {
+            config_thing::run(&target, ConfigSection::Tenant, &command, output)
+        }
+        CliCommand::Domain { command } => {
+            config_thing::run(&target, ConfigSection::Domain, &command, output)
         }
         CliCommand::Status => status::run(&target, output),
         CliCommand::Member { command } => member::run(&target, &command, output),

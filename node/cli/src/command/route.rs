@@ -17,7 +17,9 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let args = match command {
-        RouteCommand::Change(change) => return config_thing::run(target, "route", change, output),
+        RouteCommand::Change(change) => {
+            return config_thing::run(target, holdline_config::ConfigSection::Route, change, output);
+        }
         RouteCommand::Test(args) => args.clone(),
     };
     let body = json_text(&RouteTestBody {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{PageView, TrunkServerView, TrunkView};
+use holdline_admin::view::{PageView, TrunkDetailView, TrunkServerView, TrunkView};
 
 use super::config_thing;
 use crate::args::{ClusterTarget, OutputFormat, TrunkCommand};
@@ -20,7 +20,14 @@ pub(crate) fn run(
         TrunkCommand::Show { name } => show(target, name, output)?,
         TrunkCommand::Disable { name } => set(target, name, false, output)?,
         TrunkCommand::Enable { name } => set(target, name, true, output)?,
-        TrunkCommand::Change(change) => return config_thing::run(target, "trunk", change, output),
+        TrunkCommand::Change(change) => {
+            return config_thing::change(
+                target,
+                holdline_config::ConfigSection::Trunk,
+                change,
+                output,
+            );
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -53,7 +60,7 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     if target.output == OutputFormat::Json {
         return Ok(output.line(&answer.body)?);
     }
-    let trunk: TrunkView = answer.read()?;
+    let TrunkDetailView { trunk, config } = answer.read()?;
     let until =
         trunk.shut_until.as_deref().map(|at| format!(", on trial from {}", human::time(at)));
     let since = trunk.disabled_since.as_deref().map(|at| format!(" since {}", human::time(at)));
@@ -84,7 +91,8 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     if let Some(why) = trunk.lookup_error {
         output.line(&format!("leads to   nowhere: {why}"))?;
     }
-    Ok(())
+    output.line("")?;
+    Ok(config_thing::show(&config, output)?)
 }
 
 fn set(

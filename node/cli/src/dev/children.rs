@@ -42,6 +42,8 @@ impl ChildNodes {
             let child = Command::new(&program)
                 .args(["node", "--end-with-parent", "--config"])
                 .arg(plan.config_path(node))
+                .arg("--bootstrap")
+                .arg(plan.bootstrap_path())
                 .stdin(Stdio::null())
                 .stdout(out)
                 .stderr(err)

@@ -62,6 +62,10 @@ impl DevPlan {
         self.dir.join(format!("node-{}.toml", node.id))
     }
 
+    pub(super) fn bootstrap_path(&self) -> PathBuf {
+        self.dir.join("cluster.toml")
+    }
+
     pub(super) fn log_path(&self, node: &DevNode) -> PathBuf {
         self.dir.join(format!("node-{}.log", node.id))
     }
@@ -96,7 +100,8 @@ impl DevPlan {
             let path = self.config_path(node);
             fs::write(&path, self.config(node)).map_err(|source| DevError::file(&path, source))?;
         }
-        Ok(())
+        let path = self.bootstrap_path();
+        fs::write(&path, self.cluster_config()).map_err(|source| DevError::file(&path, source))
     }
 
     /// A node's configuration. Strings are written as TOML writes them, which for these is as Rust
@@ -106,6 +111,19 @@ impl DevPlan {
             format!("  {{ id = {}, rpc = \"{}\", pop = \"dev\" }},\n", node.id, node.rpc)
         };
         let members: String = self.nodes.iter().map(member).collect();
+        let DevNode { id, sip, admin, .. } = node;
+        format!(
+            "# Made by `holdline dev`; made again when it is started again.\n\
+             [node]\nid = {id}\ndata_dir = \"node-{id}\"\n\n\
+             [cluster]\nname = \"dev\"\nkey_file = \"{KEY_FILE}\"\nmembers = [\n{members}]\n\n\
+             [sip]\naddresses = [\"{sip}\"]\nfloating = \"bind\"\n\n\
+             [admin]\nlisten = \"{admin}\"\ntoken_file = \"{TOKEN_FILE}\"\n\n\
+             [log]\nformat = \"text\"\nlevel = \"info\"\n"
+        )
+    }
+
+    /// What the cluster begins with.
+    fn cluster_config(&self) -> String {
         let trunk = |(address, index): (&SocketAddr, usize)| {
             format!(
                 "[[trunk]]\nname = \"callee-{index}\"\naddress = \"{address}\"\nsources = []\n\n"
@@ -114,18 +132,11 @@ impl DevPlan {
         let trunks: String = self.callees.iter().zip(1..).map(trunk).collect();
         let names: Vec<_> =
             (1..=self.callees.len()).map(|index| format!("\"callee-{index}\"")).collect();
-        let DevNode { id, sip, admin, .. } = node;
         format!(
-            "# Made by `holdline dev`; made again when it is started again.\n\
-             [node]\nid = {id}\ndata_dir = \"node-{id}\"\n\n\
-             [cluster]\nname = \"dev\"\nkey_file = \"{KEY_FILE}\"\nmembers = [\n{members}]\n\n\
-             [sip]\naddresses = [\"{sip}\"]\nfloating = \"bind\"\n\n\
-             # Whoever calls from this host.\n\
+            "# Whoever calls from this host.\n\
              [[trunk]]\nname = \"caller\"\naddress = \"127.0.0.1:5060\"\nsources = [\"127.0.0.0/8\"]\n\n\
              {trunks}\
-             [[route]]\nprefix = \"\"\ntrunks = [{}]\n\n\
-             [admin]\nlisten = \"{admin}\"\ntoken_file = \"{TOKEN_FILE}\"\n\n\
-             [log]\nformat = \"text\"\nlevel = \"info\"\n",
+             [[route]]\nprefix = \"\"\ntrunks = [{}]\n",
             names.join(", ")
         )
     }
@@ -174,7 +185,8 @@ mod tests {
         let plan = plan(dir.path(), &["127.0.0.1:5070", "127.0.0.1:5071"]);
         plan.write().unwrap();
         for node in plan.nodes() {
-            let config = Config::load(&plan.config_path(node)).unwrap();
+            let mut config = Config::load(&plan.config_path(node)).unwrap();
+            config.bootstrap(&plan.bootstrap_path()).unwrap();
             assert_eq!(config.node.id.0, u64::from(node.id));
             assert_eq!(config.warnings, Vec::<String>::new());
             assert_eq!(config.cluster.members.len(), 3);

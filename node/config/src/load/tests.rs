@@ -58,7 +58,7 @@ fn a_minimal_file_has_all_defaults() {
     assert_eq!(config.cluster.seeds.len(), 3);
     assert_eq!(config.cluster.key.bytes()[31], 0x1f);
     assert_eq!(config.sip.floating, FloatingConfig::Bind);
-    assert_eq!(config.sip.calls.max_call_duration, None);
+    assert_eq!(config.shared.calls.max_call_duration, None);
     assert_eq!(config.shared.trunks[0].tenant.as_str(), "default");
     assert_eq!(config.shared.trunks[0].sources, Some(vec!["127.0.0.1".parse().unwrap()]));
     assert_eq!(config.admin.token, None);
@@ -73,7 +73,7 @@ fn a_minimal_file_has_all_defaults() {
 #[test]
 fn keys_that_are_unknown_or_missing_are_named_where_they_are() {
     assert_eq!(
-        message("trunks = [", "trunkz = ["),
+        message("trunks = [", "trunkz = [").split(" known here").next().unwrap(),
         "node.toml:19:1: [[route]]: unknown key \"trunkz\"; did you mean \"trunks\"?"
     );
     assert_eq!(
@@ -85,7 +85,7 @@ fn keys_that_are_unknown_or_missing_are_named_where_they_are() {
         "node.toml:1:1: [node]: the key \"data_dir\" is missing; add \"data_dir\" to this section"
     );
     assert_eq!(
-        message("[[trunk]]", "[[trunks]]"),
+        message("[[trunk]]", "[[trunks]]").split(" known here").next().unwrap(),
         "node.toml:14:3: [[trunks]]: unknown key \"trunks\"; did you mean \"trunk\"?"
     );
 }
@@ -99,7 +99,7 @@ fn values_of_the_wrong_form_are_named() {
     );
     assert_eq!(
         message("id = 1\n", "id = \"one\"\n"),
-        "node.toml:2:6: [node] id: invalid type: string \"one\", expected u64; see `holdline \
+        "node.toml:2:6: [node] id: invalid type: string \"one\", expected a whole number; see `holdline \
          config example` for its form"
     );
     assert_eq!(
@@ -254,7 +254,7 @@ fn secrets_come_from_files_that_not_everybody_can_read() {
 #[test]
 fn an_edge_proxy_is_not_banned_for_one_of_its_phones() {
     let config = load(&(VALID.to_owned() + "[registrar]\nedge_proxies = [\"192.0.2.9\"]")).unwrap();
-    assert!(config.protection.allow.contains(&"192.0.2.9".parse().unwrap()));
+    assert!(config.shared.protection.allow.contains(&"192.0.2.9".parse().unwrap()));
 }
 
 #[test]
@@ -345,8 +345,6 @@ fn is_setting(line: &str) -> bool {
     key.is_some_and(|key| key.chars().all(|c| c.is_ascii_lowercase() || "_124".contains(c)))
         || line.starts_with("[cluster")
         || line.starts_with("[storage")
-        || line.starts_with("[probe")
-        || line.starts_with("[breaker")
         || line.starts_with("[dns")
 }
 

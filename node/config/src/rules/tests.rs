@@ -8,8 +8,7 @@ use holdline_routing::{CallOrigin, InboundCall, Steps, parse_time};
 use crate::SharedConfig;
 
 fn read(text: &str) -> Result<(SharedConfig, Vec<String>), String> {
-    SharedConfig::from_toml(text, Path::new("c.toml"), Default::default())
-        .map_err(|error| error.to_string())
+    SharedConfig::from_toml(text, Path::new("c.toml")).map_err(|error| error.to_string())
 }
 
 /// All examples of the manual are one document.

@@ -14,7 +14,7 @@ use holdline_admin::cluster_api::{
 };
 use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
-use holdline_config::{SharedConfig, TrunkConfig};
+use holdline_config::{Config, TrunkConfig};
 use holdline_model::limit::LimitConfig;
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, Command, Listener, LocationRecord, Millis, Name, NodeId,
@@ -23,7 +23,6 @@ use holdline_model::{
 use holdline_raft::{ChangedMembership, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunksView};
 use holdline_sip::locate::Location;
-use holdline_sip::transaction::TimerConfig;
 use holdline_storage::{CdrQuery, DataDir, StateError, StateReader};
 use holdline_transport::dns::Locator;
 use holdline_transport::{Ports, Streams, Tls};
@@ -73,10 +72,8 @@ pub(crate) struct NodeApi {
     pub(crate) heard: watch::Receiver<Arc<NodeTexts>>,
     pub(crate) changes: MemberChanges,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
-    /// What this node's file says of what nodes share.
-    pub(crate) of_node: Arc<SharedConfig>,
-    /// Of this node's calls.
-    pub(crate) timers: TimerConfig,
+    /// What this node's file says.
+    pub(crate) of_node: Arc<Config>,
     pub(crate) fit: RaftTiming,
     pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
     pub(crate) locator: Locator,

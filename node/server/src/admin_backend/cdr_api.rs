@@ -2,9 +2,10 @@
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};
+use holdline_config::{ConfigHistory, Quotas};
 use holdline_model::{
     CallId, CallTokens, Cdr, CdrCommand, CdrCursor, CdrId, CdrKeeping, Command, Millis, Name,
-    RetainCdrs,
+    Rejection, RetainCdrs,
 };
 use holdline_raft::{ProposeError, SubmitError, aside};
 use holdline_storage::CdrQuery;
@@ -42,8 +43,16 @@ impl CdrApi for NodeApi {
         keep_ms: u64,
     ) -> Result<u64, ClusterApiError> {
         let at = self.clock.now();
-        self.committed(&Command::Cdr(CdrCommand::Retain(RetainCdrs { expected, keep_ms, at })))
-            .await
+        let quotas = |history: &ConfigHistory| match (expected, history.retention_version) {
+            (Some(expected), current)
+                if expected != current && keep_ms != history.quotas.cdr_keep_ms =>
+            {
+                Err(Rejection::CdrRetention { expected, current })
+            }
+            _ => Ok(Quotas { cdr_keep_ms: keep_ms, ..history.quotas.clone() }),
+        };
+        let alone = Command::Cdr(CdrCommand::Retain(RetainCdrs { expected, keep_ms, at }));
+        self.set_quotas(&alone, quotas).await
     }
 
     async fn set_cdr_cursor(

@@ -1,76 +1,69 @@
 //! The configuration that all nodes share, for the admin API.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
 use holdline_admin::cluster_api::{
-    ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig,
+    ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, ConsistencyApi as _,
 };
-use holdline_config::{ConfigError, ConfigPlan, SharedConfig, hide_secrets};
-use holdline_model::{Command, ConfigVersion, ConfirmConfig, Format, Rejection};
-use holdline_sip::transaction::TimerConfig;
-use holdline_storage::StateReader;
+use holdline_cluster::forward::AskRefusal;
+use holdline_config::{ConfigHistory, NewConfig, Quotas};
+use holdline_model::{Command, ConfirmConfig, Format, Name, NodeId, Rejection, SetConfig};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use super::api::NodeApi;
+use crate::active_config::{ActiveConfig, in_force};
 
 #[async_trait]
 impl ConfigApi for NodeApi {
     async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError> {
-        let (timers, of_node) = (self.timers, self.of_node.clone());
-        self.read(move |state| {
-            let mut before = (*of_node).clone();
-            let facts = state.configs().into_iter().map(|config| {
-                let shared = said(&config, &of_node, timers)?;
-                let changes = before.changes(&shared);
-                before = shared;
-                let text = hide_secrets(&config.text);
-                Ok(ConfigFacts { config: ConfigVersion { text, ..(*config).clone() }, changes })
-            });
-            facts.collect::<Result<_, ConfigError>>()
-        })
-        .await
+        let history = self.config_history().await?;
+        self.read(move |_| ConfigFacts::all(&history)).await
     }
 
-    async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError> {
-        self.wait_for_format(Format::SHARED_CONFIG).await?;
-        let (timers, of_node, to) = (self.timers, Arc::clone(&self.of_node), change.to.clone());
-        let expected = change.expected;
-        let (current, plan) = self
-            .read(move |state| {
-                let before = state.config();
-                let current = before.as_ref().map_or(0, |config| config.version);
-                if let Some(expected) = expected.filter(|expected| *expected != current) {
-                    let since = changes_since(state, expected, &of_node, timers);
-                    return Err(ClusterApiError::ConfigChanged { expected, current, since });
-                }
-                Ok((current, plan(state, &to, &of_node, timers)?))
-            })
-            .await?;
-        let ConfigPlan { text, changes, warnings, .. } = plan;
-        if change.is_trial || (changes.is_empty() && self.is_in_force(&text)) {
-            return Ok(ConfigOutcome { version: current, changes, warnings, confirm_by: None });
+    async fn config(&self) -> Result<ConfigFacts, ClusterApiError> {
+        let history = self.config_history().await?;
+        // What else is shown beside it, a trunk's state for one, is not older.
+        in_force(&self.config, history.current(), IN_FORCE_WITHIN).await;
+        self.read(move |_| ConfigFacts::of(&history, history.current())).await
+    }
+
+    async fn config_diff(
+        &self,
+        from: u64,
+        to: Option<u64>,
+    ) -> Result<Vec<String>, ClusterApiError> {
+        let history = self.config_history().await?;
+        self.read(move |_| history.diff(from, to.unwrap_or_else(|| history.current()))).await
+    }
+
+    fn tenant_of_domain(&self, domain: &str) -> Option<Name> {
+        let active = self.config.borrow();
+        active.shared.domains.iter().find(|it| it.name == domain)?.tenant.clone()
+    }
+
+    async fn change_config(
+        &self,
+        mut change: ConfigChange,
+    ) -> Result<ConfigOutcome, ClusterApiError> {
+        if !change.is_trial {
+            self.wait_for_format(Format::SHARED_CONFIG).await?;
         }
-        let (version, at) = (current + 1, self.clock.now());
-        let confirm_by = change.confirm_within.map(|within| at + within);
-        let ConfigChange { author, comment, .. } = change;
-        let new = ConfigVersion { version, text, at, author, comment, confirm_by };
-        match self.committed(&Command::SetConfig(Box::new(new))).await {
-            Ok(_) => {}
-            Err(ClusterApiError::Refused(Rejection::ConfigVersion { current: now, .. })) => {
-                let (of_node, state) = (Arc::clone(&self.of_node), &self.state);
-                let since = changes_since(state, current, &of_node, timers);
-                let (expected, current) = (current, now);
-                return Err(ClusterApiError::ConfigChanged { expected, current, since });
+        for _ in 0..TRIES {
+            let history = self.config_history().await?;
+            // A change of one thing is made again on top of somebody else's; a whole text would undo that.
+            if !matches!(change.to, NewConfig::Edited(_)) {
+                change.expected.get_or_insert_with(|| history.current());
             }
-            Err(error) => return Err(error),
+            if let Some(outcome) = self.try_change(change.clone(), history).await? {
+                return Ok(outcome);
+            }
         }
-        let mut active = self.config.clone();
-        let in_force = active.wait_for(|active| active.version >= version);
-        // It will be, a moment later.
-        let _in_time = tokio::time::timeout(IN_FORCE_WITHIN, in_force).await;
-        Ok(ConfigOutcome { version, changes, warnings, confirm_by })
+        Err(ClusterApiError::Overloaded)
     }
 
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {
@@ -92,76 +85,120 @@ impl NodeApi {
         Ok(())
     }
 
-    /// Comments count, too.
-    fn is_in_force(&self, text: &str) -> bool {
-        self.state.config().map_or(text.is_empty(), |config| config.text == text)
+    async fn config_history(&self) -> Result<ConfigHistory, ClusterApiError> {
+        let config = Arc::clone(&self.of_node);
+        self.read(move |state| ConfigHistory::read(&config, state)).await
     }
-}
 
-/// What a version says; without a text what this node's file says.
-fn said(
-    config: &ConfigVersion,
-    of_node: &SharedConfig,
-    timers: TimerConfig,
-) -> Result<SharedConfig, ConfigError> {
-    match config.text.as_str() {
-        "" => Ok(of_node.clone()),
-        text => Ok(SharedConfig::from_toml(text, Path::new(NAME), timers)?.0),
-    }
-}
-
-fn plan(
-    state: &StateReader,
-    to: &NewConfig,
-    of_node: &SharedConfig,
-    timers: TimerConfig,
-) -> Result<ConfigPlan, ClusterApiError> {
-    let before = state.config();
-    let (text, before) = match &before {
-        Some(before) => (before.text.as_str(), said(before, of_node, timers)?),
-        None => ("", of_node.clone()),
-    };
-    let new = match to {
-        NewConfig::Text(text) => text.clone(),
-        NewConfig::Edited(_) if text.is_empty() => return Err(ClusterApiError::NoConfig),
-        NewConfig::Edited(edit) => edit.apply(text)?,
-        NewConfig::Version(0) => String::new(),
-        NewConfig::Version(version) => {
-            let kept = state.configs().into_iter().find(|config| config.version == *version);
-            kept.ok_or(ClusterApiError::UnknownConfig(*version))?.text.clone()
+    /// Changes limits or retention: as a version of the configuration if the cluster has one, else by the command
+    /// `alone`. The answer is an entry at which they are in force.
+    pub(super) async fn set_quotas(
+        &self,
+        alone: &Command,
+        quotas: impl Fn(&ConfigHistory) -> Result<Quotas, Rejection>,
+    ) -> Result<u64, ClusterApiError> {
+        for _ in 0..TRIES {
+            let history = self.config_history().await?;
+            if history.is_shared() {
+                let to = NewConfig::Quotas(quotas(&history).map_err(ClusterApiError::Refused)?);
+                if let Some(outcome) = self.try_change(ConfigChange::new(to), history).await? {
+                    return Ok(outcome.index.or_else(|| self.raft.applied_index()).unwrap_or(0));
+                }
+                continue;
+            }
+            match self.committed(alone).await {
+                Err(ClusterApiError::Refused(Rejection::ConfigVersion { .. })) => {
+                    self.linearize().await?
+                }
+                decided => return decided,
+            }
         }
-    };
-    if new.is_empty() {
-        let (shared, warnings) = (of_node.clone(), Vec::new());
-        let changes = before.changes(&shared);
-        return Ok(ConfigPlan { text: new, shared, changes, warnings });
+        Err(ClusterApiError::Overloaded)
     }
-    Ok(ConfigPlan::new(&new, Path::new(NAME), timers, (text, &before))?)
+
+    /// `None`: somebody else was faster, and this node knows of it now.
+    async fn try_change(
+        &self,
+        change: ConfigChange,
+        history: ConfigHistory,
+    ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
+        let (pop, at, is_trial) = (self.pop.clone(), self.clock.now(), change.is_trial);
+        let current = history.current();
+        let (mut outcome, plan) = self
+            .read(move |_| change.plan(&history, &pop, at).map(|(it, plan)| (it, Box::new(plan))))
+            .await?;
+        if outcome.version > current {
+            let Some(index) = self.commit_config(plan.command).await? else { return Ok(None) };
+            outcome.index = Some(index);
+        }
+        if !is_trial {
+            outcome.nodes_behind = self.nodes_behind(outcome.version).await;
+        }
+        Ok(Some(outcome))
+    }
+
+    async fn commit_config(&self, set: SetConfig) -> Result<Option<u64>, ClusterApiError> {
+        let ours = set.config.clone();
+        match self.committed(&Command::SetConfig(Box::new(set))).await {
+            Err(ClusterApiError::Refused(
+                Rejection::ConfigVersion { .. }
+                | Rejection::LimitVersion { .. }
+                | Rejection::CdrRetention { .. },
+            )) => {
+                // It may have been proposed twice, and have met itself.
+                self.linearize().await.map_err(|_| ClusterApiError::Undecided)?;
+                let is_there = self.state.configs().iter().any(|kept| **kept == ours);
+                Ok(self.raft.applied_index().filter(|_| is_there))
+            }
+            decided => decided.map(Some),
+        }
+    }
+
+    /// Waits until all members act by a version; those that do not say so in time.
+    async fn nodes_behind(&self, config_version: u64) -> Vec<NodeId> {
+        let question = Bytes::from(
+            serde_json::to_vec(&InForceQuestion { config_version }).unwrap_or_default(),
+        );
+        let members: Vec<NodeId> = self.raft.status().members.keys().copied().collect();
+        let asked = members.into_iter().map(|node| {
+            let ask = self.forwarder.ask(node, question.clone());
+            async move {
+                let has_it = match node == self.me {
+                    true => in_force(&self.config, config_version, IN_FORCE_WITHIN).await,
+                    false => matches!(tokio::time::timeout(IN_FORCE_WITHIN, ask).await, Ok(Ok(_))),
+                };
+                (!has_it).then_some(node)
+            }
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
 }
 
-/// What others have changed since a version; nothing if it is not kept any more.
-fn changes_since(
-    state: &StateReader,
-    version: u64,
-    of_node: &SharedConfig,
-    timers: TimerConfig,
-) -> Vec<String> {
-    let configs = state.configs();
-    let said = |config: &ConfigVersion| said(config, of_node, timers).ok();
-    let old = match version {
-        0 => Some(of_node.clone()),
-        _ => configs.iter().find(|config| config.version == version).and_then(|it| said(it)),
-    };
-    let new = configs.last().and_then(|config| said(config));
-    old.zip(new).map(|(old, new)| old.changes(&new)).unwrap_or_default()
+/// What a node asks the others before it says that a version is in force.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct InForceQuestion {
+    config_version: u64,
 }
 
-/// What errors call the text.
-const NAME: &str = "configuration";
+impl InForceQuestion {
+    pub(super) async fn answer(
+        self,
+        active: &watch::Receiver<Arc<ActiveConfig>>,
+    ) -> Result<Bytes, AskRefusal> {
+        match in_force(active, self.config_version, IN_FORCE_WITHIN).await {
+            true => Ok(Bytes::new()),
+            false => Err(AskRefusal { reason: "this node acts by an older version".to_owned() }),
+        }
+    }
+}
+
+/// How often a change is made again because others were faster.
+const TRIES: usize = 8;
 
 /// How long a change waits for the cluster's format, and how often it looks.
 const FORMAT_WITHIN: Duration = Duration::from_secs(5);
 const FORMAT_PAUSE: Duration = Duration::from_millis(50);
 
-/// How long a change waits to be in force here.
-const IN_FORCE_WITHIN: Duration = Duration::from_secs(1);
+/// How long a change waits to be in force at a node.
+const IN_FORCE_WITHIN: Duration = Duration::from_secs(2);

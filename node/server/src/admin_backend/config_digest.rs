@@ -7,10 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use holdline_call::CallOptions;
 use holdline_cluster::gossip::TOPIC_BYTES;
-use holdline_config::{Config, SharedConfig, TrunkConfig, TrunkTls};
-use holdline_model::Name;
+use holdline_config::{SharedConfig, TrunkConfig, TrunkTls};
 use holdline_routing::dice::fnv;
 
 /// Digests by what they are of.
@@ -21,8 +19,8 @@ pub(crate) struct ConfigDigest {
 }
 
 impl ConfigDigest {
-    /// `shared`: the trunks and routes that are in force.
-    pub(crate) fn of(config: &Config, shared: &SharedConfig) -> Self {
+    /// `shared`: what is in force.
+    pub(crate) fn of(shared: &SharedConfig) -> Self {
         let mut digest = Self::default();
         // Where its certificates lie is each node's own affair.
         let trunks = shared.trunks.iter().map(|trunk| {
@@ -33,11 +31,8 @@ impl ConfigDigest {
         digest.add("trunk group", shared.groups.iter().map(|it| (it.name.to_string(), of(it))));
         digest.add("route", shared.routes.iter().map(|it| (it.id().to_owned(), of(it))));
         digest.add("barring", shared.barrings.iter().map(|it| (it.name.to_string(), of(it))));
-        digest.kinds.insert("[registrar]".to_owned(), of(&config.registrar));
-        // So is how much it takes on.
-        let calls = CallOptions { pop: Name::default(), ..config.sip.calls.clone() };
-        let calls = CallOptions { max_calls: CallOptions::default().max_calls, ..calls };
-        digest.kinds.insert("the times of calls in [sip]".to_owned(), of(&calls));
+        digest.kinds.insert("[registrar]".to_owned(), of(&shared.registrar));
+        digest.kinds.insert("the times of calls in [sip]".to_owned(), of(&shared.calls));
         digest
     }
 
@@ -106,8 +101,8 @@ mod tests {
              [[trunk]]\nname = \"a\"\naddress = \"127.0.0.1:5070\"\n[[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n",
             "0b".repeat(32)
         );
-        let config = Config::from_toml(&text, Path::new("node.toml")).unwrap();
-        ConfigDigest::of(&config, &config.shared)
+        let config = holdline_config::Config::from_toml(&text, Path::new("node.toml")).unwrap();
+        ConfigDigest::of(&config.shared)
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Ends a call for an administrator: here if its slot is ours, else through its owner.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_call::Input;
@@ -7,9 +9,11 @@ use holdline_cluster::forward::{AskRefusal, HangUpOutcome, PeerRequests};
 use holdline_model::{CallId, Certified, NodeId, Phase};
 use holdline_raft::Lease;
 use holdline_storage::StateReader;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio_util::task::TaskTracker;
 
+use super::config_api::InForceQuestion;
+use crate::active_config::ActiveConfig;
 use crate::bootstrap::key_exchange::KeyExchange;
 use crate::clock::Clock;
 use crate::switch::shard::ToShard;
@@ -26,6 +30,7 @@ pub(crate) struct HangUps {
     pub(crate) tasks: TaskTracker,
     /// What else other nodes ask for.
     pub(crate) keys: KeyExchange,
+    pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
 
 #[async_trait]
@@ -59,6 +64,9 @@ impl PeerRequests for HangUps {
     }
 
     async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal> {
+        if let Ok(question) = serde_json::from_slice::<InForceQuestion>(&question) {
+            return question.answer(&self.config).await;
+        }
         self.keys.answer(from, &question).await
     }
 }

@@ -25,11 +25,15 @@ impl RouteApi for NodeApi {
         let local = self.state.node(self.me).and_then(|node| node.sip.first().copied());
         let local = local.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 5060)));
         let hop = Hop::udp(local, SocketAddr::new(source.unwrap_or_else(|| local.ip()), 5060));
-        let options = CallOptions { pop: self.pop.clone(), ..config.calls.clone() };
+        let options = CallOptions { pop: self.pop.clone(), ..config.shared.calls.clone() };
         let directory = StateDirectory { state: self.state.clone(), raft: self.raft.clone() };
         // Nothing of this engine leaves the node, so it needs no secrets.
         let mut engine = CallEngine::new(options, Arc::clone(&config.routing), [0; 32])
-            .with_registrar(config.registrar.clone(), NonceKey::new([0; 32]), Arc::new(directory))
+            .with_registrar(
+                config.shared.registrar.clone(),
+                NonceKey::new([0; 32]),
+                Arc::new(directory),
+            )
             .with_emergency(self.protection.clone())
             .with_names(Arc::new(KnownNames(self.locator.clone())));
         let homes = self.table.load().listeners().map(|(_, of_home)| of_home.to_vec()).collect();

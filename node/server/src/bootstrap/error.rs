@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use holdline_admin::AdminServerError;
-use holdline_config::ConfigError;
+use holdline_config::PlanError;
 use holdline_model::{Format, NodeId};
 use holdline_raft::{JoinError, RaftStopped, StartError};
 use holdline_routing::RoutingError;
@@ -134,7 +134,7 @@ pub enum NodeError {
         /// Which version.
         version: u64,
         /// Why not.
-        cause: ConfigError,
+        cause: PlanError,
     },
     /// Trunks and routes contradict each other.
     #[error(transparent)]

@@ -221,6 +221,7 @@ impl NodeShared<'_> {
     fn hang_ups(&self) -> HangUps {
         HangUps {
             keys: self.keys.clone(),
+            config: self.active.subscribe(),
             me: self.config().node.id,
             state: self.raft.state(),
             shards: self.shards.clone(),
@@ -251,18 +252,18 @@ impl NodeShared<'_> {
     ) -> Result<ShardCounts, NodeError> {
         let mut counts = ShardCounts::default();
         let room = Arc::new(CallRoom::new(self.config().sip.room));
-        let routing = Arc::clone(&self.active.borrow().routing);
+        let active = Arc::clone(&self.active.borrow());
         let directory: Arc<dyn Directory> =
             Arc::new(StateDirectory { state: self.raft.state(), raft: self.raft.clone() });
         for (index, inputs) in inputs.into_iter().enumerate() {
             let seed = seed()?;
-            let mut options = self.config().sip.calls.clone();
-            options.pop = self.config().node.pop.clone();
-            let engine = CallEngine::new(options, Arc::clone(&routing), seed).with_registrar(
-                self.config().registrar.clone(),
-                keys::nonce_key(&self.config().cluster.key),
-                Arc::clone(&directory),
-            );
+            let options = self.config().call_options(&active.shared);
+            let engine = CallEngine::new(options, Arc::clone(&active.routing), seed)
+                .with_registrar(
+                    active.shared.registrar.clone(),
+                    keys::nonce_key(&self.config().cluster.key),
+                    Arc::clone(&directory),
+                );
             let emergency = Arc::clone(&self.protection);
             let allowance = Arc::clone(&self.protection);
             let parts = shard::ShardParts {
@@ -481,7 +482,7 @@ impl NodeShared<'_> {
             owners: owners(cluster),
             auto_promote: cluster.auto_promote,
             leader_pops: cluster.leader_pops.clone(),
-            first_config: self.config().bootstrap.clone(),
+            config: Arc::new(self.config().clone()),
             plan: PlanOptions { hand_back_after: cluster.hand_back_after },
             raft: self.raft.clone(),
             state: self.raft.state(),
@@ -533,8 +534,7 @@ impl NodeShared<'_> {
             view: seen.view,
             trunk_view: seen.trunk_view,
             config: self.active.subscribe(),
-            of_node: Arc::new(self.config().shared.clone()),
-            timers: self.config().sip.calls.timers,
+            of_node: Arc::new(self.config().clone()),
             locator: self.locator.clone(),
             protection: Arc::clone(&self.protection),
             heard: seen.broadcast.heard(),
@@ -574,9 +574,9 @@ fn protection(
     let config = &context.config;
     let (me, shards) = (config.node.id, config.sip.shards.get());
     let secrets = (keys::nonce_key(&config.cluster.key), getrandom::u64()?);
-    let clock = context.clock.clone();
-    let (protection, news) = Protection::new(me, clock, config.protection.clone(), shards, secrets);
-    active.trust_trunks(config, &protection, ports);
+    let (clock, options) = (context.clock.clone(), active.shared.protection.clone());
+    let (protection, news) = Protection::new(me, clock, options, shards, secrets);
+    active.protect(&protection, ports);
     Ok((protection, news))
 }
 

@@ -68,7 +68,8 @@ impl CdrKeeper {
     async fn purge_old(&self) {
         let keeping = self.state.cdr_keeping();
         gauge!("holdline_cdr_sinks").set(count(keeping.sinks.len()));
-        if keeping.keep_ms == 0 {
+        // A retention that may yet be taken back removes nothing.
+        if keeping.keep_ms == 0 || self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
         }
         let now = self.clock.now();

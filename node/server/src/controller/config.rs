@@ -1,47 +1,58 @@
 //! The configuration that nodes share: a new cluster gets its first one, and a version that nobody has confirmed in time
 //! is taken back, since its author may have locked himself out.
 
-use holdline_model::{Command, ConfigVersion, Format};
-use tracing::warn;
+use std::sync::Arc;
+
+use holdline_admin::cluster_api::ClusterApiError;
+use holdline_config::{ConfigHistory, NewConfig, PlanError};
+use holdline_model::{Command, Format};
+use tracing::{error, warn};
 
 use super::leader::LeaderLoop;
 
 impl LeaderLoop {
     /// Gives a cluster without a configuration its first one.
     pub(crate) async fn set_first_config(&self) {
-        let Some(text) = &self.first_config else { return };
-        if self.state.config().is_some() || self.state.format() < Format::SHARED_CONFIG {
-            return;
+        let is_due = self.state.config().is_none() && self.state.format() >= Format::SHARED_CONFIG;
+        if self.config.bootstraps && is_due {
+            let first = |it: &ConfigHistory| Ok(NewConfig::Text(it.seal.open(&it.of_node)?));
+            self.set_config(0, first, "the cluster began with it".to_owned()).await;
         }
-        let first = ConfigVersion {
-            version: 1,
-            text: text.clone(),
-            at: self.clock.now(),
-            author: "holdline".to_owned(),
-            comment: "the cluster began with it".to_owned(),
-            confirm_by: None,
-        };
-        self.propose(Command::SetConfig(Box::new(first)), "set the first configuration").await;
     }
 
-    /// Puts the version before in force again, as a new one.
+    /// Puts the last version that waited for nobody in force again, as a new one.
     pub(crate) async fn take_back_config(&self) {
-        let at = self.clock.now();
         let Some(newest) = self.state.config() else { return };
-        let version = newest.version;
-        if newest.confirm_by.is_none_or(|until| at < until) {
-            return;
+        if newest.confirm_by.is_some_and(|until| self.clock.now() >= until) {
+            let version = newest.version;
+            warn!(version, "nobody has confirmed the configuration: the one before comes back");
+            let back = |it: &ConfigHistory| Ok(NewConfig::Version(it.last_confirmed()));
+            self.set_config(version, back, format!("version {version} was not confirmed")).await;
         }
-        let before = self.state.configs().into_iter().rfind(|config| config.version < version);
-        warn!(version, "nobody has confirmed the configuration: the one before comes back");
-        let back = ConfigVersion {
-            version: version + 1,
-            text: before.map(|before| before.text.clone()).unwrap_or_default(),
-            at,
-            author: "holdline".to_owned(),
-            comment: format!("version {version} was not confirmed"),
-            confirm_by: None,
+    }
+
+    /// Proposes the version after `after`.
+    async fn set_config(
+        &self,
+        after: u64,
+        to: fn(&ConfigHistory) -> Result<NewConfig, PlanError>,
+        comment: String,
+    ) {
+        let (config, state, at) = (Arc::clone(&self.config), self.state.clone(), self.clock.now());
+        let plan = move || -> Result<_, ClusterApiError> {
+            let history = ConfigHistory::read(&config, &state)?;
+            Ok(Box::new(history.plan(&to(&history)?, at)?.command))
         };
-        self.propose(Command::SetConfig(Box::new(back)), "take back the configuration").await;
+        match holdline_raft::offload(&self.tasks, plan).await {
+            Ok(Ok(mut set)) if set.config.version == after + 1 => {
+                (set.config.author, set.config.comment) =
+                    (holdline_model::access::ApiToken::CLUSTER.to_owned(), comment);
+                set.if_unconfirmed = after > 0;
+                self.propose(Command::SetConfig(set), "set the configuration").await;
+            }
+            Ok(Err(cause)) => error!(%cause, "the configuration cannot be set: apply one by hand"),
+            // Somebody was faster, or the node is stopping.
+            Ok(Ok(_)) | Err(_) => {}
+        }
     }
 }

@@ -36,8 +36,8 @@ pub(crate) struct LeaderLoop {
     pub(crate) owners: Vec<NodeId>,
     /// Whether a node that joined gets a vote by itself.
     pub(crate) auto_promote: bool,
-    /// The configuration that a new cluster begins with.
-    pub(crate) first_config: Option<String>,
+    /// This node's, with the configuration that a new cluster begins with.
+    pub(crate) config: std::sync::Arc<holdline_config::Config>,
     /// Sites from which the leader should come, the best first.
     pub(crate) leader_pops: Vec<Name>,
     pub(crate) plan: PlanOptions,

@@ -94,7 +94,7 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
         BanNews::Offender { source, .. } if bans.find(now, source).is_some() => false,
         BanNews::Offender { source, cause } => {
             let block = Cidr::around(source, 64);
-            let until = now + protection.config.ban_for;
+            let until = now + protection.config.load().ban_for;
             let ban = ban(protection, now, block, until, BanReason::Shield(cause), BanScope::New);
             match bans.add(now, ban) {
                 Ok(()) => {

@@ -43,9 +43,8 @@ impl dyn RegisteredSources {
 /// How many emergency calls pass, of each source and of all.
 #[derive(Debug)]
 pub(crate) struct EmergencyCeiling {
-    all: MeterRate,
-    /// By source; and what all have taken.
-    taken: Mutex<(Shield, Meter)>,
+    /// By source; what all have taken, and may.
+    taken: Mutex<(Shield, Meter, MeterRate)>,
 }
 
 impl EmergencyCeiling {
@@ -57,16 +56,21 @@ impl EmergencyCeiling {
             sources: SOURCES,
             ..ShieldOptions::default()
         };
-        Self { all, taken: Mutex::new((Shield::new(options, seed), Meter::default())) }
+        Self { taken: Mutex::new((Shield::new(options, seed), Meter::default(), all)) }
+    }
+
+    pub(super) fn replace(&self, other: Self) {
+        let other = other.taken.into_inner().unwrap_or_else(PoisonError::into_inner);
+        *self.taken.lock().unwrap_or_else(PoisonError::into_inner) = other;
     }
 
     /// Takes one, if there is one left for its source and for all.
     pub(super) fn take(&self, now_ns: u64, source: IpAddr) -> bool {
         // A panic in between would abort the process.
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
-        let (each, all) = &mut *taken;
+        let (each, all, rate) = &mut *taken;
         each.datagram(now_ns, source, Traffic::Other) == ShieldVerdict::Pass
-            && all.take(now_ns, self.all)
+            && all.take(now_ns, *rate)
     }
 }
 

@@ -64,9 +64,10 @@ use crate::clock::Clock;
 pub(crate) struct Protection {
     pub(crate) me: NodeId,
     pub(crate) clock: Clock,
-    pub(crate) config: ProtectionConfig,
+    pub(crate) config: ArcSwap<ProtectionConfig>,
+    seed: u64,
     /// Locked once per batch of datagrams.
-    shields: Option<Mutex<Shields>>,
+    shields: Mutex<Option<Shields>>,
     /// Tells who has heard a challenge.
     nonces: NonceKey,
     /// Sources that are neither limited by the shield nor banned.
@@ -103,10 +104,10 @@ impl Protection {
     ) -> (Arc<Self>, mpsc::Receiver<BanNews>) {
         let (news, told) = mpsc::channel(NEWS_QUEUE);
         let allow: Blocks = config.allow.iter().copied().collect();
-        let shields = |options| Mutex::new(Shields::new(options, HashSeed::new(seed)));
+        let shields = |options| Shields::new(options, HashSeed::new(seed));
         let this = Self {
             me,
-            shields: config.shield.map(shields),
+            shields: Mutex::new(config.shield.map(shields)),
             nonces,
             bans: ArcSwap::from_pointee(Bans::new(allow.clone(), MAX_BANS)),
             allow: ArcSwap::from_pointee(allow),
@@ -123,7 +124,8 @@ impl Protection {
             pressure: Pressure::new(shards),
             overload: Mutex::new((OverloadState::Open, LeastDelays::default())),
             clock,
-            config,
+            config: ArcSwap::from_pointee(config),
+            seed,
             news,
         };
         (Arc::new(this), told)
@@ -162,10 +164,23 @@ impl Protection {
         Ok(())
     }
 
-    /// The trunks are there from now on: like those of the configuration they are neither limited nor banned.
-    pub(crate) fn trust(&self, trunks: &[Cidr]) {
-        let all = self.config.allow.iter().chain(trunks).copied();
-        self.allow.store(Arc::new(all.collect()));
+    /// Goes by this from now on; `trusted` are neither limited nor banned. Meters whose rates change begin anew.
+    pub(crate) fn configure(&self, config: &ProtectionConfig, trusted: &[Cidr]) {
+        self.allow.store(Arc::new(trusted.iter().copied().collect()));
+        self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
+        let before = self.config.swap(Arc::new(config.clone()));
+        if before.shield != config.shield {
+            let shields = config.shield.map(|it| Shields::new(it, HashSeed::new(self.seed)));
+            *self.lock_shields() = shields;
+        }
+        if before.emergencies != config.emergencies {
+            for (ceiling, n) in self.help.iter().zip(1..) {
+                ceiling.replace(EmergencyCeiling::new(
+                    config.emergencies,
+                    HashSeed::new(self.seed ^ n),
+                ));
+            }
+        }
     }
 
     /// Whether a dialled URI is one of the emergency numbers.
@@ -191,17 +206,16 @@ impl Protection {
         if self.allow.load().contains(source) {
             return;
         }
-        let Some(mut shields) = self.lock_shields() else { return };
-        let verdict = shields.auth_failed(self.clock.elapsed_ns(), source);
-        drop(shields);
-        if let ShieldVerdict::Ban(cause) = verdict {
+        let now_ns = self.clock.elapsed_ns();
+        let verdict = self.lock_shields().as_mut().map(|it| it.auth_failed(now_ns, source));
+        if let Some(ShieldVerdict::Ban(cause)) = verdict {
             self.tell(BanNews::Offender { source, cause });
         }
     }
 
     /// How many sources the shield remembers, and how many it could.
     pub(crate) fn sources(&self) -> (usize, usize) {
-        self.lock_shields().map_or((0, 0), |shields| shields.sources())
+        self.lock_shields().as_ref().map_or((0, 0), Shields::sources)
     }
 
     /// What the gate does, and the delays by which that was decided.
@@ -213,9 +227,9 @@ impl Protection {
         *self.overload.lock().unwrap_or_else(PoisonError::into_inner) = (state, load);
     }
 
-    fn lock_shields(&self) -> Option<MutexGuard<'_, Shields>> {
+    fn lock_shields(&self) -> MutexGuard<'_, Option<Shields>> {
         // A panic in between would abort the process.
-        Some(self.shields.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+        self.shields.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Tells the keeper; an offender that finds no room will offend again.

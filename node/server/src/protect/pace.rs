@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_guard::{LeastDelays, OverloadController, OverloadState};
+use holdline_guard::{LeastDelays, OverloadController, OverloadOptions, OverloadState};
 use holdline_transport::{KernelQueues, Ports};
 use metrics::gauge;
 use tokio_util::sync::CancellationToken;
@@ -15,9 +15,31 @@ use super::pressure::nanos;
 
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: CancellationToken) {
-    let Some(options) = protection.config.overload else { return };
+    while !stop.is_cancelled() {
+        let options = protection.config.load().overload;
+        match options {
+            Some(options) => control(&protection, &ports, options, &stop).await,
+            None => _ = stop.run_until_cancelled(tokio::time::sleep(LOOK_EVERY)).await,
+        }
+    }
+}
+
+/// For as long as these options are in force; then the gate is open.
+async fn control(
+    protection: &Protection,
+    ports: &Ports,
+    options: OverloadOptions,
+    stop: &CancellationToken,
+) {
     let mut control = OverloadController::new(options);
-    loop {
+    // What was before says nothing of the first interval.
+    load(protection, ports.kernel_queues(), 0);
+    control.interval(
+        protection.clock.elapsed_ns(),
+        LeastDelays::default(),
+        protection.gate.counts(),
+    );
+    while protection.config.load().overload == Some(options) {
         let mut least_lag_ns = None;
         for _ in 0..TICKS {
             let before = protection.clock.monotonic();
@@ -30,11 +52,12 @@ pub(crate) async fn run(protection: Arc<Protection>, ports: Ports, stop: Cancell
             let lag_ns = slept_ns.saturating_sub(tick_ns);
             least_lag_ns = Some(least_lag_ns.map_or(lag_ns, |least: u64| least.min(lag_ns)));
         }
-        let load = load(&protection, ports.kernel_queues(), least_lag_ns.unwrap_or(0));
+        let load = load(protection, ports.kernel_queues(), least_lag_ns.unwrap_or(0));
         let before = control.state();
         let after = control.interval(protection.clock.elapsed_ns(), load, protection.gate.counts());
-        apply(&protection, load, before, after);
+        apply(protection, load, before, after);
     }
+    apply(protection, LeastDelays::default(), control.state(), OverloadState::Open);
 }
 
 /// What this interval was like.
@@ -85,3 +108,6 @@ fn float(count: u64) -> f64 {
 /// How often the lateness of a timer is looked at, and how often per interval.
 const TICK: Duration = Duration::from_millis(20);
 const TICKS: usize = 5;
+
+/// How often it is looked whether overload control was switched on.
+const LOOK_EVERY: Duration = Duration::from_millis(250);

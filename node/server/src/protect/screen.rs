@@ -24,7 +24,7 @@ pub(crate) struct DatagramScreen<'a> {
     allow: Arc<Blocks>,
     bans: Arc<Bans>,
     emergency: Arc<EmergencyNumbers>,
-    shields: Option<MutexGuard<'a, Shields>>,
+    shields: MutexGuard<'a, Option<Shields>>,
     sources: SourcesGuard<'a>,
 }
 

@@ -32,7 +32,7 @@ use super::recovering_slots::RecoveringSlots;
 use super::refusals::RefusalLog;
 use super::report;
 use super::trunks::{TellTrunks, ToTrunks};
-use crate::active_config::ActiveConfig;
+use crate::active_config::{self, ActiveConfig};
 use crate::clock::Clock;
 use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
@@ -95,6 +95,8 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     let tell_counts_at = parts.clock.monotonic();
     let catch_up = CatchUp::new(parts.raft.clone());
     let shard = Shard {
+        state: parts.raft.state(),
+        awaited: 0,
         parts,
         decided_to: to,
         decided,
@@ -134,6 +136,9 @@ impl ProposedFor {
 }
 
 struct Shard {
+    state: holdline_storage::StateReader,
+    /// The newest version of the configuration that was waited for.
+    awaited: u64,
     parts: ShardParts,
     decided_to: mpsc::Sender<DecidedProposal>,
     decided: mpsc::Receiver<DecidedProposal>,
@@ -176,6 +181,7 @@ impl Shard {
                 told = self.catch_up.ready() => ready = told,
                 () = tokio::time::sleep(pause) => {}
             }
+            self.await_config().await;
             self.measure(!inputs.is_empty());
             self.follow_lease();
             self.follow_trunks();
@@ -214,6 +220,15 @@ impl Shard {
         due.unwrap_or(IDLE_POLL).min(IDLE_POLL)
     }
 
+    /// A version is in force from its entry on: what comes after that waits until the text is read. Once, and not for
+    /// long, since this program may be unable to read it.
+    async fn await_config(&mut self) {
+        let applied = self.state.config().map_or(0, |newest| newest.version);
+        if std::mem::replace(&mut self.awaited, applied) < applied {
+            active_config::in_force(&self.parts.config, applied, CONFIG_WAIT).await;
+        }
+    }
+
     fn follow_lease(&mut self) {
         let now = self.parts.clock.monotonic();
         let valid = self.parts.lease.is_valid(now);
@@ -231,8 +246,10 @@ impl Shard {
     /// Before the inputs, so that a call is given to a trunk by what is known of it now.
     fn follow_trunks(&mut self) {
         if self.parts.config.has_changed().unwrap_or(false) {
-            let routing = Arc::clone(&self.parts.config.borrow_and_update().routing);
-            self.parts.engine.set_routing(routing);
+            let config = Arc::clone(&self.parts.config.borrow_and_update());
+            self.parts.engine.set_routing(Arc::clone(&config.routing));
+            let now = self.parts.clock.now();
+            self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
         }
         if self.parts.trunks.has_changed().unwrap_or(false) {
             let view = Arc::clone(&self.parts.trunks.borrow_and_update());
@@ -445,6 +462,9 @@ const TELL_COUNTS_EVERY: Duration = Duration::from_millis(100);
 
 /// How long addresses are waited for; then it is better to speak without some of them.
 const ADDRESS_WAIT: Duration = Duration::from_millis(500);
+
+/// How long a new version of the configuration is waited for: less than T1.
+const CONFIG_WAIT: Duration = Duration::from_millis(250);
 
 /// How often a suspended shard looks whether it holds the lease again.
 const LEASE_POLL: Duration = Duration::from_millis(10);

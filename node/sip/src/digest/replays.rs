@@ -63,6 +63,12 @@ impl NonceReplays {
         Self { life_ms, limit, windows: HashMap::new(), ages: BTreeSet::new(), floor: None }
     }
 
+    /// Other bounds from now on. What is too old now may be forgotten, and stays too old.
+    pub fn set_bounds(&mut self, now: Millis, life_ms: u64, limit: NonZeroUsize) {
+        self.floor = self.floor.max(now.0.checked_sub(self.life_ms).map(Millis));
+        (self.life_ms, self.limit) = (life_ms, limit);
+    }
+
     /// Notes a use of a nonce, the request of which is told from others by `request`.
     pub fn note(&mut self, now: Millis, nonce: &Nonce, nc: u32, request: u128) -> NonceUse {
         let key = (nonce.issued, nonce.salt, nonce.epoch.0, nonce.slot.0);

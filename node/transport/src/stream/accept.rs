@@ -132,7 +132,8 @@ where
     #[allow(clippy::result_large_err, reason = "the callback's signature is the library's")]
     let check = |request: &Request, mut response: Response| {
         let headers = request.headers();
-        let allowed = inner.options.web_origins.as_deref().unwrap_or_default();
+        let domains = inner.domains.read().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
         if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, hop.peer.ip()) {
             StreamCounters::refused("origin");
             let text = "this page may not connect: see sip.connections.web_origins\n";

@@ -96,6 +96,8 @@ pub struct Streams {
 struct StreamsShared {
     options: Arc<StreamOptions>,
     places: ConnectionPlaces,
+    /// Whose pages may connect if the options name none.
+    domains: RwLock<Vec<String>>,
     tls: Tls,
     /// Guards the table alone; nothing waits while it is held.
     table: RwLock<ConnectionTable>,
@@ -134,6 +136,7 @@ impl Streams {
         };
         let inner = StreamsShared {
             places: ConnectionPlaces::new(places, options.known.clone()),
+            domains: RwLock::default(),
             options: Arc::new(options),
             tls,
             table: RwLock::default(),
@@ -150,6 +153,11 @@ impl Streams {
     /// Other addresses are no strangers from now on, in place of [`StreamOptions::known`].
     pub fn set_known(&self, known: Vec<Cidr>) {
         self.inner.places.set_known(known);
+    }
+
+    /// Pages of these domains may open WebSockets from now on, unless there are [`StreamOptions::web_origins`].
+    pub fn set_domains(&self, domains: Vec<String>) {
+        *self.inner.domains.write().unwrap_or_else(PoisonError::into_inner) = domains;
     }
 
     /// Listens at `addr`; returns the address, which differs only if its port is 0. Listening twice

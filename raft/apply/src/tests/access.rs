@@ -91,7 +91,7 @@ fn a_configuration_that_the_cluster_sets_by_itself_leaves_an_entry() {
     for (number, author) in [(1, "ann"), (2, ApiToken::CLUSTER)] {
         let mut version = config::version(number);
         version.author = author.to_owned();
-        cluster.run(&Command::SetConfig(Box::new(version)));
+        cluster.run(&Command::SetConfig(Box::new(super::config::command(version))));
     }
     assert_eq!(cluster.chain(AuditKind::Change).len(), 1);
 }

@@ -1,4 +1,8 @@
-use holdline_model::{ConfigVersion, ConfirmConfig, Rejection, limits};
+use holdline_model::limit::LimitConfig;
+use holdline_model::{
+    CdrCommand, ConfigVersion, ConfirmConfig, Rejection, RetainCdrs, SetConfig, SetLimits,
+    State as _, limits,
+};
 
 use super::*;
 
@@ -14,7 +18,60 @@ pub(super) fn version(version: u64) -> ConfigVersion {
 }
 
 fn set(cluster: &mut Cluster, config: ConfigVersion) -> Reply {
-    cluster.run(&Command::SetConfig(Box::new(config)))
+    cluster.run(&Command::SetConfig(Box::new(command(config))))
+}
+
+pub(super) fn command(config: ConfigVersion) -> SetConfig {
+    SetConfig {
+        config,
+        limits: LimitConfig::default(),
+        limits_seen: 0,
+        cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
+        retention_seen: 0,
+        if_unconfirmed: false,
+    }
+}
+
+#[test]
+fn text_limits_and_retention_change_together_or_not_at_all() {
+    let mut cluster = Cluster::new();
+    let limits = |status| LimitConfig { status, ..LimitConfig::default() };
+    let mut after = |command: Command| {
+        cluster.run(&command);
+        let state = &mut cluster.state;
+        let status = holdline_limit::LimitState::limits(state, |it| it.settings().config.status);
+        (state.configs.len(), status.unwrap(), state.cdr_keeping().unwrap().keep_ms)
+    };
+    let good = SetConfig { limits: limits(429), cdr_keep_ms: 0, ..command(version(1)) };
+    for bad in [
+        SetConfig { limits: limits(200), ..good.clone() },
+        SetConfig { limits_seen: 7, ..good.clone() },
+        SetConfig { cdr_keep_ms: 1, ..good.clone() },
+        SetConfig { retention_seen: 7, ..good.clone() },
+        SetConfig { config: version(2), ..good.clone() },
+    ] {
+        assert_eq!(after(Command::SetConfig(Box::new(bad))), (0, 503, limits::DEFAULT_CDR_KEEP_MS));
+    }
+    let at = Millis(20);
+    for command in [
+        Command::SetConfig(Box::new(good)),
+        Command::SetLimits(Box::new(SetLimits { expected: 1, config: limits(503), at })),
+        Command::Cdr(CdrCommand::Retain(RetainCdrs { expected: None, keep_ms: 60_000, at })),
+    ] {
+        assert_eq!(after(command), (1, 429, 0));
+    }
+}
+
+#[test]
+fn what_was_confirmed_at_the_last_moment_is_not_taken_back() {
+    let mut cluster = Cluster::new();
+    set(&mut cluster, version(1));
+    let back = |number| {
+        Command::SetConfig(Box::new(SetConfig { if_unconfirmed: true, ..command(version(number)) }))
+    };
+    assert!(matches!(cluster.run(&back(2)), Reply::At(_)));
+    cluster.run(&Command::ConfirmConfig(ConfirmConfig { version: 2, at: Millis(99) }));
+    assert!(matches!(cluster.run(&back(3)), Reply::Rejected(_)));
 }
 
 #[test]

@@ -185,6 +185,24 @@ impl LimitPlan {
         self.roots.iter().filter_map(|root| self.leaf(*root, request))
     }
 
+    /// The class that lets the fewest of such requests pass, and how many an hour at best.
+    #[must_use]
+    pub fn bottleneck(&self, request: &LimitRequest<'_>) -> Option<(u64, &Name)> {
+        let refuses = |leaf: &usize| {
+            self.classes.get(*leaf).is_some_and(|it| !matches!(it.penalty, Penalty::Mark { .. }))
+        };
+        let classes = self.classes_of(request).filter(refuses).flat_map(|leaf| upwards(self, leaf));
+        let rates = classes.filter_map(|(_, class)| {
+            let borrows = class.parent.is_some() && class.borrow != Borrow::Never;
+            let per_ms =
+                class.assured.saturating_add(if borrows { class.ceiling?.rate } else { 0 });
+            let cost = self.cost(request.operation).0;
+            let per_hour = per_ms.saturating_mul(3_600_000).saturating_add(cost / 2);
+            Some((per_hour.checked_div(cost)?, &class.name))
+        });
+        rates.min()
+    }
+
     /// What a node that leases tokens has to know of each class, in the order of the plan.
     pub fn lendings(&self) -> impl Iterator<Item = LeasableClass<'_>> {
         self.classes.iter().enumerate().map(|(at, class)| {

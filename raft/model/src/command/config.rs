@@ -1,9 +1,26 @@
-//! Commands about the configuration that all nodes share. A new version is the record itself
-//! ([`crate::ConfigVersion`]).
+//! Commands about the configuration that all nodes share.
 
 use serde::{Deserialize, Serialize};
 
-use crate::Millis;
+use crate::limit::LimitConfig;
+use crate::{ConfigVersion, Millis};
+
+/// A new version, with what it says that apply has to know. All of it comes into force, or nothing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetConfig {
+    /// One above the present one.
+    pub config: ConfigVersion,
+    /// Its limits and emergency numbers.
+    pub limits: LimitConfig,
+    /// The version of the limits that the proposer saw.
+    pub limits_seen: u64,
+    /// How long it keeps call detail records; 0: for ever.
+    pub cdr_keep_ms: u64,
+    /// The version of their retention that the proposer saw.
+    pub retention_seen: u64,
+    /// Only if the present version still waits for its confirmation.
+    pub if_unconfirmed: bool,
+}
 
 /// A version that would be taken back stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

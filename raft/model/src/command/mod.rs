@@ -21,7 +21,7 @@ pub use call::{
 };
 pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs, RetainCdrs};
 pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, SetTokenKey, Sweep};
-pub use config::ConfirmConfig;
+pub use config::{ConfirmConfig, SetConfig};
 pub use limits::{LimitTick, ResetLimits, SetLimits};
 pub use membership::{AdmitNode, HoldNode, RemoveNode, SetHomes, SlotHome};
 pub use registrar::{
@@ -37,7 +37,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::AccessCommand;
 use crate::deck::DeckCommand;
 use crate::limit::LeaseTokens;
-use crate::record::{CallAdditions, ConfigVersion};
+use crate::record::CallAdditions;
 
 /// One command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +89,7 @@ pub enum Command {
     /// The cluster has a key for its tokens.
     SetTokenKey(SetTokenKey),
     /// The configuration that all nodes share has a new version: one above the present one.
-    SetConfig(Box<ConfigVersion>),
+    SetConfig(Box<SetConfig>),
     /// A version of it is not to be taken back.
     ConfirmConfig(ConfirmConfig),
     /// Changes the tokens of the admin API, or its audit log.

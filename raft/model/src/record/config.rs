@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use crate::Millis;
 
 /// One version, as somebody wrote it.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
     /// From 1 on, without a gap.
     pub version: u64,
-    /// TOML; empty if each node goes by its own file again. At most [`crate::limits::MAX_CONFIG_BYTES`].
+    /// TOML, its secrets sealed; empty if each node goes by its own file again. At most [`crate::limits::MAX_CONFIG_BYTES`].
     pub text: String,
     /// When it came into force.
     pub at: Millis,

@@ -98,6 +98,17 @@ pub(crate) fn config_version() -> ConfigVersion {
     }
 }
 
+fn set_config() -> holdline_model::SetConfig {
+    holdline_model::SetConfig {
+        config: config_version(),
+        limits: holdline_model::limit::LimitConfig::default(),
+        limits_seen: 1,
+        cdr_keep_ms: 2,
+        retention_seen: 3,
+        if_unconfirmed: true,
+    }
+}
+
 pub(crate) fn dialog() -> Dialog {
     Dialog {
         call_id: "c@h".to_owned(),
@@ -457,7 +468,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),
         ("set_format", Command::SetFormat(SetFormat { format: Format(3), at })),
         ("set_token_key", Command::SetTokenKey(SetTokenKey { key: token_key(), at })),
-        ("set_config", Command::SetConfig(Box::new(config_version()))),
+        ("set_config", Command::SetConfig(Box::new(set_config()))),
         ("confirm_config", Command::ConfirmConfig(ConfirmConfig { version: 5, at })),
         ("set_trunk", Command::SetTrunk(SetTrunk { trunk: "t1".into(), enabled: false, at })),
     ]);

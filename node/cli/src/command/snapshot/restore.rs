@@ -5,23 +5,60 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_admin::view::time;
-use holdline_config::Config;
-use holdline_model::{Format, GroupId};
+use holdline_config::{ClusterKey, Config, ConfigSeal, read_secret};
+use holdline_model::{ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored};
 use holdline_server::bootstrap;
 use holdline_storage::backup::{BackupHeader, load, read_through};
 use holdline_storage::data_dir::NewFolder;
 use holdline_storage::seal::SealKey;
-use holdline_storage::{Engine, SnapshotStore};
+use holdline_storage::{Engine, SnapshotStore, StateStore};
 
 use super::{BackupCommandError, bad, open};
 use crate::CliError;
 use crate::output::Console;
 
+/// What opens the secrets of the configuration in a backup.
+pub(super) enum SavedSecrets {
+    SameKey,
+    OldKey(ConfigSeal),
+    Lost,
+}
+
+impl SavedSecrets {
+    pub(super) fn new(old_key: Option<&Path>, are_lost: bool) -> Result<Self, BackupCommandError> {
+        let Some(file) = old_key else {
+            return Ok(if are_lost { Self::Lost } else { Self::SameKey });
+        };
+        let key =
+            read_secret(file).and_then(|text| ClusterKey::read(&text).map_err(|it| it.to_string()));
+        Ok(Self::OldKey(ConfigSeal::new(&key.map_err(BackupCommandError::Restore)?)))
+    }
+
+    fn reseal(
+        &self,
+        saved: &ConfigVersion,
+        seal: &ConfigSeal,
+    ) -> Result<ConfigVersion, BackupCommandError> {
+        let opened = match self {
+            Self::SameKey => seal.open(&saved.text),
+            Self::OldKey(old) => old.open(&saved.text),
+            Self::Lost => Ok(seal.replace(&saved.text)),
+        };
+        let text = opened.map_err(|cause| {
+            BackupCommandError::Restore(format!(
+                "{cause}: name that with --old-cluster-key-file, or go on --without-secrets"
+            ))
+        })?;
+        Ok(ConfigVersion { text: seal.seal(&text), ..saved.clone() })
+    }
+}
+
 pub(super) fn run(
     file: &Path,
     config: &Path,
     key: &SealKey,
+    secrets: &SavedSecrets,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = Config::load(config)?;
@@ -42,7 +79,7 @@ pub(super) fn run(
     let opened = bootstrap::open_engine(folder.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| bad(file, cause))?;
-    let restored = put_in_place(engine, &folder, &header, &config)?;
+    let restored = put_in_place(engine, &folder, &header, &config, secrets)?;
     folder.finish().map_err(BackupCommandError::Folder)?;
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
     let Restored { calls_ended, slots_dealt, .. } = restored;
@@ -66,6 +103,7 @@ fn put_in_place(
     folder: &NewFolder,
     header: &BackupHeader,
     config: &Config,
+    secrets: &SavedSecrets,
 ) -> Result<Restored, BackupCommandError> {
     let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
     let snapshots =
@@ -77,7 +115,12 @@ fn put_in_place(
         .cloned()
         .map(|member| (member.id, Member { rpc: member.rpc, pop: member.pop, role: member.role }))
         .collect();
+    let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
+    let saved = state.map_err(|error| failed(&error))?.reader().configs();
+    let seal = ConfigSeal::new(&config.cluster.key);
+    let configs = saved.iter().map(|it| secrets.reseal(it, &seal)).collect::<Result<_, _>>()?;
     let restore = Restore {
+        configs,
         engine,
         snapshots: &snapshots,
         group: GROUP,

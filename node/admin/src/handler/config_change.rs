@@ -1,0 +1,179 @@
+//! What all changes of the configuration have in common: conditional requests (RFC 9110 section 13), trials, comments.
+//!
+//! The entity tag of the document, and of each thing in it, is the version of the whole.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{HeaderName, header};
+use holdline_config::{EditError, PlanError, ThingChange};
+use holdline_model::limits::MAX_CONFIG_NOTE_BYTES;
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::config::ConfigChangedView;
+use crate::cluster_api::{ClusterApiError, ConfigChange, ConfigOutcome, NewConfig};
+use crate::metered::RequestSource;
+use crate::params::QueryParams;
+use crate::problem::kind::{BadRequest, PreconditionFailed};
+use crate::view::time;
+use crate::{AdminOptions, Problem};
+
+/// An answer with its entity tag.
+pub(super) type Tagged<T> = ([(HeaderName, String); 1], Json<T>);
+
+pub(super) fn tagged<T>(version: u64, body: T) -> Tagged<T> {
+    ([(header::ETAG, format!("\"{version}\""))], Json(body))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ConfigQuery {
+    /// Only if this is the version in force
+    version: Option<u64>,
+    /// Say what would change, and change nothing
+    #[serde(default)]
+    dry_run: bool,
+    /// Although it cuts off whoever asks
+    #[serde(default)]
+    force: bool,
+    /// Of a PUT of one thing: whether it may be there already; true if not given
+    replace: Option<bool>,
+    /// Why, for the history
+    pub(super) comment: Option<String>,
+    /// It is taken back unless it is confirmed within so many seconds
+    #[param(minimum = 1, maximum = 86400)]
+    pub(super) confirm_within_s: Option<u64>,
+}
+
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Header)]
+pub(crate) struct ConfigHeaders {
+    /// Only if this is the ETag still; `*`: only if the thing is there
+    #[param(rename = "If-Match", nullable = false)]
+    if_match: Option<String>,
+    /// `*`: only if the thing is not there
+    #[param(rename = "If-None-Match", nullable = false)]
+    if_none_match: Option<String>,
+}
+
+/// How a change is asked for.
+pub(crate) struct ChangeRequest {
+    options: AdminOptions,
+    pub(super) query: ConfigQuery,
+    headers: ConfigHeaders,
+    source: Option<IpAddr>,
+    pub(super) author: String,
+}
+
+impl FromRequestParts<AdminOptions> for ChangeRequest {
+    type Rejection = Problem;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        options: &AdminOptions,
+    ) -> Result<Self, Problem> {
+        let QueryParams(query) = QueryParams::from_request_parts(parts, options).await?;
+        let text = |name| Some(parts.headers.get(name)?.to_str().unwrap_or_default().to_owned());
+        let headers = ConfigHeaders {
+            if_match: text(header::IF_MATCH),
+            if_none_match: text(header::IF_NONE_MATCH),
+        };
+        let source = parts.extensions.get::<RequestSource>().map(|it| it.0.to_canonical());
+        Ok(Self { options: options.clone(), query, headers, source, author: String::new() })
+    }
+}
+
+impl ChangeRequest {
+    /// Makes the change, and says what it changed.
+    pub(super) async fn make(
+        self,
+        mut to: NewConfig,
+    ) -> Result<Tagged<ConfigChangedView>, Problem> {
+        let expected = self.expected(&mut to).await?;
+        let Self { options, query, headers, source, author } = self;
+        if query.confirm_within_s.is_some_and(|within| !(1..=86_400).contains(&within)) {
+            return Err(BadRequest::problem("confirm_within_s is out of range", "give 1 to 86400"));
+        }
+        let comment = query.comment.unwrap_or_default();
+        if comment.len() > MAX_CONFIG_NOTE_BYTES {
+            return Err(BadRequest::problem(
+                "the comment is too long",
+                format!("write {MAX_CONFIG_NOTE_BYTES} bytes at most"),
+            ));
+        }
+        let (confirm_within, is_trial) =
+            (query.confirm_within_s.map(Duration::from_secs), query.dry_run);
+        let source = source.filter(|_| !query.force);
+        let change =
+            ConfigChange { to, expected, author, comment, confirm_within, is_trial, source };
+        let outcome = options.api.change_config(change).await.map_err(|error| match error {
+            ClusterApiError::ConfigChanged { .. } if headers.if_match.is_some() => unmet(&error),
+            ClusterApiError::Config(PlanError::Edit(EditError::Exists(..)))
+                if headers.if_none_match.is_some() =>
+            {
+                unmet(&error)
+            }
+            error => error.into(),
+        })?;
+        let ConfigOutcome { version, changes, warnings, confirm_by, index, nodes_behind } = outcome;
+        if let Some(index) = index {
+            tracing::info!(version, index, "an administrator changes the configuration");
+        }
+        let confirm_by = confirm_by.map(time::format);
+        let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();
+        Ok(tagged(
+            version,
+            ConfigChangedView { version, changes, warnings, confirm_by, nodes_behind },
+        ))
+    }
+
+    /// The version that the conditions ask for. A PUT that may not replace becomes an addition.
+    async fn expected(&self, to: &mut NewConfig) -> Result<Option<u64>, Problem> {
+        let ConfigHeaders { if_match, if_none_match } = &self.headers;
+        if if_none_match.is_some() || self.query.replace == Some(false) {
+            if if_none_match.as_ref().is_none_or(|tag| tag == "*")
+                && let NewConfig::Edited(edit) = to
+                && let ThingChange::Put(keys) = &mut edit.change
+            {
+                edit.change = ThingChange::Add(std::mem::take(keys));
+            } else {
+                return Err(BadRequest::problem(
+                    "If-None-Match: * and replace=false are for a PUT of one thing",
+                    "use If-Match",
+                ));
+            }
+        }
+        match (if_match.as_deref(), to) {
+            (None, _) => Ok(self.query.version),
+            (Some(_), _) if self.query.version.is_some() => {
+                Err(BadRequest::problem("both If-Match and version are given", "give one of them"))
+            }
+            (Some("*"), NewConfig::Edited(edit)) => {
+                let config = self.options.api.config().await?.config;
+                edit.section.find(&config.text, &edit.name).map_err(|error| unmet(&error))?;
+                Ok(Some(config.version))
+            }
+            (Some("*"), _) => Ok(None),
+            // Versions only grow: of several that were seen, the newest can be in force.
+            (Some(tags), _) => {
+                let newest = tags
+                    .split(',')
+                    .filter_map(|tag| tag.trim().trim_matches('"').parse().ok())
+                    .max();
+                newest.map(Some).ok_or_else(|| unmet(&"If-Match names no version, such as \"7\""))
+            }
+        }
+    }
+}
+
+fn unmet(cause: &dyn std::fmt::Display) -> Problem {
+    PreconditionFailed::problem(
+        cause.to_string(),
+        "GET it again, and make the change for that ETag",
+    )
+}

@@ -1,0 +1,49 @@
+//! Things of the configuration, one by one.
+
+use serde_json::json;
+
+use super::*;
+
+const PATH: &str = "/v1/trunks/carrier-a";
+
+async fn only_if(fake: &Arc<Fake>, method: Method, header: (&str, &str), body: &Value) -> Answer {
+    let request = Request::builder().method(method).uri(PATH).header(header.0, header.1);
+    send(options(fake), request.body(Body::from(body.to_string())).unwrap()).await
+}
+
+#[tokio::test]
+async fn of_two_administrators_the_later_hears_both_versions_and_the_difference() {
+    let fake = Fake::populated().shared();
+    let seen = get(&fake, PATH).await;
+    let tag = ("if-match", seen.headers["etag"].to_str().unwrap());
+    let first = only_if(&fake, Method::PATCH, tag, &json!({"probe": true})).await;
+    assert_eq!(first.headers["etag"], "\"2\"");
+    for method in [Method::PUT, Method::PATCH, Method::DELETE] {
+        let late = only_if(&fake, method, tag, &seen.json()["config"]).await.problem();
+        let expected = "the configuration is at version 2, and this change was made for version 1; since then:\n  \
+            changed: trunk \"carrier-a\": probe (not set) → true";
+        assert_eq!((late.status, late.detail.as_str()), (412, expected));
+    }
+    assert_eq!(only_if(&fake, Method::PUT, ("if-none-match", "*"), &json!({})).await.status, 412);
+    let trial = ask(&fake, Method::DELETE, &format!("{PATH}?dry_run=true")).await.json();
+    assert!(trial["changes"][0].as_str().unwrap().starts_with("gone: trunk"), "{trial}");
+    assert_eq!(get(&fake, "/v1/config").await.json()["version"], 2);
+}
+
+#[tokio::test]
+async fn a_secret_is_written_and_replaced_and_never_read_back() {
+    let fake = Fake::populated().shared();
+    let mut told = String::new();
+    for keys in [json!({"username": "u", "password": "hunter2"}), json!({"password": "hunter3"})] {
+        told += &only_if(&fake, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
+            .await
+            .body;
+    }
+    for path in [PATH, "/v1/config", "/v1/config/versions", "/v1/config/diff?from=0"] {
+        told += &get(&fake, path).await.body;
+    }
+    assert!(told.contains("credentials.password is replaced"), "{told}");
+    assert!(!told.contains("hunter") && !told.contains("sealed:"), "{told}");
+    let shown = get(&fake, PATH).await.json()["config"].to_string();
+    assert_eq!(put(&fake, PATH, &shown).await.json()["changes"], json!([]));
+}
