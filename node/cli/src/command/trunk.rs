@@ -91,7 +91,9 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     if let Some(why) = trunk.lookup_error {
         output.line(&format!("leads to   nowhere: {why}"))?;
     }
-    output.line("")?;
+    if !config.is_empty() {
+        output.line("")?;
+    }
     Ok(config_thing::show(&config, output)?)
 }
 
