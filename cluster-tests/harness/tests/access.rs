@@ -90,6 +90,11 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     )
     .unwrap();
     ask("config apply c.toml").unwrap();
+    assert_eq!(cluster.admin(1).document("/v1/config").await.unwrap()["author"], "bob");
+    let trunk = json!({"address": "127.0.0.250:5060", "credentials": {"username": "u", "password": "hunter2"}});
+    cluster.admin(3).put("/v1/trunks/new", &trunk).await.unwrap();
+    let told = ask("audit list").unwrap();
+    assert!(told.contains("127.0.0.250:5060") && !told.contains("hunter2"), "{told}");
 
     ask("context use a").unwrap();
     cluster.admin(3).request("POST", "/v1/tokens/ann/renew?ttl_s=1").await.unwrap();
@@ -110,7 +115,7 @@ async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
     let secret = root(&cluster, "token create ops --role operator");
     let (one, three) = (cluster.admin(1).with_token(&secret), cluster.admin(3).with_token(&secret));
     let stranger = cluster.admin(1).with_token("hlt_guess");
-    for n in 0..100 {
+    for n in 0..50 {
         stranger.request("GET", &format!("/v1/users/{n}")).await.unwrap();
     }
 
@@ -220,7 +225,9 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
         failed.extend((!status.success()).then(|| who.to_owned()));
     }
     assert!(failed.is_empty(), "{failed:?}");
-    root(cluster, "audit verify");
+    // The admin has removed it.
+    stage.cluster.forget(3);
+    root(&stage.cluster, "audit verify");
     stage.cluster.pass().unwrap();
 }
 

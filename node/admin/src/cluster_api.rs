@@ -127,7 +127,12 @@ pub trait ClusterApi:
 
     /// Commits that all limits are replaced, if `expected` is the version in force; returns the index
     /// of that entry. A faulty configuration is refused, and nothing changes.
-    async fn set_limits(&self, expected: u64, config: LimitConfig) -> Result<u64, ClusterApiError>;
+    async fn set_limits(
+        &self,
+        expected: u64,
+        config: LimitConfig,
+        author: &str,
+    ) -> Result<u64, ClusterApiError>;
 
     /// Commits that buckets are full: of a class and those beneath it, of a set, or all; returns the
     /// index of that entry.

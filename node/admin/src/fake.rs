@@ -224,7 +224,12 @@ impl ClusterApi for Fake {
         Ok(LimitFacts { settings: table.settings().clone(), view: table.view() })
     }
 
-    async fn set_limits(&self, expected: u64, config: LimitConfig) -> Result<u64, ClusterApiError> {
+    async fn set_limits(
+        &self,
+        expected: u64,
+        config: LimitConfig,
+        _by: &str,
+    ) -> Result<u64, ClusterApiError> {
         self.majority()?;
         let mut table = self.limits.lock().unwrap();
         table.set(expected, &config, START).map_err(ClusterApiError::Refused)?;

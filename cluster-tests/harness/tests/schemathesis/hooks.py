@@ -26,8 +26,9 @@ if TENANT or ROLE == "viewer":
 # Random names find nothing: every other request asks for what is there.
 THERE = {
     "calls": CALLS + RECORDS,
-    "users": ["canary-person@users.test"],
-    "registrations": ["canary-person@users.test"],
+    "users": ["canary-person@users.test", "ann@own.test"],
+    "registrations": ["canary-person@users.test", "ann@own.test"],
+    "bans": ["127.0.0.249"],
     "trunks": ["canary-trunk", "own-trunk"],
     "tenants": ["canary-tenant", "own"],
     "domains": ["users.test", "own.test"],

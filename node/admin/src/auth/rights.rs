@@ -104,9 +104,21 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     // Its configuration.
     ("GET", "/v1/config", VIEWER, AllTenants, Never),
     ("GET", "/v1/config/versions", VIEWER, AllTenants, Never),
+    ("GET", "/v1/config/diff", VIEWER, AllTenants, Never),
+    ("POST", "/v1/config/confirm", OPERATOR, AllTenants, Change),
+    ("GET", "/v1/routes", VIEWER, AllTenants, Never),
+    ("GET", "/v1/routes/{name}", VIEWER, AllTenants, Never),
+    ("GET", "/v1/groups", VIEWER, AllTenants, Never),
+    ("GET", "/v1/groups/{name}", VIEWER, AllTenants, Never),
+    ("GET", "/v1/tenants", VIEWER, AllTenants, Never),
+    ("GET", "/v1/tenants/{name}", VIEWER, AllTenants, Never),
+    ("GET", "/v1/domains", VIEWER, AllTenants, Never),
+    ("GET", "/v1/domains/{name}", VIEWER, AllTenants, Never),
+    ("PUT PATCH DELETE", "/v1/routes/{name}", OPERATOR, AllTenants, Change),
+    ("PUT PATCH DELETE", "/v1/groups/{name}", OPERATOR, AllTenants, Change),
     ("GET", "/v1/trunks", VIEWER, OwnTenant, Never),
     ("GET", "/v1/trunks/{name}", VIEWER, OwnTenant, Never),
-    ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, OwnTenant, Change),
+    ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change),
     // It can tell of an old call.
     ("POST", "/v1/route-tests", OPERATOR, AllTenants, Read),
     // Protection: buckets, caps and bans name numbers and addresses.

@@ -20,6 +20,7 @@ pub trait CdrApi: Send + Sync + 'static {
         &self,
         expected: Option<u64>,
         keep_ms: u64,
+        author: &str,
     ) -> Result<u64, ClusterApiError>;
 
     /// Commits how far a consumer has come; `None` removes it. The index of the entry.

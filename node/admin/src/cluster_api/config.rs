@@ -50,7 +50,7 @@ pub struct ConfigChange {
     pub to: NewConfig,
     /// Only if this is the version in force.
     pub expected: Option<u64>,
-    /// Who wants it, as they say.
+    /// The name of the token that wants it.
     pub author: String,
     /// Why, as they say.
     pub comment: String,

@@ -24,6 +24,7 @@ impl CdrApi for Fake {
         &self,
         expected: Option<u64>,
         keep_ms: u64,
+        _author: &str,
     ) -> Result<u64, ClusterApiError> {
         self.majority()?;
         let mut keeping = self.keeping.lock().unwrap();

@@ -44,8 +44,8 @@ impl ConfigApi for Fake {
         Ok(self.history().diff(from, to.unwrap_or_else(|| self.history().current()))?)
     }
 
-    fn tenant_of_domain(&self, _domain: &str) -> Option<Name> {
-        None
+    fn tenant_of_domain(&self, domain: &str) -> Option<Name> {
+        (domain == "example.com").then(|| "acme".into())
     }
 
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError> {

@@ -144,7 +144,7 @@ async fn change(
         }
         tries += 1;
         // What is named is what was changed, whatever anybody else has changed meanwhile.
-        match options.api.set_limits(found, config.clone()).await {
+        match options.api.set_limits(found, config.clone(), &caller.name).await {
             Ok(_) => {
                 caller.changed("limits", &settings.config, &config);
                 return Ok(true);

@@ -57,7 +57,7 @@ pub(crate) async fn retain(
         ));
     }
     let before = options.api.cdr_keeping().await?.keep_ms;
-    options.api.retain_cdrs(query.version, keep_ms).await.map_err(refused)?;
+    options.api.retain_cdrs(query.version, keep_ms, &caller.name).await.map_err(refused)?;
     caller.changed("retention.keep_ms", &before, &keep_ms);
     tracing::info!(keep_s = query.keep_s, "an administrator changes the retention of CDRs");
     show(State(options)).await

@@ -14,7 +14,7 @@ use crate::problem::kind::{
     BadRequest, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
 };
 use crate::view::time::{self, Timestamp};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// A version of the configuration that all nodes share.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -23,7 +23,7 @@ pub struct ConfigView {
     pub version: u64,
     /// When it came into force.
     pub at: Option<Timestamp>,
-    /// Who wanted it, as they said.
+    /// The name of the token that made it; `holdline`: the cluster itself.
     pub author: String,
     /// Why, as they said.
     pub comment: String,
@@ -125,9 +125,6 @@ pub struct ConfigBody {
     /// The text of this older version; 0: each node goes by its own file again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_to: Option<u64>,
-    /// Who wants it.
-    #[serde(default)]
-    pub author: String,
     /// Why.
     #[serde(default)]
     pub comment: String,
@@ -163,7 +160,6 @@ pub(crate) async fn replace(
     let query = &mut request.query;
     query.comment.get_or_insert(body.comment);
     query.confirm_within_s = query.confirm_within_s.or(body.confirm_within_s);
-    request.author = body.author;
     request.make(to).await
 }
 
@@ -191,8 +187,10 @@ pub(crate) struct ConfirmQuery {
 )]
 pub(crate) async fn confirm(
     State(options): State<AdminOptions>,
+    caller: Caller,
     QueryParams(query): QueryParams<ConfirmQuery>,
 ) -> Result<Tagged<ConfigView>, Problem> {
     options.api.confirm_config(query.version).await?;
+    caller.did([format!("version {} stays", query.version)]);
     show(State(options)).await
 }

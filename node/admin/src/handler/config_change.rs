@@ -20,7 +20,7 @@ use crate::metered::RequestSource;
 use crate::params::QueryParams;
 use crate::problem::kind::{BadRequest, PreconditionFailed};
 use crate::view::time;
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, Caller, Problem};
 
 /// An answer with its entity tag.
 pub(super) type Tagged<T> = ([(HeaderName, String); 1], Json<T>);
@@ -67,7 +67,7 @@ pub(crate) struct ChangeRequest {
     pub(super) query: ConfigQuery,
     headers: ConfigHeaders,
     source: Option<IpAddr>,
-    pub(super) author: String,
+    caller: Caller,
 }
 
 impl FromRequestParts<AdminOptions> for ChangeRequest {
@@ -84,7 +84,8 @@ impl FromRequestParts<AdminOptions> for ChangeRequest {
             if_none_match: text(header::IF_NONE_MATCH),
         };
         let source = parts.extensions.get::<RequestSource>().map(|it| it.0.to_canonical());
-        Ok(Self { options: options.clone(), query, headers, source, author: String::new() })
+        let caller = Caller::from_request_parts(parts, options).await?;
+        Ok(Self { options: options.clone(), query, headers, source, caller })
     }
 }
 
@@ -95,7 +96,7 @@ impl ChangeRequest {
         mut to: NewConfig,
     ) -> Result<Tagged<ConfigChangedView>, Problem> {
         let expected = self.expected(&mut to).await?;
-        let Self { options, query, headers, source, author } = self;
+        let Self { options, query, headers, source, caller } = self;
         if query.confirm_within_s.is_some_and(|within| !(1..=86_400).contains(&within)) {
             return Err(BadRequest::problem("confirm_within_s is out of range", "give 1 to 86400"));
         }
@@ -108,7 +109,7 @@ impl ChangeRequest {
         }
         let (confirm_within, is_trial) =
             (query.confirm_within_s.map(Duration::from_secs), query.dry_run);
-        let source = source.filter(|_| !query.force);
+        let (source, author) = (source.filter(|_| !query.force), caller.name.to_string());
         let change =
             ConfigChange { to, expected, author, comment, confirm_within, is_trial, source };
         let outcome = options.api.change_config(change).await.map_err(|error| match error {
@@ -123,6 +124,10 @@ impl ChangeRequest {
         let ConfigOutcome { version, changes, warnings, confirm_by, index, nodes_behind } = outcome;
         if let Some(index) = index {
             tracing::info!(version, index, "an administrator changes the configuration");
+        }
+        if !is_trial {
+            caller.did([format!("version {version}")]);
+            caller.did(changes.clone());
         }
         let confirm_by = confirm_by.map(time::format);
         let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();

@@ -58,7 +58,7 @@ pub(crate) async fn replace(
     })?;
     let before = options.api.limits().await?.settings;
     let expected = query.version.unwrap_or(before.version);
-    options.api.set_limits(expected, config.clone()).await.map_err(refused)?;
+    options.api.set_limits(expected, config.clone(), &caller.name).await.map_err(refused)?;
     caller.changed("limits", &before.config, &config);
     tracing::info!(replaced = expected, "an administrator changes the limits");
     show(State(options)).await

@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
-use crate::problem::kind::{BadRequest, ChangeRefused, ExistsAlready, NotFound};
+use crate::problem::kind::{BadRequest, ChangeRefused, ExistsAlready, NotFound, RoleNeeded};
 use crate::view::{PageView, UserView};
 use crate::{AdminOptions, Caller, Problem};
 
@@ -114,9 +114,15 @@ pub(crate) async fn put(
         let detail = format!("the user cannot be read: line {line}, column {column}");
         BadRequest::problem(detail, "see PUT /v1/users/{id} in GET /v1/openapi.json")
     })?;
-    if written.tenant.is_none() && caller.tenant.is_none() {
-        written.tenant = options.api.tenant_of_domain(aor.domain()).map(|it| it.to_string());
+    let owner = options.api.tenant_of_domain(aor.domain());
+    // Else a tenant could make a user of another's number, and get its calls.
+    if caller.tenant.is_some() && caller.tenant != owner {
+        return Err(RoleNeeded::problem(
+            format!("this needs the role operator for the tenant of {}; {caller}", aor.domain()),
+            "use a domain whose tenant is yours: an admin of all tenants sets that with holdline domain",
+        ));
     }
+    written.tenant = written.tenant.or_else(|| owner.map(|it| it.to_string()));
     let before = options.api.user(aor.clone()).await?.filter(|user| caller.sees(&user.tenant));
     // A tenant replaces only its own.
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());

@@ -82,7 +82,7 @@ async fn every_change_leaves_its_intent_and_then_its_difference() {
         let [result, intent] = &entries(&fake, "reverse=true&limit=2").await[..] else { panic!() };
         assert_eq!((&intent["status"], &intent["request"]), (&Value::Null, &result["request"]));
         assert_eq!(result["status"], answer.status.as_u16());
-        if result["details"] == json!([]) && operation.2["tags"][0] != "configuration" {
+        if result["details"] == json!([]) {
             silent.push(operation.2["operationId"].clone());
         }
     }
@@ -137,6 +137,7 @@ async fn a_tenant_s_admin_gives_no_more_than_he_has_and_no_secret_is_audited() {
     let old = made["secret"].as_str().unwrap();
     let user = r#"PUT /v1/users/alice@example.com?Password=horse {"password": "correct horse!", "replace": true}"#;
     assert_eq!(status(&fake, old, user).await, 200);
+    assert_eq!(status(&fake, old, &user.replace("example.com", "other.test")).await, 403);
     assert_eq!(status(&fake, old, &format!("DELETE /v1/tokens/{old}")).await, 404);
     let new = send_as(&fake, old, request("POST /v1/tokens/x/renew?rotate=true")).await.json();
     let new = new["secret"].as_str().unwrap();

@@ -18,7 +18,12 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let args = match command {
         RouteCommand::Change(change) => {
-            return config_thing::run(target, holdline_config::ConfigSection::Route, change, output);
+            return config_thing::run(
+                target,
+                holdline_config::ConfigSection::Route,
+                change,
+                output,
+            );
         }
         RouteCommand::Test(args) => args.clone(),
     };

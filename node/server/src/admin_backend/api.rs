@@ -287,8 +287,13 @@ impl ClusterApi for NodeApi {
         self.limit_facts().await
     }
 
-    async fn set_limits(&self, expected: u64, config: LimitConfig) -> Result<u64, ClusterApiError> {
-        self.replace_limits(expected, config).await
+    async fn set_limits(
+        &self,
+        expected: u64,
+        config: LimitConfig,
+        author: &str,
+    ) -> Result<u64, ClusterApiError> {
+        self.replace_limits(expected, config, author).await
     }
 
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {

@@ -41,6 +41,7 @@ impl CdrApi for NodeApi {
         &self,
         expected: Option<u64>,
         keep_ms: u64,
+        author: &str,
     ) -> Result<u64, ClusterApiError> {
         let at = self.clock.now();
         let quotas = |history: &ConfigHistory| match (expected, history.retention_version) {
@@ -52,7 +53,7 @@ impl CdrApi for NodeApi {
             _ => Ok(Quotas { cdr_keep_ms: keep_ms, ..history.quotas.clone() }),
         };
         let alone = Command::Cdr(CdrCommand::Retain(RetainCdrs { expected, keep_ms, at }));
-        self.set_quotas(&alone, quotas).await
+        self.set_quotas(&alone, author, quotas).await
     }
 
     async fn set_cdr_cursor(

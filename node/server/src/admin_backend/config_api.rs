@@ -95,13 +95,15 @@ impl NodeApi {
     pub(super) async fn set_quotas(
         &self,
         alone: &Command,
+        author: &str,
         quotas: impl Fn(&ConfigHistory) -> Result<Quotas, Rejection>,
     ) -> Result<u64, ClusterApiError> {
         for _ in 0..TRIES {
             let history = self.config_history().await?;
             if history.is_shared() {
                 let to = NewConfig::Quotas(quotas(&history).map_err(ClusterApiError::Refused)?);
-                if let Some(outcome) = self.try_change(ConfigChange::new(to), history).await? {
+                let change = ConfigChange { author: author.to_owned(), ..ConfigChange::new(to) };
+                if let Some(outcome) = self.try_change(change, history).await? {
                     return Ok(outcome.index.or_else(|| self.raft.applied_index()).unwrap_or(0));
                 }
                 continue;

@@ -22,6 +22,7 @@ impl NodeApi {
         &self,
         expected: u64,
         config: LimitConfig,
+        author: &str,
     ) -> Result<u64, ClusterApiError> {
         let set = SetLimits { expected, config: config.clone(), at: self.clock.now() };
         let quotas = |history: &ConfigHistory| {
@@ -32,7 +33,7 @@ impl NodeApi {
             holdline_limit::check(&config).map_err(|fault| Rejection::Limits(Box::new(fault)))?;
             Ok(Quotas { limits: config.clone(), ..history.quotas })
         };
-        self.set_quotas(&Command::SetLimits(Box::new(set)), quotas).await
+        self.set_quotas(&Command::SetLimits(Box::new(set)), author, quotas).await
     }
 
     pub(crate) async fn fill_buckets(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
