@@ -47,7 +47,8 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
          [[trunk]]\nname = 'b'\naddress = '{b}'\n\
          [[route]]\nprefix = '+33'\ntrunks = ['b']\n\
          [[route]]\nname = 'ours'\nprefix = '+33'\nfrom_trunks = ['office']\ntrunks = ['a']\n\
-         [[barring]]\nname = 'premium'\nprefixes = ['+33899']\nstatus = 603\nreason = 'fraud'\n"
+         [[barring]]\nname = 'premium'\nprefixes = ['+33899']\nstatus = 603\nreason = 'fraud'\n\
+         [[limits.cap]]\nname = 'to-a'\ncalls = 9\nmatch = {{ trunk_out = ['a'] }}\n"
     );
     let file = cluster.folder().join("cluster.toml");
     std::fs::write(&file, &text).unwrap();
@@ -57,10 +58,16 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
         "callee 90033123 → +33123",
         "route \"ours\"",
         "1. sip:7733123@",
+        "asked: cap \"to-a\" of 9 calls",
         "From: <sip:+4930555@sbc.example>",
     ];
     says(&cluster, test, &steps).await;
-    says(&cluster, "route test +33123", &["is for other source trunks", ", trunk b\n"]).await;
+    says(
+        &cluster,
+        "route test +33123",
+        &["is for other source trunks", "asked: none", ", trunk b\n"],
+    )
+    .await;
 
     assert!(call(&cluster, "90033123").await);
     assert!(!call(&cluster, "90033899").await);
@@ -72,6 +79,9 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
         .await;
 
     std::fs::write(&file, text.replace("['a']", "['b']")).unwrap();
+    let moved = "1 of 2 calls of the last hour would have gone elsewhere\n  a → b: 1\n";
+    says(&cluster, &format!("config plan {}", file.display()), &[moved]).await;
+    says(&cluster, "barring add france prefixes=+33 --dry-run", &["a → refused (403): 1"]).await;
     says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
     says(&cluster, &format!("route test --record {}", of(0, "id")), &today).await;

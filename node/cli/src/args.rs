@@ -90,6 +90,11 @@ pub(super) enum CliCommand {
         #[command(subcommand)]
         command: SectionCommand,
     },
+    /// Bar called numbers and block callers
+    Barring {
+        #[command(subcommand)]
+        command: SectionCommand,
+    },
     /// Add, change and remove the domains whose users register here
     Domain {
         #[command(subcommand)]

@@ -110,6 +110,7 @@ fn shown(key: &str, value: Option<&Value>) -> String {
         Some(Value::Array(items)) if !items.is_empty() => {
             items.iter().map(|item| shown(key, Some(item))).collect::<Vec<_>>().join(", ")
         }
+        Some(Value::Datetime(at)) => at.to_string(),
         Some(other) => other.to_string(),
     }
 }

@@ -30,6 +30,8 @@ pub enum ConfigSection {
     TrunkGroup,
     /// `[[route]]`
     Route,
+    /// `[[barring]]`
+    Barring,
     /// `[[tenant]]`
     Tenant,
     /// `[[domain]]`
@@ -92,6 +94,7 @@ impl ConfigSection {
             }
             Self::TrunkGroup => ("trunk_group", &["group"]),
             Self::Route => ("route", &[]),
+            Self::Barring => ("barring", &[]),
             Self::Tenant => ("tenant", &["tenant", "tenants", "transit", "match.tenant"]),
             Self::Domain => ("domain", &[]),
         }
@@ -103,7 +106,12 @@ impl ConfigSection {
         let root: toml::Table = text.parse().unwrap_or_default();
         let all = root.get(self.keys().0).and_then(Value::as_array).into_iter().flatten();
         let named = |table: &toml::Table| {
-            (identity(|key| table.get(key)?.as_str()).to_owned(), table.clone())
+            // JSON has no times but texts.
+            let plain = |value: &Value| {
+                value.as_datetime().map_or_else(|| value.clone(), |at| at.to_string().into())
+            };
+            let keys = table.iter().map(|(key, value)| (key.clone(), plain(value)));
+            (identity(|key| table.get(key)?.as_str()).to_owned(), keys.collect())
         };
         all.filter_map(Value::as_table).map(named).collect()
     }

@@ -49,8 +49,9 @@ pub(super) fn build_all(
             .as_ref()
             .map_or(("route.prefix", raw.prefix.span()), |it| ("route.name", it.span()));
         let route = raw.build(check, trunks, groups);
-        if !ids.insert(route.id().to_owned()) {
-            check.fault(key, span, RuleError::SameRoute(route.id().to_owned()).into());
+        let id = if route.id().is_empty() { super::edit::ANY } else { route.id() };
+        if !ids.insert(id.to_owned()) {
+            check.fault(key, span, RuleError::SameRoute(id.to_owned()).into());
         }
         routes.push(route);
     }

@@ -123,7 +123,9 @@ impl SharedConfig {
     /// # Errors
     /// What is wrong with them; never for a configuration that was loaded, which was checked so.
     pub fn routing(&self) -> Result<Routing, RoutingError> {
-        Ok(routing(&self.trunks, &self.groups, &self.routes)?.with_barrings(self.barrings.clone()))
+        let of_users = self.tenants.iter().map(|it| (it.name.clone(), it.inbound.clone()));
+        let routing = routing(&self.trunks, &self.groups, &self.routes)?;
+        Ok(routing.with_barrings(self.barrings.clone()).with_user_rules(of_users))
     }
 
     /// Sources that are neither limited nor banned: where the trunks are and call from, and those that are allowed.

@@ -1,11 +1,13 @@
 //! `[[tenant]]` and `[[domain]]`: whose calls there are, and whose users register here.
 
 use holdline_model::Name;
+use holdline_routing::{RuleStage, Rules};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::error::ConfigFault;
 use super::locate::ConfigChecker;
+use super::rules::RawRules;
 
 /// A customer or a carrier. One that trunks and users name needs no section unless something is said of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,6 +16,8 @@ pub struct TenantConfig {
     pub name: Name,
     /// For people.
     pub description: String,
+    /// For the calls of its users; its trunks have their own.
+    pub inbound: Rules,
 }
 
 /// A domain whose users register here.
@@ -31,6 +35,8 @@ pub(super) struct RawTenant {
     name: Spanned<String>,
     #[serde(default)]
     description: String,
+    #[serde(default)]
+    inbound: RawRules,
 }
 
 #[derive(Debug, Deserialize)]
@@ -42,13 +48,14 @@ pub(super) struct RawDomain {
 
 pub(super) fn build_all(check: &mut ConfigChecker<'_>, raw: Vec<RawTenant>) -> Vec<TenantConfig> {
     let mut names = std::collections::BTreeSet::new();
-    let tenants = raw.into_iter().map(|RawTenant { name, description }| {
+    let tenants = raw.into_iter().map(|RawTenant { name, description, inbound }| {
         check.name("tenant.name", &name);
         if !names.insert(name.get_ref().clone()) {
             let fault = ConfigFault::Duplicate { value: name.get_ref().clone() };
             check.fault("tenant.name", name.span(), fault);
         }
-        TenantConfig { name: name.into_inner().into(), description }
+        let inbound = inbound.build(check, "tenant.inbound", RuleStage::Inbound);
+        TenantConfig { name: name.into_inner().into(), description, inbound }
     });
     tenants.collect()
 }

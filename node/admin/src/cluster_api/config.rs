@@ -9,6 +9,7 @@ use holdline_config::{ConfigHistory, ConfigPlan, PlanError, hide_secrets};
 use holdline_model::{ConfigVersion, Millis, Name, NodeId};
 
 use super::ClusterApiError;
+use crate::view::ReroutedView;
 
 /// The configuration that all nodes share.
 #[async_trait]
@@ -77,6 +78,8 @@ pub struct ConfigOutcome {
     pub index: Option<u64>,
     /// Members that have not said that they act by it.
     pub nodes_behind: Vec<NodeId>,
+    /// Of a trial: how many calls of the last hour would have gone elsewhere.
+    pub rerouted: Option<ReroutedView>,
 }
 
 impl ConfigFacts {

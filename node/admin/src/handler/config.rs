@@ -13,6 +13,7 @@ use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{
     BadRequest, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
 };
+use crate::view::ReroutedView;
 use crate::view::time::{self, Timestamp};
 use crate::{AdminOptions, Caller, Problem};
 
@@ -48,6 +49,8 @@ pub struct ConfigChangedView {
     pub confirm_by: Option<Timestamp>,
     /// Members that have not said that they act by it. They do when they have caught up.
     pub nodes_behind: Vec<u64>,
+    /// Of a trial: how many calls of the last hour would have gone elsewhere.
+    pub rerouted: Option<ReroutedView>,
 }
 
 /// What differs between two versions.

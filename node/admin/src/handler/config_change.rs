@@ -121,7 +121,8 @@ impl ChangeRequest {
             }
             error => error.into(),
         })?;
-        let ConfigOutcome { version, changes, warnings, confirm_by, index, nodes_behind } = outcome;
+        let ConfigOutcome { version, changes, warnings, confirm_by, index, nodes_behind, rerouted } =
+            outcome;
         if let Some(index) = index {
             tracing::info!(version, index, "an administrator changes the configuration");
         }
@@ -133,7 +134,7 @@ impl ChangeRequest {
         let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();
         Ok(tagged(
             version,
-            ConfigChangedView { version, changes, warnings, confirm_by, nodes_behind },
+            ConfigChangedView { version, changes, warnings, confirm_by, nodes_behind, rerouted },
         ))
     }
 

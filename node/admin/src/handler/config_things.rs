@@ -144,6 +144,10 @@ things! {
     "putRoute" "setRoute" "removeRoute"; "/v1/routes" "listRoutes" "getRoute"
 }
 things! {
+    barrings: Barring, "/v1/barrings/{name}", "premium", {"prefixes": ["+49900"], "status": 603};
+    "putBarring" "setBarring" "removeBarring"; "/v1/barrings" "listBarrings" "getBarring"
+}
+things! {
     tenants: Tenant, "/v1/tenants/{name}", "acme", {"description": "Acme Ltd"};
     "putTenant" "setTenant" "removeTenant"; "/v1/tenants" "listTenants" "getTenant"
 }

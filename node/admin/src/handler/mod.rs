@@ -113,6 +113,7 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .merge(config_things::trunks::router())
         .merge(config_things::groups::router())
         .merge(config_things::routes::router())
+        .merge(config_things::barrings::router())
         .merge(config_things::tenants::router())
         .merge(config_things::domains::router())
         .routes(routes!(limits::show, limits::replace))

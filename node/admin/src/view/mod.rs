@@ -11,6 +11,7 @@ mod cluster;
 mod limits;
 mod page;
 mod protection;
+mod rerouted;
 mod slot;
 pub mod time;
 mod trunk;
@@ -31,6 +32,7 @@ pub use limits::{
 };
 pub use page::PageView;
 pub use protection::{BanView, OverloadView, ProtectionView, TokenLeaseView, TopItemView, TopView};
+pub use rerouted::{CallMoveView, ReroutedView};
 pub use slot::{OwnerView, SlotView};
 pub use trunk::{TrunkServerView, TrunkView};
 pub use user::{BindingView, RegistrationView, UserView};

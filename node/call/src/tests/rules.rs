@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use holdline_model::{Aor, CallId, CallRecord, Format, HangupBy, Hop, LocationRecord, UserRecord};
 use holdline_routing::{
-    Barring, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat, NumberRule,
-    NumberSet, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkGate, TrunkHealth, TrunkStanding,
-    TrunkTrials, TrunksView,
+    Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
+    NumberRule, NumberSet, Policy, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkGate,
+    TrunkGroup, TrunkHealth, TrunkStanding, TrunkTrials, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
@@ -191,6 +191,48 @@ fn no_rule_stands_in_the_way_of_an_emergency_call() {
             CallOptions::default().max_call_duration
         );
     }
+}
+
+#[test]
+fn a_long_number_is_translated_though_it_begins_like_one_of_emergency() {
+    let edit = NumberEdit::Splice { strip: 3, prepend: "+49".into() };
+    let mut world = ruled(|trunks| trunks[0].policy.inbound.callee[0].edit = edit);
+    dial(&mut world, "030555", "110900123", "");
+    world.the("603 INVITE > caller");
+}
+
+#[test]
+fn other_percentages_move_as_many_old_calls_as_they_differ_by() {
+    let mut world = ruled(|_| {});
+    let invite = calling(&mut world);
+    world.receive(target(0), response(&invite, 486, ""));
+    let split = |first: u16| {
+        let member = |(trunk, weight): (&str, u16)| GroupMember {
+            trunk: trunk.into(),
+            weight: weight.try_into().unwrap(),
+            priority: 1,
+            cost: None,
+        };
+        let members = [("carrier-a", first), ("carrier-b", 100 - first)].map(member).into();
+        let group = TrunkGroup {
+            name: "g".into(),
+            policy: Policy::Weighted,
+            members,
+            when_down: Default::default(),
+        };
+        let route = Route { prefix: "+49".into(), group: Some("g".into()), ..Route::default() };
+        Routing::with_groups(version(1, |_| {}).trunks().to_vec(), vec![group], vec![route])
+            .unwrap()
+    };
+    let (both, mut cdr) = ([split(60), split(90)], world.cdr().clone());
+    let is_moved = |nonce: &u64| {
+        cdr.call.nonce = *nonce;
+        let [was, is] =
+            both.each_ref().map(|it| it.destination(&cdr, crate::USERS, "", &|_| false));
+        was != is
+    };
+    let moved = (0..1_000).filter(is_moved).count();
+    assert!((260..340).contains(&moved), "{moved}");
 }
 
 #[test]

@@ -207,6 +207,16 @@ pub(super) fn told(
     for change in &changed.changes {
         output.line(change)?;
     }
+    if let Some(hour) = changed.rerouted.filter(|_| !changed.changes.is_empty()) {
+        let sampled = if hour.is_sample { " sampled" } else { "" };
+        output.line(&format!(
+            "{} of {}{sampled} calls of the last hour would have gone elsewhere",
+            hour.elsewhere, hour.calls
+        ))?;
+        for moved in hour.moves {
+            output.line(&format!("  {} → {}: {}", moved.from, moved.to, moved.calls))?;
+        }
+    }
     let version = changed.version;
     output.line(&match (is_trial, changed.changes.is_empty()) {
         (true, true) => format!("nothing would change in version {version}"),

@@ -61,6 +61,7 @@ const fn path(section: ConfigSection) -> &'static str {
         ConfigSection::Trunk => "/v1/trunks",
         ConfigSection::TrunkGroup => "/v1/groups",
         ConfigSection::Route => "/v1/routes",
+        ConfigSection::Barring => "/v1/barrings",
         ConfigSection::Tenant => "/v1/tenants",
         ConfigSection::Domain => "/v1/domains",
     }

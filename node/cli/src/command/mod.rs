@@ -64,6 +64,9 @@ pub(super) fn run(
         CliCommand::Tenant { command } => {
             config_thing::run(&target, ConfigSection::Tenant, &command, output)
         }
+        CliCommand::Barring { command } => {
+            config_thing::run(&target, ConfigSection::Barring, &command, output)
+        }
         CliCommand::Domain { command } => {
             config_thing::run(&target, ConfigSection::Domain, &command, output)
         }

@@ -56,6 +56,8 @@ fn the_examples_of_the_manual_do_what_it_says() {
         (CallOrigin { tenant: "other", ..office() }, "0900123456", ""),
         (carrier, "+4930555", "603 barred by wangiri until 2030-01-31T18:00:00Z: ticket 4711"),
         (CallOrigin { now: at("2030-01-31T18:00:00Z").now, ..carrier }, "+4930555", ""),
+        (CallOrigin { trunk: "users", ..office() }, "0033123456", "+33"),
+        (CallOrigin { trunk: "users", tenant: "other", ..office() }, "0033123456", ""),
         (carrier, "110", "110"),
         (carrier, "112", ""),
     ] {

@@ -85,8 +85,9 @@ impl Routing {
                 || is_sos(uri)
                 || EMERGENCY_NUMBERS.contains(&Self::number(uri).as_str())
         };
-        let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules))
-            .filter(|_| !is_spared(call.uri));
+        // 911234567890 may be a number in India: only its translation tells.
+        let stays = || is_spared(call.uri) && Self::number(call.uri).len() <= SHORT_CODE_DIGITS;
+        let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules)).filter(|_| !stays());
         let dialled = uri.as_deref().unwrap_or(call.uri);
         let called = Self::number(dialled);
         if uri.is_some() {
@@ -112,3 +113,6 @@ impl Routing {
         ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, refusal }
     }
 }
+
+/// An emergency number of so many digits is one before any translation.
+const SHORT_CODE_DIGITS: usize = 6;

@@ -129,6 +129,9 @@ impl NodeApi {
         let (mut outcome, plan) = self
             .read(move |_| change.plan(&history, &pop, at).map(|(it, plan)| (it, Box::new(plan))))
             .await?;
+        if is_trial {
+            self.count_rerouted(plan.shared.routing().unwrap_or_default(), &mut outcome).await;
+        }
         if outcome.version > current {
             let Some(index) = self.commit_config(plan.command).await? else { return Ok(None) };
             outcome.index = Some(index);

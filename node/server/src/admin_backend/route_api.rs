@@ -1,15 +1,18 @@
-//! Route tests, for the admin API.
+//! Route tests, and what a plan would have done with recent calls, for the admin API.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use holdline_admin::cluster_api::{ClusterApiError, RouteApi};
-use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall};
-use holdline_model::{Cidr, Hop};
-use holdline_routing::Listeners;
+use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome, RouteApi};
+use holdline_admin::view::{CallMoveView, ReroutedView};
+use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
+use holdline_model::{Cdr, Cidr, Hop, Millis};
+use holdline_routing::{Destination, Listeners, Routing};
 use holdline_sip::digest::NonceKey;
-use holdline_storage::StateError;
+use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
 
 use super::api::NodeApi;
 use crate::switch::directory::StateDirectory;
@@ -49,3 +52,64 @@ impl RouteApi for NodeApi {
         .await
     }
 }
+
+impl NodeApi {
+    /// Adds to a trial's outcome how many calls would have gone elsewhere. A plan is of use without that, too.
+    pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
+        let in_force = Arc::clone(&self.config.borrow().routing);
+        let (now, pop, protection) =
+            (self.clock.now(), self.pop.clone(), Arc::clone(&self.protection));
+        let ways = move |cdr: &Cdr| {
+            [&*in_force, &planned]
+                .map(|it| it.destination(cdr, USERS, &pop, &|uri| protection.is_emergency(uri)))
+        };
+        match self.read(move |state| rerouted(state, now, ways)).await {
+            Ok(found) => outcome.rerouted = Some(found),
+            Err(error) => outcome
+                .warnings
+                .push(format!("the calls of the last hour were not compared: {error}")),
+        }
+    }
+}
+
+/// Some calls of each part of the hour, so that a busy hour is not judged by its first minute.
+fn rerouted(
+    state: &StateReader,
+    now: Millis,
+    ways: impl Fn(&Cdr) -> [Destination; 2],
+) -> Result<ReroutedView, CdrReadError> {
+    let (mut found, mut moves) = (ReroutedView::default(), BTreeMap::<_, u64>::new());
+    let ago = |parts: u64| Some(Millis(now.0.saturating_sub(parts * PART_MS)));
+    for part in 0..PARTS {
+        // Another node's clock may be a little ahead.
+        let (ended_from, ended_before) = (ago(part + 1), ago(part).filter(|_| part > 0));
+        let page = state.cdrs(&CdrQuery {
+            ended_from,
+            ended_before,
+            limit: CALLS_OF_PART,
+            ..CdrQuery::default()
+        })?;
+        found.is_sample |= page.next.is_some();
+        for [from, to] in page.cdrs.iter().map(&ways) {
+            found.calls += 1;
+            if from != to {
+                found.elsewhere += 1;
+                *moves.entry((from, to)).or_default() += 1;
+            }
+        }
+    }
+    let moves = moves.into_iter().map(|((from, to), calls)| CallMoveView {
+        from: from.to_string(),
+        to: to.to_string(),
+        calls,
+    });
+    found.moves = moves.collect();
+    found.moves.sort_by_key(|moved| Reverse(moved.calls));
+    found.moves.truncate(MAX_MOVES);
+    Ok(found)
+}
+
+const PARTS: u64 = 12;
+const PART_MS: u64 = 3_600_000 / PARTS;
+const CALLS_OF_PART: usize = 4_000;
+const MAX_MOVES: usize = 20;
