@@ -42,7 +42,12 @@ fn options() -> ClusterOptions {
 /// What is kept whatever the time is: records that do not end by themselves.
 async fn known(cluster: &Cluster) -> Value {
     let admin = cluster.any_admin().unwrap();
-    let cdrs = admin.document("/v1/cdrs?limit=1000").await.unwrap();
+    let mut cdrs = admin.document("/v1/cdrs?limit=1000").await.unwrap();
+    // Older programs did not have these fields; their records must not get values for them.
+    for cdr in cdrs["items"].as_array_mut().unwrap() {
+        let is_newer = |key: &str| ["config_version", "route"].contains(&key);
+        cdr.as_object_mut().unwrap().retain(|key, value| !(is_newer(key) && value.is_null()));
+    }
     let users = admin.document("/v1/users").await.unwrap();
     let limits = admin.document("/v1/limits").await.unwrap();
     let keeping = admin.document("/v1/cdrs/retention").await.unwrap();

@@ -123,7 +123,10 @@ impl DraftInvite<'_> {
         {
             self.from = from;
         }
-        let is_translated = is_routed && stage != RuleStage::Inbound && !rules.callee.is_empty();
+        // A service URN stays in To, whatever number stands for it (RFC 6881).
+        let is_urn = self.to.get(..5).is_some_and(|head| head.eq_ignore_ascii_case("<urn:"));
+        let is_translated =
+            is_routed && !is_urn && stage != RuleStage::Inbound && !rules.callee.is_empty();
         let called =
             if is_translated { Routing::number(&self.target.uri) } else { number_in(&self.to) };
         if let Some(to) = rewritten(&self.to, &called, hosts.to.as_deref(), false) {

@@ -54,11 +54,9 @@ pub struct CallDetailView {
     pub epoch: Option<u64>,
     /// Every owner of the call, in order, the present one last.
     pub owners: Vec<OwnerView>,
-    /// The version of the configuration that decided it; absent or 0 if that was a node's own file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The version of the configuration that decided it; `null` or 0 if that was a node's own file.
     pub config_version: Option<u64>,
-    /// The name of its route, or its prefix; absent if it took none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The name of its route, or its prefix; `null` if it took none.
     pub route: Option<String>,
     /// The leg of the caller.
     pub caller: LegView,

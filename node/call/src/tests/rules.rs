@@ -332,6 +332,14 @@ fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
     );
 }
 
+#[test]
+fn the_service_urn_of_an_emergency_call_stays_in_to() {
+    let call = TestedCall { to: "urn:service:sos".into(), ..tested("") };
+    let found =
+        tester().test_route(START, Hop::udp(switch(), caller()), &TrunksView::default(), &call);
+    assert!(found.targets[0].1.iter().any(|field| field == "To: <urn:service:sos>"));
+}
+
 #[derive(Debug)]
 struct HeldAtFive;
 
