@@ -166,7 +166,9 @@ async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes, and needs Schemathesis: make chaos"]
 async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
-    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    // One node: neither a busy host nor the admin takes its majority away, so every 5xx is a fault.
+    let mut stage =
+        Stage::open(&ClusterOptions { nodes: 1, ..ClusterOptions::default() }, 1).await.unwrap();
     let numbers = stage.bring_up(4, 1).await.unwrap();
     stage.hang_up(&numbers[..2]).await.unwrap();
     let (config, cluster) = (stage.cluster.node(1).unwrap().config.clone(), &stage.cluster);
@@ -192,43 +194,27 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
         let scope = if tenant.is_empty() { String::new() } else { format!(" --tenant {tenant}") };
         let secret =
             root(cluster, &format!("token create fuzz-{role}{tenant} --role {role}{scope}"));
+        let (url, phases) =
+            (https(cluster, 1), set("SCHEMATHESIS_PHASES", "examples,coverage,fuzzing"));
+        let line =
+            format!("run {url}/v1/openapi.json --phases {phases} --checks {CHECKS} {OPTIONS}");
         let status = Command::new(set("SCHEMATHESIS", "schemathesis"))
             .current_dir(cluster.folder())
-            .env(
-                "SCHEMATHESIS_HOOKS",
-                concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis/hooks.py"),
-            )
-            .envs([("WHO", who), ("KNOWN", &known.to_string()), ("PYTHONDONTWRITEBYTECODE", "1")])
-            .args(["run", &format!("{}/v1/openapi.json", https(cluster, 1))])
-            .args([
-                "--tls-verify",
-                "node-1/admin-ca.pem",
-                "-H",
-                &format!("Authorization: Bearer {secret}"),
-            ])
-            .args([
-                "--checks",
-                CHECKS,
-                "--phases",
-                "examples,coverage,fuzzing",
-                "--suppress-health-check",
-                "all",
-            ])
-            .args([
-                "--max-examples",
-                &set("SCHEMATHESIS_EXAMPLES", "20"),
-                "--no-shrink",
-                "--no-color",
-            ])
+            .envs([("SCHEMATHESIS_HOOKS", HOOKS), ("PYTHONDONTWRITEBYTECODE", "1")])
+            .envs([("WHO", who), ("KNOWN", &known.to_string())])
+            .args(line.split(' '))
+            .args(["-H", &format!("Authorization: Bearer {secret}")])
+            .args(["--max-examples", &set("SCHEMATHESIS_EXAMPLES", "20")])
             .status()
             .expect("Schemathesis is installed, and on the PATH or named in SCHEMATHESIS");
         failed.extend((!status.success()).then(|| who.to_owned()));
     }
     assert!(failed.is_empty(), "{failed:?}");
-    // The admin has removed it.
-    stage.cluster.forget(3);
     root(&stage.cluster, "audit verify");
     stage.cluster.pass().unwrap();
 }
 
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance,keeps_to_its_role";
+const OPTIONS: &str =
+    "--tls-verify node-1/admin-ca.pem --suppress-health-check all --no-shrink --no-color";
+const HOOKS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/schemathesis/hooks.py");

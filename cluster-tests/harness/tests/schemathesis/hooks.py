@@ -42,9 +42,7 @@ def before_call(ctx, case, kwargs):
         dice = zlib.crc32(ascii((value, case.query)).encode())
         if subject in THERE and dice % 2:
             case.path_parameters[name] = THERE[subject][dice // 2 % len(THERE[subject])]
-        # The node that is asked, the majority and the token that asks have to outlive the run.
-        if subject == "members" and str(value).lstrip("+0") in ("1", "2"):
-            case.path_parameters[name] = 3
+        # The token that asks has to outlive the run.
         if subject == "tokens" and str(value).startswith("fuzz-"):
             case.path_parameters[name] = "ann"
 
