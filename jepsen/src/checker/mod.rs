@@ -12,6 +12,7 @@ mod converge;
 mod duration;
 mod effect;
 mod fresh;
+mod hang_up;
 mod immortal;
 mod known;
 mod ledgers;
@@ -76,7 +77,7 @@ pub struct Checker {
 }
 
 /// All checkers.
-pub const ALL: [Checker; 18] = [
+pub const ALL: [Checker; 19] = [
     effect::CHECKER,
     ledgers::CHECKER,
     known::CHECKER,
@@ -91,6 +92,7 @@ pub const ALL: [Checker; 18] = [
     log_index::CHECKER,
     converge::CHECKER,
     fresh::CHECKER,
+    hang_up::CHECKER,
     immortal::CHECKER,
     resources::CHECKER,
     restored::CHECKER,

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use holdline_cluster_tests::cluster::SipTransport;
 use jepsen::checker::Opinion;
 use jepsen::history::History;
 use jepsen::runner::{self, Plan, Request, Workload};
@@ -27,6 +28,9 @@ pub(super) struct RunArgs {
     /// Calls a second that come and go meanwhile.
     #[arg(long, default_value_t = runner::RATE)]
     rate: u64,
+    /// What callers call over. Over a connection they say each request once, and again only if it breaks.
+    #[arg(long, value_enum, default_value = "udp")]
+    transport: SipTransport,
     /// On loopback addresses, although there could be hosts.
     #[arg(long)]
     loopback: bool,
@@ -45,9 +49,9 @@ pub(super) fn carry_out(args: RunArgs) -> anyhow::Result<bool> {
              are LEFT OUT"
         ),
     }
-    let (workload, faults) = (args.workload, args.fault);
+    let RunArgs { workload, fault: faults, minutes, seed, rate, transport, .. } = args;
     let request =
-        Request { workload, faults, minutes: args.minutes, seed: args.seed, rate: args.rate };
+        Request { workload, faults, minutes, seed, rate, transport };
     let plan = Plan::make(&request, place.word())?;
     for left_out in &plan.left_out {
         println!("jepsen: LEFT OUT: {left_out}");

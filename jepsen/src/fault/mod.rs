@@ -170,7 +170,7 @@ pub const LEFT_OUT: [(&str, &str); 5] = [
         "cluster-tests/harness/tests/registrations.rs kills nodes of registered phones",
     ),
     (
-        "transports TCP and TLS",
+        "callees over TCP and TLS",
         "cluster-tests/harness/tests/kills_over_connections.rs kills in every phase over both",
     ),
     ("SIPp as a driver", "the agents do all that SIPp can; SIPp runs in cluster-tests"),

@@ -35,8 +35,9 @@ fn write(out: &mut String, histories: &[&History]) -> std::fmt::Result {
         )?;
         writeln!(out, "  `{}`", run.command)?;
         left_out.extend(run.left_out.iter().cloned());
+        let system = format!("{}, {}", run.system, run.transport.to_uppercase());
         for ((fault, phase), cell) in checker::losses(history) {
-            let all = table.entry((run.system.clone(), fault, phase)).or_default();
+            let all = table.entry((system.clone(), fault, phase)).or_default();
             all.calls += cell.calls;
             all.lost += cell.lost;
             for (why, count) in cell.why {
@@ -69,7 +70,7 @@ fn section(out: &mut String, table: &LossTable, system: &str) -> std::fmt::Resul
     let faults: BTreeSet<&str> = of.iter().map(|((_, fault, _), _)| fault.as_str()).collect();
     let (calls, lost) =
         of.iter().fold((0, 0), |(calls, lost), (_, cell)| (calls + cell.calls, lost + cell.lost));
-    writeln!(out, "\n## {system}, UDP: {lost} of {calls} calls lost\n")?;
+    writeln!(out, "\n## {system}: {lost} of {calls} calls lost\n")?;
     writeln!(out, "| fault | {} |", phases.join(" | "))?;
     writeln!(out, "|---|{}", "---|".repeat(phases.len()))?;
     let mut why: BTreeMap<&str, usize> = BTreeMap::new();

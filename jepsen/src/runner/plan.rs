@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use holdline_cluster_tests::cluster::SipTransport;
+
 use crate::fact;
 use crate::fault::{self, Choice};
 use crate::workload::{Kind, WorkloadDice};
@@ -37,6 +39,8 @@ pub struct Request {
     pub seed: u64,
     /// Calls a second that come and go meanwhile.
     pub rate: u64,
+    /// What callers call over.
+    pub transport: SipTransport,
 }
 
 /// A run to be.
@@ -147,7 +151,7 @@ impl Plan {
             commit: commit(),
             started: now(),
             world: place.into(),
-            transport: "udp".into(),
+            transport: self.request.transport.param().into(),
             nodes: crate::world::NODES,
             left_out: self.left_out.clone(),
             checkers,
@@ -165,19 +169,23 @@ impl Plan {
         };
         let faults = self.request.faults.join(",");
         let (minutes, seed) = (self.request.minutes, self.seed);
+        let transport = match self.request.transport {
+            SipTransport::Udp => String::new(),
+            other => format!(" --transport {}", other.param()),
+        };
         let rate = match self.request.rate {
             RATE => String::new(),
             rate => format!(" --rate {rate}"),
         };
         format!(
             "cargo run -p jepsen -- run --workload {workload} --fault {faults} --minutes {minutes} \
-             --seed {seed}{rate}"
+             --seed {seed}{rate}{transport}"
         )
     }
 }
 
 /// Checkers that every run is to satisfy.
-const CHECKERS: [&str; 12] = [
+const CHECKERS: [&str; 14] = [
     "effect",
     "ledgers",
     "no-481",
@@ -185,6 +193,8 @@ const CHECKERS: [&str; 12] = [
     "cdr-once",
     "cdr-cursor",
     "duration",
+    "hang-up",
+    "immortal",
     "one-owner",
     "acting",
     "converge",
@@ -217,7 +227,7 @@ mod tests {
 
     fn request(faults: &[&str], minutes: f64) -> Request {
         let faults = faults.iter().map(|&name| name.to_owned()).collect();
-        Request { workload: Workload::Calls, faults, minutes, seed: 7, rate: 6 }
+        Request { workload: Workload::Calls, faults, minutes, seed: 7, rate: 6, transport: SipTransport::Udp }
     }
 
     fn names(plan: &Plan) -> Vec<&str> {

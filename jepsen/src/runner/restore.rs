@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use holdline_cluster_tests::cluster::SipTransport;
 use holdline_cluster_tests::cluster::{Admin, Cluster};
 use holdline_cluster_tests::ua::{Kind as MessageKind, UaMethod};
 use tokio::sync::watch;
@@ -37,7 +38,7 @@ pub async fn run_restore(
 ) -> anyhow::Result<History> {
     let recorder = Recorder::default();
     recorder.fact("run", "run", &fact(restores, seed, place.word()));
-    let mut world = World::open(place, &[], seed, recorder.clone()).await?;
+    let mut world = World::open(place, &[], SipTransport::Udp, seed, recorder.clone()).await?;
     // What is lost with the disks is no fault: the calls are judged by what this run writes down of them.
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), Recorder::default()).await?);
     let addresses: Vec<_> = world.ids().map(|id| (id, world.cluster.sip(id))).collect();

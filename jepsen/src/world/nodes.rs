@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, FakeClocks, Health, Site};
+use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, FakeClocks, Health, SipTransport, Site};
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
 
@@ -83,6 +83,7 @@ impl World {
     pub async fn open(
         place: Place,
         needs: &[Needs],
+        caller_over: SipTransport,
         seed: u64,
         recorder: Recorder,
     ) -> anyhow::Result<Self> {
@@ -91,20 +92,21 @@ impl World {
                 let options = ClusterOptions {
                     interface: Some(INTERFACE.into()),
                     admin_token: Some(TOKEN.into()),
-                    ..options(needs)
+                    ..options(needs, caller_over)
                 };
                 let site = Site::made(NETWORK, CONTROL);
                 let apart = needs.contains(&Needs::Apart);
                 (if apart { site.with_nodes_apart() } else { site }, options)
             }
             Place::Loopback { .. } => {
-                let options = options(needs);
+                let options = options(needs, caller_over);
                 (Site::claim(options.nodes)?, options)
             }
         };
         let cluster = Cluster::prepare_at(site, &options)?;
+        let over = cluster.over(caller_over)?;
         let agents = Agents {
-            caller: Agent::start(cluster.site().caller(), seed.wrapping_mul(2))?,
+            caller: Agent::start_over(over, cluster.site().caller(), seed.wrapping_mul(2))?,
             callee: Agent::start(cluster.site().callee(), seed.wrapping_mul(2).wrapping_add(1))?,
         };
         let tools = needs.iter().any(|need| matches!(need, Needs::Disk | Needs::Shim));
@@ -293,10 +295,11 @@ impl World {
 }
 
 /// How the nodes are configured: with snapshots so often that a node that was away needs one.
-fn options(needs: &[Needs]) -> ClusterOptions {
+fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let short = needs.contains(&Needs::ShortCalls);
     ClusterOptions {
         raft: vec![("snapshot_every".into(), 400), ("snapshot_keep".into(), 50)],
+        caller_over,
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
         ..ClusterOptions::default()
     }

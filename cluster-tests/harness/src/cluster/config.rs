@@ -149,7 +149,7 @@ impl Joiner {
 }
 
 /// A transport of a test cluster's.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum SipTransport {
     /// UDP.
     #[default]

@@ -118,7 +118,7 @@ async fn one(much: Much, options: &ClusterOptions, plan: &Plan) -> Result<Join> 
 }
 
 /// A cluster, not started, whose nodes have so many call detail records.
-async fn with_records(options: &ClusterOptions, records: u64) -> Result<Cluster> {
+pub(crate) async fn with_records(options: &ClusterOptions, records: u64) -> Result<Cluster> {
     let mut cluster = Cluster::start(options).await?;
     let folder = cluster.folder().to_owned();
     let (backup, key) = (folder.join("backup"), folder.join("backup.key"));
@@ -154,7 +154,7 @@ async fn with_records(options: &ClusterOptions, records: u64) -> Result<Cluster>
 }
 
 /// Starts the node that joins; how many seconds it takes until calls may fail over to it.
-async fn join(cluster: &mut Cluster) -> Result<f64> {
+pub(crate) async fn join(cluster: &mut Cluster) -> Result<f64> {
     let seed = cluster.site().node(1, RPC_PORT);
     let began = Instant::now();
     cluster.join(JOINER, &Joiner::by(seed))?;
@@ -170,7 +170,7 @@ async fn join(cluster: &mut Cluster) -> Result<f64> {
 }
 
 /// Waits until each node has found out where its records are, which it does beside everything else.
-async fn wait_indexed(cluster: &Cluster, records: u64) -> Result<()> {
+pub(crate) async fn wait_indexed(cluster: &Cluster, records: u64) -> Result<()> {
     let began = Instant::now();
     loop {
         let nodes = others(cluster).await?;
@@ -180,7 +180,8 @@ async fn wait_indexed(cluster: &Cluster, records: u64) -> Result<()> {
             say(&format!("join: every node has indexed them after {took} s"));
             return Ok(());
         }
-        ensure!(began.elapsed() < LIMIT, "the records are not indexed after {LIMIT:?}");
+        let limit = LIMIT * u32::try_from(records.div_ceil(1_000_000))?;
+        ensure!(began.elapsed() < limit, "the records are not indexed after {limit:?}");
         tokio::time::sleep(LOOK).await;
     }
 }
@@ -249,7 +250,7 @@ impl Join {
 }
 
 /// The number of the node that joins.
-const JOINER: u64 = 4;
+pub(crate) const JOINER: u64 = 4;
 /// As many as `bench-store` gives to an entry that was applied, or fewer.
 const RECORDS_PER_ENTRY: u64 = 60_000;
 /// Calls per second while the calls are set up.

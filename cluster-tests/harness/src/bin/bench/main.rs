@@ -10,6 +10,7 @@ mod join;
 mod kamailio;
 mod load;
 mod machine;
+mod outage;
 mod overload;
 mod pops;
 mod probe;
@@ -85,7 +86,7 @@ struct Args {
     /// The rates that are tried with each round trip [default: 50,150,450,700,1000; quick: 50,150].
     #[arg(long, value_delimiter = ',')]
     pop_rates: Vec<u32>,
-    /// Call detail records of the cluster that a node joins [default: 1000000; quick: 20000].
+    /// Call detail records of the cluster that a node joins [default: 1000000, outage 10000000; quick: 20000].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     records: Option<u32>,
     /// Calls up in it [default: 100000; quick: 1000].
@@ -136,6 +137,8 @@ enum Part {
     Takeover,
     /// A node without anything joins a cluster that has much.
     Join,
+    /// A node of a cluster with many records is dead for an hour (--seconds). Only if it is asked for.
+    Outage,
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
@@ -238,6 +241,11 @@ async fn run(args: &Args) -> Result<bool> {
         };
         let runs = args.pick(args.runs.filter(|_| !args.only.is_empty()), 1, 1);
         report.joins = join::measure(runs, much, &options, &short, &mut broken).await;
+    }
+    if args.only.contains(&Part::Outage) {
+        let records = args.pick(args.records, 10_000_000, 20_000).into();
+        let plan = args.plan(args.seconds, 3_600, 40);
+        report.outage = outage::measure(records, &options, &plan).await?;
     }
     report.broken = broken;
     say(&report.text());

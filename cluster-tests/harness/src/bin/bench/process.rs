@@ -67,6 +67,12 @@ pub(crate) fn memory_mib(pids: &[u32]) -> f64 {
     pids.iter().filter_map(pss_kib).sum::<f64>() / KIB
 }
 
+/// Bytes that a process has read from files so far, cached or not.
+pub(crate) fn bytes_read(pid: u32) -> Option<f64> {
+    let text = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
+    number(text.lines().find(|line| line.starts_with("rchar:"))?)
+}
+
 /// The processes of a process group.
 pub(crate) fn group(leader: u32) -> Vec<u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();

@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::export::Export;
 use super::join::Join;
+use super::outage::OutagePhase;
 use super::load::{AddedByReplication, Load};
 use super::machine::BenchMachine;
 use super::overload::Overload;
@@ -45,6 +46,8 @@ pub(crate) struct Report {
     pub(crate) takeovers: Vec<Takeover>,
     /// Joins of a node without anything.
     pub(crate) joins: Vec<Join>,
+    /// A long outage of one node.
+    pub(crate) outage: Vec<OutagePhase>,
 }
 
 impl Report {
@@ -63,6 +66,7 @@ impl Report {
             overload: None,
             takeovers: Vec::new(),
             joins: Vec::new(),
+outage: Vec::new(),
         }
     }
 

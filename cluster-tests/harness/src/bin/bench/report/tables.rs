@@ -7,6 +7,7 @@ use comfy_table::{CellAlignment, Table};
 use super::super::export::Export;
 use super::super::figures::{Quantiles, Spread, Times, short};
 use super::super::join::Join;
+use super::super::outage::OutagePhase;
 use super::super::load::{AddedByReplication, Load};
 use super::super::overload::{Overload, Step};
 use super::super::ramp::Ramp;
@@ -61,6 +62,7 @@ impl Report {
             self.overloads(),
             self.kills(),
             self.joins(),
+self.outage(),
         ];
         all.into_iter().filter(|grid| !grid.rows.is_empty()).collect()
     }
@@ -366,6 +368,15 @@ impl Report {
             notes: vec![
                 "Safe: it has a vote, and calls may fail over to it. Commits: at the three other nodes.".into(),
             ],
+        }
+    }
+
+    fn outage(&self) -> Grid {
+        Grid {
+            title: "A node is dead for long".into(),
+            head: OutagePhase::HEAD.to_vec(),
+            rows: self.outage.iter().map(OutagePhase::row).collect(),
+            notes: vec!["Control: a healthy cluster without records, at the same time.".into()],
         }
     }
 

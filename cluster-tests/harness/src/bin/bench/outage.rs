@@ -1,0 +1,153 @@
+//! A long outage of one node of a cluster with many call detail records; then an empty node joins and fetches them.
+//!
+//! A machine changes within an hour. So a healthy cluster without records takes the same load at the same time, as the
+//! control.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Metrics};
+use serde::Serialize;
+use tokio::time::Instant;
+
+use super::figures::{Quantiles, round, short};
+use super::join::{self, JOINER};
+use super::run::{Plan, Stand};
+use super::system::{Ingress, Kind, System};
+use super::{process, say};
+
+/// What one stretch of the run showed.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct OutagePhase {
+    /// What was going on.
+    pub(crate) name: &'static str,
+    /// For how long.
+    pub(crate) seconds: f64,
+    /// From a command's submission to its reply.
+    pub(crate) commit: Quantiles,
+    /// The same in the control.
+    pub(crate) control: Quantiles,
+    /// What the leader read from files, cached or not, in MB a second.
+    pub(crate) leader_read_mb_s: f64,
+}
+
+/// The counters at the beginning of a phase.
+struct Reading {
+    at: Instant,
+    metrics: [Metrics; 2],
+    leader_read: f64,
+}
+
+/// Both clusters, and their leaders, which take the calls.
+struct Twins {
+    stands: [Stand; 2],
+    leaders: [u64; 2],
+}
+
+/// Measures it. `plan.seconds`: how long the node is dead before another one joins.
+pub(crate) async fn measure(
+    records: u64,
+    options: &ClusterOptions,
+    plan: &Plan,
+) -> Result<Vec<OutagePhase>> {
+    // The two share their machine: neither is to refuse calls because of the other.
+    let options = ClusterOptions { overload: false, ..options.clone() };
+    let mut twins = Twins::start(records, &options).await?;
+    let outage = Duration::from_secs(plan.seconds.into());
+    let seconds = u32::try_from((outage * 2 + FETCH_LIMIT * 2).as_secs())?;
+    let mut callers = Vec::new();
+    for stand in &mut twins.stands {
+        stand.warm_up(plan).await?;
+        callers.extend(stand.start_callers(&Plan { seconds, ..*plan })?);
+    }
+    let mut from = twins.read().await?;
+    tokio::time::sleep(outage / 20).await;
+    let mut phases = vec![twins.phase("all are up", &mut from).await?];
+
+    let leader = twins.leaders[0];
+    let dead = (2..=3).find(|id| *id != leader).context("no follower")?;
+    twins.cluster(0)?.kill(dead)?;
+    tokio::time::sleep(outage).await;
+    phases.push(twins.phase("one is dead", &mut from).await?);
+
+    join::join(twins.cluster(0)?).await?;
+    let joiner = twins.cluster(0)?.admin(JOINER);
+    while joiner.metrics().await?.sum("holdline_cdr_gaps", &[]) > 0.0 {
+        ensure!(from.at.elapsed() < FETCH_LIMIT, "records are missing after {FETCH_LIMIT:?}");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    phases.push(twins.phase("another joins", &mut from).await?);
+
+    for caller in callers {
+        let ended = caller.end().await?;
+        say(&format!("outage: {} calls went well, {} failed", ended.successful, ended.failed));
+        ensure!(ended.failed == 0, "calls failed");
+    }
+    twins.stands.into_iter().try_for_each(Stand::end_now)?;
+    Ok(phases)
+}
+
+impl Twins {
+    async fn start(records: u64, options: &ClusterOptions) -> Result<Self> {
+        let cluster = join::with_records(options, records).await?;
+        let system = System::holdline(cluster, Ingress::Leader).await?;
+        let kind = Kind::Holdline3Leader;
+        let stands = [Stand::beside(kind, system)?, Stand::open(kind, options).await?];
+        let mut twins = Self { stands, leaders: [0; 2] };
+        join::wait_indexed(twins.cluster(0)?, records).await?;
+        for which in 0..2 {
+            twins.stands[which].system.call(Ingress::Leader).await?;
+            twins.leaders[which] = twins.cluster(which)?.leader().await?;
+        }
+        Ok(twins)
+    }
+
+    fn cluster(&mut self, which: usize) -> Result<&mut Cluster> {
+        self.stands[which].system.cluster().context("not a cluster")
+    }
+
+    async fn read(&mut self) -> Result<Reading> {
+        let [leader, other] = self.leaders;
+        let metrics = [
+            self.cluster(0)?.admin(leader).metrics().await?,
+            self.cluster(1)?.admin(other).metrics().await?,
+        ];
+        let pid = self.cluster(0)?.node(leader)?.pid();
+        let leader_read = pid.and_then(process::bytes_read).context("the leader has ended")?;
+        Ok(Reading { at: Instant::now(), metrics, leader_read })
+    }
+
+    /// Ends a phase, and begins the next.
+    async fn phase(&mut self, name: &'static str, from: &mut Reading) -> Result<OutagePhase> {
+        let to = self.read().await?;
+        let commits = |which: usize| {
+            let (from, to) = (&from.metrics[which..=which], &to.metrics[which..=which]);
+            Quantiles::between("holdline_commit_seconds", from, to).context("nothing was committed")
+        };
+        let (commit, control) = (commits(0)?, commits(1)?);
+        let seconds = round((to.at - from.at).as_secs_f64());
+        let leader_read_mb_s = round((to.leader_read - from.leader_read) / seconds / 1e6);
+        let phase = OutagePhase { name, seconds, commit, control, leader_read_mb_s };
+        say(&format!("outage: {}", phase.row().join(" | ")));
+        if self.cluster(0)?.leader().await? != self.leaders[0] {
+            say("outage: another node leads by now; the figures are those of the first leader");
+        }
+        *from = to;
+        Ok(phase)
+    }
+}
+
+impl OutagePhase {
+    /// What stands above [`Self::row`].
+    pub(crate) const HEAD: [&str; 5] =
+        ["nodes", "s", "commits\np50 / p99 ms", "control\np50 / p99 ms", "leader reads\nMB/s"];
+
+    pub(crate) fn row(&self) -> Vec<String> {
+        let times = |it: Quantiles| format!("{} / {}", short(it.p50_ms), short(it.p99_ms));
+        let (seconds, read) = (short(self.seconds), short(self.leader_read_mb_s));
+        vec![self.name.to_owned(), seconds, times(self.commit), times(self.control), read]
+    }
+}
+
+/// How long the node that joins may take to have all records.
+const FETCH_LIMIT: Duration = Duration::from_secs(1_800);

@@ -1,0 +1,78 @@
+//! No call outlives its hang-up: after a first BYE, answered or not, the other side is told and the bill ends.
+//!
+//! [`super::duration`] is exact, but only where the BYE was answered. A BYE over a connection is said once, and may
+//! never be.
+
+use std::collections::HashMap;
+
+use holdline_cluster_tests::cluster::CdrView;
+use holdline_cluster_tests::ua::UaRole;
+
+use super::duration::lines;
+use super::{Checker, Finding, Opinion};
+use crate::history::{History, entries};
+
+/// As long as the BYE's transaction lasts (RFC 3261, timer F). No fault is longer.
+const LIMIT_MS: u64 = 32_000;
+
+pub(super) const CHECKER: Checker =
+    Checker { name: "hang-up", about: "no call and no bill outlives its first BYE", check };
+
+fn check(history: &History) -> Opinion {
+    let callees = entries(history, UaRole::Callee).map(|entry| (entry.number.clone(), entry));
+    let callees: HashMap<_, _> = callees.collect();
+    let cdrs = history.facts::<CdrView>("cdr").map(|it| (it.1.number().to_owned(), it));
+    let cdrs: HashMap<_, _> = cdrs.collect();
+    if cdrs.is_empty() {
+        return Opinion::idle(CHECKER.name, "no records");
+    }
+    let (mut judged, mut worst, mut findings) = (0, 0, Vec::new());
+    for caller in entries(history, UaRole::Caller) {
+        let number = &caller.number;
+        let Some(callee) = callees.get(number) else { continue };
+        let sides = [&caller, callee];
+        let hung_up = sides.iter().filter_map(|side| side.first(true, "BYE")).min();
+        let Some((answered, hung_up)) = callee.first(true, "200 INVITE").zip(hung_up) else {
+            continue;
+        };
+        judged += 1;
+        let Some((op, cdr)) = cdrs.get(number) else {
+            findings.push(Finding::new(format!("call {number} was hung up, and has no record"), &[]));
+            continue;
+        };
+        let beyond = cdr.duration_ms.saturating_sub(super::ms(hung_up.saturating_sub(answered)));
+        worst = worst.max(beyond);
+        let all_know = sides.iter().all(|side| {
+            let knew = [true, false].into_iter().filter_map(|sent| side.first(sent, "BYE")).min();
+            knew.is_some_and(|at| super::ms(at.saturating_sub(hung_up)) <= LIMIT_MS)
+        });
+        let what = if beyond > LIMIT_MS {
+            format!("call {number} is billed for {beyond} ms after its BYE")
+        } else if !all_know {
+            format!("call {number} was hung up, and the other side was not told in time")
+        } else {
+            continue;
+        };
+        findings.push(Finding::new(what, &lines(history, number, op)));
+    }
+    Opinion::of(CHECKER.name, format!("{judged} hang-ups, billed {worst} ms beyond at most"), findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Verdict;
+    use super::super::forge::Forge;
+    use super::*;
+
+    #[test]
+    fn a_bye_that_nobody_heard_is_found() {
+        let verdict = |billed: &str, ms, without: &str| {
+            let forge = Forge::default().ledgers("100", 5000, &["caller 200 BYE", without]);
+            check(&forge.cdr("5.0", billed, ms).done()).verdict
+        };
+        assert_eq!(verdict("100", 6_000, ""), Verdict::Valid);
+        assert_eq!(verdict("100", 40_000, ""), Verdict::Invalid);
+        assert_eq!(verdict("100", 6_000, "callee BYE"), Verdict::Invalid);
+        assert_eq!(verdict("101", 6_000, ""), Verdict::Invalid);
+    }
+}
