@@ -62,7 +62,11 @@ fn bounds(caller: &EntryRecord, callee: &EntryRecord) -> Option<(u64, u64)> {
     Some((super::ms(asked.saturating_sub(received)), super::ms(answered.saturating_sub(sent))))
 }
 
-pub(super) fn lines<'a>(history: &'a History, number: &str, record: &'a HistoryOp) -> Vec<&'a HistoryOp> {
+pub(super) fn lines<'a>(
+    history: &'a History,
+    number: &str,
+    record: &'a HistoryOp,
+) -> Vec<&'a HistoryOp> {
     let about = |op: &&HistoryOp| matches!(op.value.field("number"), Some(crate::history::edn::Value::Text(text)) if text == number);
     std::iter::once(record).chain(history.ops.iter().filter(about)).collect()
 }

@@ -37,7 +37,8 @@ fn check(history: &History) -> Opinion {
         };
         judged += 1;
         let Some((op, cdr)) = cdrs.get(number) else {
-            findings.push(Finding::new(format!("call {number} was hung up, and has no record"), &[]));
+            findings
+                .push(Finding::new(format!("call {number} was hung up, and has no record"), &[]));
             continue;
         };
         let beyond = cdr.duration_ms.saturating_sub(super::ms(hung_up.saturating_sub(answered)));
@@ -55,7 +56,11 @@ fn check(history: &History) -> Opinion {
         };
         findings.push(Finding::new(what, &lines(history, number, op)));
     }
-    Opinion::of(CHECKER.name, format!("{judged} hang-ups, billed {worst} ms beyond at most"), findings)
+    Opinion::of(
+        CHECKER.name,
+        format!("{judged} hang-ups, billed {worst} ms beyond at most"),
+        findings,
+    )
 }
 
 #[cfg(test)]

@@ -50,8 +50,7 @@ pub(super) fn carry_out(args: RunArgs) -> anyhow::Result<bool> {
         ),
     }
     let RunArgs { workload, fault: faults, minutes, seed, rate, transport, .. } = args;
-    let request =
-        Request { workload, faults, minutes, seed, rate, transport };
+    let request = Request { workload, faults, minutes, seed, rate, transport };
     let plan = Plan::make(&request, place.word())?;
     for left_out in &plan.left_out {
         println!("jepsen: LEFT OUT: {left_out}");

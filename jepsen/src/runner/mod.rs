@@ -64,7 +64,8 @@ pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<Hist
     let mut needs: Vec<Needs> = plan.faults.iter().flat_map(|f| f.needs).copied().collect();
     needs.dedup();
     say(&format!("starting {} nodes ({})", crate::world::NODES, place.word()));
-    let world = World::open(place, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
+    let world =
+        World::open(place, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), recorder.clone()).await?);
     let registers = Registers::new(world.admins(), recorder.clone());
     let dice = WorkloadDice::new(plan.seed);

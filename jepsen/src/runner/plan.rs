@@ -227,7 +227,14 @@ mod tests {
 
     fn request(faults: &[&str], minutes: f64) -> Request {
         let faults = faults.iter().map(|&name| name.to_owned()).collect();
-        Request { workload: Workload::Calls, faults, minutes, seed: 7, rate: 6, transport: SipTransport::Udp }
+        Request {
+            workload: Workload::Calls,
+            faults,
+            minutes,
+            seed: 7,
+            rate: 6,
+            transport: SipTransport::Udp,
+        }
     }
 
     fn names(plan: &Plan) -> Vec<&str> {

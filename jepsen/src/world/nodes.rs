@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, FakeClocks, Health, SipTransport, Site};
+use holdline_cluster_tests::cluster::{
+    Admin, Cluster, ClusterOptions, FakeClocks, Health, SipTransport, Site,
+};
 use holdline_cluster_tests::ua::Agent;
 use tokio::time::Instant;
 

@@ -63,6 +63,7 @@ pub struct Fake {
     pub dead: BTreeSet<NodeId>,
     /// There is no leader: reads of the cluster go on, changes fail.
     pub no_majority: bool,
+    pub addresses_elsewhere: usize,
     /// Blocks that are banned.
     pub banned: Mutex<BTreeSet<Cidr>>,
     /// What is said to requests that cost a token, one after the other; then there are enough.
@@ -109,7 +110,8 @@ impl Fake {
 impl ClusterApi for Fake {
     fn local(&self) -> LocalFacts {
         let leader = (!self.no_majority).then_some(NodeId(1));
-        LocalFacts { leader, lease_held: !self.no_majority, ..local_facts() }
+        let addresses_elsewhere = self.addresses_elsewhere;
+        LocalFacts { leader, lease_held: !self.no_majority, addresses_elsewhere, ..local_facts() }
     }
 
     async fn cluster(&self) -> Result<ClusterFacts, ClusterApiError> {

@@ -19,6 +19,7 @@ pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ThingArgs, Thi
 pub(super) use user::{PasswordArgs, RegistrationCommand, UserAddArgs, UserCommand};
 
 use super::credentials::{self, TokenFile};
+use super::repeat::WaitArgs;
 
 /// A clustered SIP switch: kill any node at any moment, no call is lost.
 #[derive(Debug, Parser)]
@@ -50,6 +51,10 @@ pub(super) struct ClusterTarget {
     /// Do not ask before something goes for good; without a terminal nobody is asked
     #[arg(short, long, global = true)]
     pub(super) yes: bool,
+    /// Show the result again and again, until Ctrl-C (--watch=10s)
+    #[arg(long, value_name = "EVERY", value_parser = crate::human::seconds, global = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2s")]
+    pub(super) watch: Option<u64>,
     /// How results are shown
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table, global = true)]
     pub(super) output: OutputFormat,
@@ -100,8 +105,14 @@ pub(super) enum CliCommand {
         #[command(subcommand)]
         command: SectionCommand,
     },
-    /// Show how the cluster is
-    Status,
+    /// Show how the cluster is; --wait waits until it is green
+    Status(WaitArgs),
+    /// Ask each node what is wrong with it, its host and the cluster
+    Doctor,
+    /// Print what completes these commands in a shell: source <(holdline completion bash)
+    Completion { shell: clap_complete::Shell },
+    /// Write the man pages into a folder, such as /usr/local/share/man/man1
+    Man { folder: PathBuf },
     /// List, add, promote, demote, remove and replace members
     Member {
         #[command(subcommand)]
@@ -210,11 +221,15 @@ pub(super) enum NodeCommand {
     Drain {
         /// The node's number
         id: u64,
+        #[command(flatten)]
+        wait: WaitArgs,
     },
     /// Let a drained node own slots and calls again
     Undrain {
         /// The node's number
         id: u64,
+        #[command(flatten)]
+        wait: WaitArgs,
     },
 }
 
@@ -542,4 +557,4 @@ pub(super) struct TopArgs {
 
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 command line or configuration wrong, \
                           3 no node reachable, 4 not found, 5 status is red, \
-                          6 call detail records were missed";
+                          6 call detail records were missed, 7 --wait is over";

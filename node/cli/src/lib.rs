@@ -11,8 +11,9 @@
 //! | 2 | the command line or a configuration file is wrong |
 //! | 3 | no node could be reached |
 //! | 4 | what was asked for does not exist |
-//! | 5 | `status`: red |
+//! | 5 | `status`: red; `doctor` has found something |
 //! | 6 | `cdr list`, `cdr export`: records after the one that was named are gone; standard error says which |
+//! | 7 | `--wait`: the time is over |
 
 mod args;
 mod client;
@@ -23,6 +24,7 @@ mod dev;
 mod human;
 mod node;
 pub mod output;
+mod repeat;
 mod running;
 mod simulate;
 #[cfg(test)]
@@ -30,7 +32,7 @@ mod tests;
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory as _, FromArgMatches as _};
 use rustix::fs::Mode;
 
 use args::{Args, ClusterTarget};
@@ -43,8 +45,9 @@ use output::Console;
 /// Runs the command line of this process, and says how it ended.
 #[must_use]
 pub fn main(runner: &dyn NodeRunner) -> ExitCode {
-    let args = match Args::try_parse() {
-        Ok(args) => args,
+    let line = Args::command().try_get_matches();
+    let (args, line) = match line.and_then(|line| Ok((Args::from_arg_matches(&line)?, line))) {
+        Ok(both) => both,
         Err(error) => {
             // Help and version come this way, too; a closed pipe is the reader's own doing.
             let _printed = error.print();
@@ -54,7 +57,13 @@ pub fn main(runner: &dyn NodeRunner) -> ExitCode {
     // Data, backups and logs are for the user who runs this; what is for others says so itself.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let mut output = Console::standard();
-    match run(args, runner, &mut output) {
+    let outcome = match args.target.watch {
+        None => run(args, runner, &mut output),
+        Some(seconds) => repeat::watch(&line, seconds, &mut output, |output| {
+            run(Args::from_arg_matches(&line).expect("it was read before"), runner, output)
+        }),
+    };
+    match outcome {
         Ok(code) => code,
         Err(error) => {
             output.error(&error.to_string());
@@ -180,6 +189,17 @@ pub enum CliError {
         /// Which line, from 1.
         line: usize,
     },
+    /// `--watch` would repeat a change.
+    #[error("--watch is for commands that only look: {}", repeat::LOOKING.join(", "))]
+    NotWatchable,
+    /// What `--wait` waits for has not come about.
+    #[error("after {seconds} s: {missing}; nothing is taken back, see: holdline status")]
+    Waited {
+        /// How long it was waited for.
+        seconds: u64,
+        /// How things stand.
+        missing: String,
+    },
     /// Whoever was asked did not want it.
     #[error("nothing was changed")]
     Declined,
@@ -199,7 +219,9 @@ impl CliError {
             | Self::User { .. }
             | Self::Key(_)
             | Self::Password { .. }
+            | Self::NotWatchable
             | Self::Line { .. } => USAGE,
+            Self::Waited { .. } => WAITED,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
             Self::Client(error) if error.is_not_found() => NOT_FOUND,
             Self::UnknownConfigVersion(_) => NOT_FOUND,
@@ -231,3 +253,4 @@ const UNREACHABLE: u8 = 3;
 const NOT_FOUND: u8 = 4;
 const RED: u8 = 5;
 const MISSED: u8 = 6;
+const WAITED: u8 = 7;

@@ -84,6 +84,12 @@ impl Console {
         open(self.out.flush())
     }
 
+    /// Begins a further result: a terminal is cleared, others get an empty line. False if nobody reads any more.
+    pub(crate) fn new_screen(&mut self) -> io::Result<bool> {
+        let start: &[u8] = if self.terminal { b"\x1b[H\x1b[2J" } else { b"\n" };
+        Ok(self.bytes(start)? && self.flush()?)
+    }
+
     /// Rows under a header; `right` names the columns of numbers.
     ///
     /// # Errors

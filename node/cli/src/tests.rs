@@ -2,6 +2,7 @@
 
 mod audit;
 mod docs;
+mod repeat;
 mod status;
 
 use std::io::Write;
@@ -9,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock, Mutex};
 
+use clap::Parser as _;
 use holdline_admin::fake::Fake;
 use holdline_admin::{AdminLimits, AdminOptions, AdminServer};
 use holdline_config::AdminToken;
@@ -233,7 +235,7 @@ fn nodes_are_drained() {
     let text = shown(&served, &["node", "drain", "2"]);
     assert_eq!(
         text,
-        "node 2 is being drained: 2 slots with 2 calls move; watch: holdline status\n"
+        "node 2 is being drained: 2 slots with 2 calls move; see: holdline status --watch\n"
     );
     assert!(shown(&served, &["status"]).contains("   2  fra  draining "));
     let text = shown(&served, &["node", "undrain", "2"]);
@@ -405,7 +407,7 @@ fn node_both_runs_and_drains() {
     let CliCommand::Node(node) = parse(&["--config", "n.toml"]).unwrap() else { panic!() };
     assert_eq!(node.config.as_deref(), Some(std::path::Path::new("n.toml")));
     let CliCommand::Node(node) = parse(&["drain", "2"]).unwrap() else { panic!() };
-    assert!(matches!(node.command, Some(NodeCommand::Drain { id: 2 })));
+    assert!(matches!(node.command, Some(NodeCommand::Drain { id: 2, .. })));
     assert!(parse(&[]).is_err(), "a configuration is needed");
 }
 

@@ -22,5 +22,5 @@ pub(crate) async fn cluster_health(
     let all = options.api.certificates();
     let days = |each: &NodeCertificate| (each.path.display().to_string(), days_left(each, now));
     let certificates: Vec<_> = all.iter().map(days).collect();
-    Ok(Json(ClusterHealthView::new(&facts, &certificates)))
+    Ok(Json(ClusterHealthView::new(&facts, &options.api.local(), &certificates)))
 }

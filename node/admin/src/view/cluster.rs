@@ -1,5 +1,6 @@
 //! The cluster and its nodes.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use holdline_model::NodeId;
@@ -7,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use crate::cluster_api::{ClusterFacts, MemberFacts};
+use crate::cluster_api::{ClusterFacts, LocalFacts, MemberFacts};
 use crate::health::{HealthStatus, Reason, judge};
 
 /// How the cluster is.
@@ -17,6 +18,9 @@ pub struct ClusterHealthView {
     pub status: HealthStatus,
     /// Why it is not green, the worst first.
     pub reasons: Vec<Reason>,
+    /// The checks of `/readyz` that fail at the node that answers, each with its cause.
+    #[serde(default)]
+    pub unready: BTreeMap<String, String>,
     /// The cluster's name.
     pub cluster: String,
     /// The node that answers.
@@ -88,11 +92,13 @@ pub struct NodeView {
 impl ClusterHealthView {
     /// The verdict on the facts; see [`judge`] for the certificates.
     #[must_use]
-    pub fn new(facts: &ClusterFacts, certificates: &[(String, i64)]) -> Self {
+    pub fn new(facts: &ClusterFacts, local: &LocalFacts, certificates: &[(String, i64)]) -> Self {
+        let checks = crate::readiness::checks(local).into_iter();
         let verdict = judge(facts, certificates);
         Self {
             status: verdict.status,
             reasons: verdict.reasons,
+            unready: checks.filter_map(|it| Some((it.name.to_owned(), it.fault?))).collect(),
             cluster: facts.cluster.to_string(),
             answered_by: facts.answered_by.0,
             leader: facts.leader.map(|node| node.0),

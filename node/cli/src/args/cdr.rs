@@ -126,11 +126,7 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
     if text == "forever" {
         return Ok(0);
     }
-    let unit = |unit: char, seconds: u64| {
-        let count = text.strip_suffix(unit)?.parse::<u64>().ok()?;
-        count.checked_mul(seconds).filter(|seconds| *seconds >= 60)
-    };
-    let found = unit('d', 86_400).or_else(|| unit('h', 3_600)).or_else(|| unit('m', 60));
+    let found = crate::human::seconds(text).ok().filter(|seconds| *seconds >= 60);
     found.ok_or_else(|| "write 90d, 36h, 30m (at least 1m) or forever".to_owned())
 }
 

@@ -12,6 +12,7 @@ use crate::CliError;
 use crate::args::{CdrExportArgs, ClusterTarget, ExportFormat};
 use crate::client::{AdminClient, ClientError, StreamedAnswer};
 use crate::output::Console;
+use crate::repeat::pause;
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -120,11 +121,6 @@ impl CdrDownload<'_> {
         };
         Ok((id != "id").then_some(id))
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "the command line has a thread for itself")]
-fn pause(time: Duration) {
-    std::thread::sleep(time);
 }
 
 /// Records asked for at a time.

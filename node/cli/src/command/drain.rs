@@ -8,25 +8,42 @@ use crate::CliError;
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
+use crate::repeat::WaitArgs;
 
 pub(crate) fn run(
     target: &ClusterTarget,
     id: u64,
     draining: bool,
+    wait: WaitArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
     let path = format!("/v1/nodes/{id}/drain");
     let answer = if draining { client.post(&path)? } else { client.delete(&path)? };
+    let mut node: NodeView = answer.read()?;
+    wait.until(|| {
+        let members = super::status::health(&client)?.members;
+        let Some(now) = members.into_iter().find(|node| node.id == id) else {
+            return Ok(Some(format!("node {id} is no member")));
+        };
+        node = now;
+        let owned = node.slots_owned;
+        let is_done = if draining { owned == 0 } else { owned >= node.slots_home };
+        Ok((!is_done).then(|| format!("node {id} owns {owned} slots")))
+    })?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&serde_json::json!(node).to_string())?;
         return Ok(ExitCode::SUCCESS);
     }
-    let node: NodeView = answer.read()?;
-    let line = if draining {
+    let line = if wait.is_asked() {
+        format!(
+            "node {id} {}",
+            if draining { "owns nothing: it can be stopped" } else { "has its slots again" }
+        )
+    } else if draining {
         let (slots, calls) = (node.slots_owned, node.calls);
         format!(
-            "node {id} is being drained: {slots} slots with {calls} calls move; watch: holdline status"
+            "node {id} is being drained: {slots} slots with {calls} calls move; see: holdline status --watch"
         )
     } else {
         format!("node {id} may own slots again: its {} home slots come back to it", node.slots_home)

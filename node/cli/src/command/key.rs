@@ -19,6 +19,7 @@ use crate::CliError;
 use crate::args::{ClusterTarget, KeyCommand};
 use crate::client::AdminClient;
 use crate::output::Console;
+use crate::repeat::pause;
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -91,13 +92,8 @@ fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliE
                 nodes.join(", ")
             ));
         }
-        pause();
+        pause(Duration::from_millis(500));
     }
-}
-
-#[expect(clippy::disallowed_methods, reason = "between two questions to a cluster")]
-fn pause() {
-    std::thread::sleep(Duration::from_millis(500));
 }
 
 /// Where keys go that are taken out.

@@ -11,11 +11,13 @@ mod certificate;
 mod certs;
 mod config;
 mod config_thing;
+mod doctor;
 mod drain;
 mod key;
 mod limit;
 mod limit_simulate;
 mod listener;
+mod manual;
 mod member;
 mod paged;
 mod pop;
@@ -46,8 +48,8 @@ pub(super) fn run(
     let Args { command, target } = args;
     match command {
         CliCommand::Node(node) => match node.command {
-            Some(NodeCommand::Drain { id }) => drain::run(&target, id, true, output),
-            Some(NodeCommand::Undrain { id }) => drain::run(&target, id, false, output),
+            Some(NodeCommand::Drain { id, wait }) => drain::run(&target, id, true, wait, output),
+            Some(NodeCommand::Undrain { id, wait }) => drain::run(&target, id, false, wait, output),
             None => {
                 let path = node.config.unwrap_or_default();
                 let (join, first) = (node.join.as_deref(), node.bootstrap.as_deref());
@@ -70,7 +72,10 @@ pub(super) fn run(
         CliCommand::Domain { command } => {
             config_thing::run(&target, ConfigSection::Domain, &command, output)
         }
-        CliCommand::Status => status::run(&target, output),
+        CliCommand::Status(wait) => status::run(&target, wait, output),
+        CliCommand::Doctor => doctor::run(&target, output),
+        CliCommand::Completion { shell } => manual::completion(shell, output),
+        CliCommand::Man { folder } => manual::man(&folder, output),
         CliCommand::Member { command } => member::run(&target, &command, output),
         CliCommand::Pop { command } => pop::run(&target, &command, output),
         CliCommand::Certs { command } => certs::run(&target, &command, output),

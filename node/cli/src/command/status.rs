@@ -9,14 +9,25 @@ use holdline_admin::view::{ClusterHealthView, NodeView};
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, HttpAnswer};
 use crate::output::Console;
+use crate::repeat::WaitArgs;
 use crate::{CliError, ClientError, RED, human};
 
-pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
+pub(crate) fn run(
+    target: &ClusterTarget,
+    wait: WaitArgs,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    wait.until(|| {
+        // Anew each time: a node that has just started is found, and has another token.
+        let health = health(&AdminClient::new(target)?)?;
+        let reason = health.reasons.into_iter().find(|it| it.status != HealthStatus::Green);
+        Ok(reason.map(|reason| reason.detail))
+    })?;
     let client = AdminClient::new(target)?;
     let (answers, silent) = client.ask_all("/v1/cluster/health");
     if answers.is_empty() {
         // The first that is asked says what is wrong.
-        client.get("/v1/cluster/health", &[])?;
+        health(&client)?;
         return Err(ClientError::Unreachable { tried: silent }.into());
     }
     let views =
@@ -34,6 +45,11 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
         show(health, &others, &silent, output)?;
     }
     Ok(if health.status == HealthStatus::Red { ExitCode::from(RED) } else { ExitCode::SUCCESS })
+}
+
+/// How the cluster is, by the first node that answers.
+pub(super) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientError> {
+    client.get("/v1/cluster/health", &[])?.read()
 }
 
 /// What another node sees otherwise, as reasons.

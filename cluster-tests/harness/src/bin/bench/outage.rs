@@ -72,7 +72,7 @@ pub(crate) async fn measure(
 
     join::join(twins.cluster(0)?).await?;
     let joiner = twins.cluster(0)?.admin(JOINER);
-    while joiner.metrics().await?.sum("holdline_cdr_gaps", &[]) > 0.0 {
+    while joiner.metrics().await?.sum("holdline_cdrs_fetched_total", &[]) < records as f64 {
         ensure!(from.at.elapsed() < FETCH_LIMIT, "records are missing after {FETCH_LIMIT:?}");
         tokio::time::sleep(Duration::from_secs(1)).await;
     }

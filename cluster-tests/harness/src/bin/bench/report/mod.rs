@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::export::Export;
 use super::join::Join;
-use super::outage::OutagePhase;
 use super::load::{AddedByReplication, Load};
 use super::machine::BenchMachine;
+use super::outage::OutagePhase;
 use super::overload::Overload;
 use super::pops::Pops;
 use super::ramp::Ramp;
@@ -66,7 +66,7 @@ impl Report {
             overload: None,
             takeovers: Vec::new(),
             joins: Vec::new(),
-outage: Vec::new(),
+            outage: Vec::new(),
         }
     }
 

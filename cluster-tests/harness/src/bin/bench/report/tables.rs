@@ -7,8 +7,8 @@ use comfy_table::{CellAlignment, Table};
 use super::super::export::Export;
 use super::super::figures::{Quantiles, Spread, Times, short};
 use super::super::join::Join;
-use super::super::outage::OutagePhase;
 use super::super::load::{AddedByReplication, Load};
+use super::super::outage::OutagePhase;
 use super::super::overload::{Overload, Step};
 use super::super::ramp::Ramp;
 use super::super::run::Run;
@@ -62,7 +62,7 @@ impl Report {
             self.overloads(),
             self.kills(),
             self.joins(),
-self.outage(),
+            self.outage(),
         ];
         all.into_iter().filter(|grid| !grid.rows.is_empty()).collect()
     }

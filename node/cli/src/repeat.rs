@@ -1,0 +1,86 @@
+//! Asking more than once: `--watch` shows a result again and again, `--wait` ends when a condition holds.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use clap::{ArgMatches, Args as ClapArgs};
+
+use crate::human::seconds;
+use crate::output::Console;
+use crate::{CliError, ClientError};
+
+/// How long a command waits for its effect.
+#[derive(Clone, Copy, Debug, ClapArgs)]
+pub(crate) struct WaitArgs {
+    /// End only when that is so, or with exit code 7 after this time (--wait=10m)
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
+    wait: Option<u64>,
+}
+
+impl WaitArgs {
+    pub(crate) const fn is_asked(self) -> bool {
+        self.wait.is_some()
+    }
+
+    /// Asks what is still missing until nothing is; at once without `--wait`. Nodes may be away meanwhile.
+    #[expect(clippy::disallowed_methods, reason = "the command line has no other clock")]
+    pub(crate) fn until(
+        self,
+        mut missing: impl FnMut() -> Result<Option<String>, ClientError>,
+    ) -> Result<(), CliError> {
+        let Some(seconds) = self.wait else { return Ok(()) };
+        let began = Instant::now();
+        loop {
+            let missing = match missing() {
+                Ok(None) => return Ok(()),
+                Ok(Some(missing)) => missing,
+                Err(error) if may_pass(&error) => error.to_string(),
+                Err(error) => return Err(error.into()),
+            };
+            if began.elapsed().as_secs() >= seconds {
+                return Err(CliError::Waited { seconds, missing });
+            }
+            pause(POLL);
+        }
+    }
+}
+
+/// Runs a command that only looks, until it is interrupted or nobody reads any more.
+pub(crate) fn watch(
+    line: &ArgMatches,
+    seconds: u64,
+    output: &mut Console,
+    mut run: impl FnMut(&mut Console) -> Result<ExitCode, CliError>,
+) -> Result<ExitCode, CliError> {
+    let words = std::iter::successors(line.subcommand(), |(_, line)| line.subcommand());
+    if !words.last().is_some_and(|(word, _)| LOOKING.contains(&word)) {
+        return Err(CliError::NotWatchable);
+    }
+    while output.new_screen()? {
+        match run(output) {
+            Ok(_) => {}
+            Err(CliError::Client(error)) if may_pass(&error) => output.error(&error.to_string()),
+            Err(error) => return Err(error),
+        }
+        pause(Duration::from_secs(seconds.max(1)));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the same question may get an answer later.
+const fn may_pass(error: &ClientError) -> bool {
+    matches!(error, ClientError::Unreachable { .. })
+        || matches!(error, ClientError::Refused(problem) if matches!(problem.status, 429 | 503 | 504))
+}
+
+#[expect(clippy::disallowed_methods, reason = "the command line has a thread for itself")]
+pub(crate) fn pause(time: Duration) {
+    std::thread::sleep(time);
+}
+
+/// The last words of commands that change nothing.
+pub(crate) const LOOKING: [&str; 8] =
+    ["status", "doctor", "top", "protection", "list", "show", "history", "test"];
+
+const POLL: Duration = Duration::from_millis(250);

@@ -1,0 +1,41 @@
+//! `--wait`, `--watch`, completion and man pages.
+
+use clap::CommandFactory as _;
+
+use super::*;
+
+#[test]
+fn who_waits_in_vain_hears_what_is_missing() {
+    let well = serve(Fake::populated());
+    assert!(shown(&well, &["status", "--wait"]).starts_with("cluster test is green"));
+    assert!(shown(&well, &["node", "undrain", "2", "--wait"]).contains("has its slots again"));
+    // No slot of this cluster ever moves.
+    let (code, text) = holdline(&["node", "drain", "2", "--wait=1s", "--url", &well.url]).error();
+    assert!(code == WAITED && text.contains("node 2 owns 2 slots"), "{text}");
+    let (code, text) = holdline(&["status", "--wait=1s", "--url", "http://127.0.0.1:9"]).error();
+    assert!(code == WAITED && text.contains("no node can be reached"), "{text}");
+}
+
+#[test]
+fn watching_outlasts_a_cluster_that_is_away_and_repeats_no_change() {
+    let watch = |words: &[&str]| {
+        let line = Args::command().get_matches_from([&["holdline"], words].concat());
+        let mut output = Console::plain(Box::new(Buffer::default()), Box::new(Buffer::default()));
+        let away = ClientError::Unreachable { tried: Vec::new() };
+        let mut ends = vec![CliError::Declined, away.into()];
+        crate::repeat::watch(&line, 1, &mut output, |_| Err(ends.pop().unwrap())).unwrap_err()
+    };
+    assert!(matches!(watch(&["call", "list"]), CliError::Declined));
+    assert!(matches!(watch(&["call", "hangup", "list"]), CliError::NotWatchable));
+}
+
+#[test]
+fn completion_and_man_pages_know_all_commands() {
+    for shell in ["bash", "zsh", "fish"] {
+        assert!(holdline(&["completion", shell]).out.contains("undrain"), "{shell}");
+    }
+    let folder = tempfile::tempdir().unwrap();
+    holdline(&["man", folder.path().to_str().unwrap()]).result.unwrap();
+    let page = std::fs::read_to_string(folder.path().join("holdline-node-drain.1")).unwrap();
+    assert!(page.contains("\\-\\-wait"), "{page}");
+}
