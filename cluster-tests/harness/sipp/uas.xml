@@ -43,6 +43,7 @@
   <recv request="BYE" optional="true" next="hung_up"/>
   <recv request="ACK"/>
   <recv request="BYE"/>
+  <label id="bye"/>
   <send next="over"><![CDATA[
 
       SIP/2.0 200 OK
@@ -68,5 +69,9 @@
     ]]></send>
   <recv request="ACK" timeout="4000" ontimeout="over"/>
   <label id="over"/>
-  <timewait milliseconds="4000"/>
+  <!-- The next owner may say ACK and BYE again. During a pause SIPp would take that ACK for an error. -->
+  <recv request="ACK" optional="true" next="over" timeout="4000" ontimeout="forgotten"/>
+  <recv request="BYE" next="bye" timeout="4000" ontimeout="forgotten"/>
+  <label id="forgotten"/>
+  <nop/>
 </scenario>

@@ -270,7 +270,11 @@ impl Sipp {
         };
         let text = fs::read_to_string(self.folder.join("statistics.csv")).map_err(|_| missing())?;
         let mut report = read_statistics(&text).ok_or_else(missing)?;
-        report.errors = fs::read_to_string(self.folder.join("errors.log")).unwrap_or_default();
+        let errors = fs::read_to_string(self.folder.join("errors.log")).unwrap_or_default();
+        // SIPp also tells of each time-out that the scenario provides for. Its entries begin with the date and a tab.
+        let date = errors.split_once('\t').and_then(|(before, _)| before.lines().last());
+        let entries = errors.split(date.unwrap_or("\n")).skip(1);
+        report.errors = entries.filter(|entry| !entry.contains(", jumping to label")).collect();
         for entry in fs::read_dir(&self.folder).map_err(SippError::Process)?.flatten() {
             if entry.file_name().to_string_lossy().ends_with("_rtt.csv") {
                 let text = fs::read_to_string(entry.path()).unwrap_or_default();

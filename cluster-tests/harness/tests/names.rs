@@ -53,8 +53,8 @@ fn leads_to(trunk: &Value, address: SocketAddr) -> bool {
     servers.iter().any(|server| server["addresses"][0] == address.to_string())
 }
 
-/// The first of two servers is nobody's.
-fn two_servers(server: &NameServer, site: &Site) {
+/// The first of two servers is silent while the socket lives. A closed port would be passed over at once.
+fn two_servers(server: &NameServer, site: &Site) -> std::net::UdpSocket {
     let nobody = site.address(60, 5060);
     server.srv(
         "_sip._udp.carrier.test",
@@ -62,13 +62,14 @@ fn two_servers(server: &NameServer, site: &Site) {
     );
     server.host("a.test", &[nobody.ip()]);
     server.host("b.test", &[site.callee().ip()]);
+    std::net::UdpSocket::bind(nobody).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared_the_wait() {
     let site = Site::claim(3).unwrap();
     let server = NameServer::start(site.address(53, 5353), 1).await.unwrap();
-    two_servers(&server, &site);
+    let _silent = two_servers(&server, &site);
     let (caller_at, callee_at) = (site.caller(), site.callee());
     let cluster = open(&server, site, "").await;
     wait(&cluster, "resolved", |trunk| leads_to(trunk, callee_at)).await;
