@@ -58,27 +58,30 @@ pub(crate) async fn run(
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut count = 0_u64;
-    let mut allow = protection.allow.load_full();
+    // Whom the configuration trusts is never banned: not at the start, and not in the moment after a change.
+    let mut known = None;
+    let mut follow_config = |bans: &mut Bans| {
+        let allow = protection.allow.load_full();
+        let is_new = known.as_ref() != Some(&allow);
+        if is_new {
+            bans.allow(Blocks::clone(known.insert(allow)));
+        }
+        is_new
+    };
     loop {
         let changed = tokio::select! {
             () = stop.cancelled() => return,
-            Some(news) = news.recv() => take(&protection, &mut bans, news),
+            Some(news) = news.recv() => follow_config(&mut bans) | take(&protection, &mut bans, news),
             Ok(()) = heard.changed() => {
                 let said = Arc::clone(&heard.borrow_and_update());
-                hear(&protection, &mut bans, &said)
+                follow_config(&mut bans) | hear(&protection, &mut bans, &said)
             }
             _ = ticks.tick() => {
                 if count.is_multiple_of(TOPS_EVERY) {
                     tell_tops(&protection, &broadcast);
                 }
                 count += 1;
-                let allowed = protection.allow.load_full();
-                let is_new = allow != allowed;
-                if is_new {
-                    allow = allowed;
-                    bans.allow(Blocks::clone(&allow));
-                }
-                bans.expire(protection.clock.now()) || is_new
+                follow_config(&mut bans) | bans.expire(protection.clock.now())
             }
         };
         if changed {
