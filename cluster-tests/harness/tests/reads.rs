@@ -76,3 +76,23 @@ async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_is_repeated_at_another_node_after_a_failure_does_nothing_twice() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let path = "/v1/trunks/backup/disable";
+    let first = cluster.admin(1).post_once(path, "k").await.unwrap();
+    assert_eq!(cluster.admin(2).request("DELETE", path).await.unwrap().status, first.status);
+    cluster.kill(1).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let again = loop {
+        match cluster.admin(3).post_once(path, "k").await {
+            Ok(answer) if answer.status < 500 => break answer,
+            answer => assert!(Instant::now() < deadline, "{answer:?}"),
+        }
+    };
+    assert_eq!((again.status, again.body), (first.status, first.body));
+    let trunk = cluster.admin(3).document("/v1/trunks/backup").await.unwrap();
+    assert!(trunk["disabled_since"].is_null(), "{trunk}");
+    cluster.pass().unwrap();
+}

@@ -3,7 +3,10 @@
 use holdline_admin::ClusterApi;
 use holdline_admin::cluster_api::ClusterApiError;
 use holdline_model::NodeId;
-use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, AuditRetention};
+use holdline_model::access::{
+    AccessCommand, AccessRole, ApiToken, AttemptState, AuditEvent, AuditRetention,
+    IdempotencyRecord,
+};
 
 /// Who drains a node is audited, and has a token for as long.
 pub(crate) async fn leave_traces(
@@ -28,5 +31,10 @@ pub(crate) async fn leave_traces(
         expires_at: None,
     };
     api.change_access(AccessCommand::PutToken { token, replaces: None }).await?;
+    let at = api.now();
+    for state in [AttemptState::Begun, AttemptState::Released] {
+        let record = IdempotencyRecord { attempt: at.0, fingerprint: digest, at, state };
+        api.change_access(AccessCommand::Attempt { key: digest, record }).await?;
+    }
     api.change_access(AccessCommand::RetainAudit(AuditRetention::MIN)).await
 }

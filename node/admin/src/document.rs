@@ -11,18 +11,18 @@ use utoipa::openapi::path::{Operation, Parameter, ParameterBuilder, ParameterIn,
 use utoipa::openapi::schema::{AllOfBuilder, ArrayItems, Components, ObjectBuilder, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
-    InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, Ref, RefOr, Required, Response,
-    ResponseBuilder, Server,
+    Deprecated, InfoBuilder, LicenseBuilder, OpenApi, OpenApiBuilder, Ref, RefOr, Required,
+    Response, ResponseBuilder, Server,
 };
 use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
 use super::auth::rights::{AuditRule, Right, TenantScope};
 use super::problem::kind::{
-    BadRequest, BodyTooLarge, HttpsNeeded, NotAvailable, OutcomeUnknown, RoleNeeded,
-    StateUnreadable, TokenNeeded, TooManyRequests, TookTooLong,
+    AnswerNotKept, BadRequest, BodyTooLarge, HttpsNeeded, KeyInUse, KeyReused, NotAvailable,
+    OutcomeUnknown, RoleNeeded, StateUnreadable, TokenNeeded, TooManyRequests, TookTooLong,
 };
 use super::problem::{KIND, MEDIA_TYPE};
-use super::{Problem, consistency, handler, metered};
+use super::{Problem, consistency, handler, idempotency, metered, version};
 
 /// The document, as it is served.
 pub(super) static DOCUMENT: LazyLock<String> =
@@ -33,7 +33,7 @@ fn document() -> OpenApi {
         .info(
             InfoBuilder::new()
                 .title("Holdline admin API")
-                .version("1")
+                .version(version::API)
                 .description(Some(ABOUT))
                 .license(Some(
                     LicenseBuilder::new().name("Apache-2.0").identifier(Some("Apache-2.0")).build(),
@@ -52,6 +52,10 @@ fn document() -> OpenApi {
     for (path, item) in &mut guarded.paths.paths {
         operations(item).for_each(|operation| is_guarded(path, operation));
         name_rights(path, item);
+        item.post.iter_mut().for_each(takes_a_key);
+        if version::DEPRECATED.iter().any(|old| old.path == path) {
+            operations(item).for_each(|operation| operation.deprecated = Some(Deprecated::True));
+        }
     }
     document.merge(guarded);
     let components = document.components.get_or_insert_default();
@@ -89,6 +93,22 @@ fn is_guarded(path: &str, operation: &mut Operation) {
     if !metered::is_free(path) {
         responses.extend(TooManyRequests::responses());
     }
+}
+
+/// What [`super::idempotency`] adds to a POST.
+fn takes_a_key(post: &mut Operation) {
+    let text = ObjectBuilder::new().schema_type(Type::String).min_length(Some(1));
+    let key = ParameterBuilder::new()
+        .name(idempotency::KEY)
+        .parameter_in(ParameterIn::Header)
+        .required(Required::False)
+        .description(Some(
+            "A repetition within a day, at any node, does nothing and gets the first answer",
+        ))
+        .schema(Some(text.max_length(Some(idempotency::MAX_KEY_BYTES))));
+    post.parameters.get_or_insert_default().push(key.build().into());
+    let kinds = [KeyInUse::responses(), AnswerNotKept::responses(), KeyReused::responses()];
+    post.responses.responses.extend(kinds.into_iter().flatten());
 }
 
 /// Who may ask: in words, and for programs.

@@ -17,6 +17,7 @@ pub mod fake;
 mod guard;
 mod handler;
 pub mod health;
+mod idempotency;
 mod metered;
 mod params;
 mod problem;
@@ -27,6 +28,7 @@ mod spread;
 #[cfg(test)]
 mod tests;
 pub mod token;
+mod version;
 pub mod view;
 
 pub use auth::Caller;

@@ -8,7 +8,9 @@ use axum::{Extension, Router, middleware::Next};
 use super::guard::AdminGuard;
 use super::params::shortened;
 use super::problem::kind::{MethodNotAllowed, NotFound};
-use super::{AdminOptions, Problem, auth, consistency, guard, handler, metered};
+use super::{
+    AdminOptions, Problem, auth, consistency, guard, handler, idempotency, metered, version,
+};
 
 /// The whole API as a service.
 pub fn router(options: AdminOptions) -> Router {
@@ -21,6 +23,7 @@ pub fn router(options: AdminOptions) -> Router {
     Router::from(handler::of_any_node())
         .route_layer(from_fn(consistency::ignore))
         .merge(of_the_cluster)
+        .route_layer(from_fn_with_state(options.clone(), idempotency::check))
         .route_layer(from_fn_with_state(options.clone(), metered::check))
         .route_layer(from_fn_with_state(guard, guard::check))
         .merge(Router::from(handler::probes()))
@@ -29,6 +32,7 @@ pub fn router(options: AdminOptions) -> Router {
         .layer(largest)
         .layer(Extension(exports))
         .layer(Extension(handler::snapshot::Backups::default()))
+        .layer(from_fn_with_state(version::DEPRECATED, version::tell))
         .layer(from_fn_with_state(options.clone(), auth::check))
         .layer(from_fn(count))
         .with_state(options)

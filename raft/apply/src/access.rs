@@ -7,7 +7,7 @@ use holdline_model::access::{
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
-use crate::{ApplyOutcome, LogPosition};
+use crate::{ApplyOutcome, LogPosition, idempotency};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,
@@ -21,6 +21,7 @@ pub(crate) fn apply<S: State>(
             None => Err(Rejection::Token(TokenFault::Gone)),
         },
         AccessCommand::Audit { node, events, at } => audit(state, *node, events, *at)?,
+        AccessCommand::Attempt { key, record } => Ok(idempotency::apply(state, key, record)?),
         AccessCommand::RetainAudit(retention) if retention.is_within_bounds() => {
             let log: AuditLog = state.keyed(&[])?.unwrap_or_default();
             Ok(state.put_keyed(&[], &AuditLog { retention: *retention, ..log })?)

@@ -34,6 +34,7 @@ mod end;
 mod fail;
 mod form_cluster;
 mod hold_node;
+mod idempotency;
 mod limits;
 mod location;
 mod node_up;

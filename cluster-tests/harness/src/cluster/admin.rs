@@ -152,7 +152,7 @@ impl Admin {
     /// If nobody answers within 3 s.
     pub async fn request(&self, method: &'static str, path: &str) -> Result<Answer, AdminError> {
         let (this, url) = (self.clone(), format!("{}{path}", self.base));
-        let run = move || this.blocking(method, url, ());
+        let run = move || this.blocking(method, url, None, ());
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
     }
 
@@ -162,7 +162,17 @@ impl Admin {
     /// If nobody answers within 3 s.
     pub async fn put(&self, path: &str, body: &Value) -> Result<Answer, AdminError> {
         let (this, url, body) = (self.clone(), format!("{}{path}", self.base), body.to_string());
-        let run = move || this.blocking("PUT", url, body);
+        let run = move || this.blocking("PUT", url, None, body);
+        tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
+    }
+
+    /// A POST with an idempotency key; every status is an answer.
+    ///
+    /// # Errors
+    /// If nobody answers within 3 s.
+    pub async fn post_once(&self, path: &str, key: &'static str) -> Result<Answer, AdminError> {
+        let (this, url) = (self.clone(), format!("{}{path}", self.base));
+        let run = move || this.blocking("POST", url, Some(key), ());
         tokio::task::spawn_blocking(run).await.map_err(|_| AdminError::Abandoned)?
     }
 
@@ -344,11 +354,15 @@ impl Admin {
         &self,
         method: &'static str,
         url: String,
+        key: Option<&str>,
         body: impl ureq::AsSendBody,
     ) -> Result<Answer, AdminError> {
         let mut request = ureq::http::Request::builder().method(method).uri(&url);
         if let Some(token) = self.token() {
             request = request.header("Authorization", format!("Bearer {token}"));
+        }
+        if let Some(key) = key {
+            request = request.header("Idempotency-Key", key);
         }
         let unreachable =
             |cause| AdminError::Unreachable { method, url: url.clone(), cause: Box::new(cause) };

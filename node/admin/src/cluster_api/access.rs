@@ -2,7 +2,8 @@
 
 use async_trait::async_trait;
 use holdline_model::access::{
-    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash,
+    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, IdempotencyRecord,
+    Sha256Hash,
 };
 use holdline_storage::ScanOrder;
 
@@ -16,6 +17,9 @@ pub trait AccessApi: Send + Sync + 'static {
 
     /// All tokens, in no order.
     async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError>;
+
+    /// The last attempt with this idempotency key, as far as this node knows.
+    async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError>;
 
     /// Commits a change; returns the index of that entry.
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError>;

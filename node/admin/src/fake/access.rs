@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use holdline_apply::testing::MapState;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::access::{
-    AccessCommand, AccessRole, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash,
+    AccessCommand, AccessRole, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog,
+    IdempotencyRecord, Sha256Hash,
 };
 use holdline_model::{Command, NodeId, State as _};
 use holdline_storage::ScanOrder;
@@ -62,6 +63,10 @@ impl AccessApi for Fake {
     async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError> {
         let all = self.access.0.lock().unwrap().scan_keyed(&[], usize::MAX).unwrap();
         Ok(all.into_iter().map(|(_, token)| token).collect())
+    }
+
+    async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError> {
+        Ok(self.access.0.lock().unwrap().keyed(&key).unwrap())
     }
 
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {

@@ -58,6 +58,9 @@ problem_kinds! {
     ConfigChanged: CONFLICT "config-version" "Changed meanwhile";
     Lockout: CONFLICT "lockout" "This would cut you off";
     PreconditionFailed: PRECONDITION_FAILED "precondition" "Changed meanwhile";
+    KeyInUse: CONFLICT "idempotency-in-use" "Begun already";
+    AnswerNotKept: CONFLICT "idempotency-answered" "Answered already";
+    KeyReused: UNPROCESSABLE_ENTITY "idempotency-reused" "Key of another request";
     RecordsGone: GONE "records-gone" "Call detail records are missing";
     BodyTooLarge: PAYLOAD_TOO_LARGE "too-large" "Body too large";
     FaultyLimits: UNPROCESSABLE_ENTITY "limits-fault" "Faulty limits";

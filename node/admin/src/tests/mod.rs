@@ -6,6 +6,7 @@ mod config;
 mod consistency;
 mod document;
 mod export;
+mod idempotency;
 mod limits;
 mod protection;
 mod reads;

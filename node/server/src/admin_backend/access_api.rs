@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{AccessApi, ClusterApiError};
 use holdline_model::access::{
-    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash,
+    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, IdempotencyRecord,
+    Sha256Hash,
 };
 use holdline_model::{Command, Format};
 use holdline_storage::ScanOrder;
@@ -19,6 +20,11 @@ impl AccessApi for NodeApi {
     async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError> {
         let all = self.read(|state| state.scan_keyed(&[], ApiToken::MAX_COUNT)).await?;
         Ok(all.into_iter().map(|(_, token)| token).collect())
+    }
+
+    async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError> {
+        self.wait_for_format(Format::ACCESS).await?;
+        self.read(move |state| state.keyed(&key)).await
     }
 
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {

@@ -27,6 +27,13 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "admin API",
         MetricKind::Counter,
+        "holdline_admin_idempotency_total",
+        &["outcome"],
+        "Requests whose Idempotency-Key was known (replayed, in_use, reused), or whose answer was not_kept.",
+    ),
+    metric(
+        "admin API",
+        MetricKind::Counter,
         "holdline_cdr_exported_total",
         &[],
         "Call detail records sent by exports.",

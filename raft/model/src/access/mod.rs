@@ -1,9 +1,11 @@
 //! Access to the admin API: who may (tokens and roles), and who did (the audit log). Since format 6.
 
 mod audit;
+mod idempotency;
 mod token;
 
 pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
+pub use idempotency::{AttemptState, IdempotencyRecord, IdempotencyTurn};
 pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};
@@ -36,6 +38,13 @@ pub enum AccessCommand {
     },
     /// Sets the retention of the audit log.
     RetainAudit(AuditRetention),
+    /// Claims an idempotency key if it is free, or says what became of the attempt that holds it.
+    Attempt {
+        /// The hash of the key and of whose it is.
+        key: Sha256Hash,
+        /// The attempt.
+        record: IdempotencyRecord,
+    },
 }
 
 /// Why a token was not changed.

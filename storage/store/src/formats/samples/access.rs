@@ -43,13 +43,17 @@ pub(crate) fn audit_log() -> AuditLog {
     }
 }
 
-pub(super) fn commands() -> [(&'static str, Command); 4] {
+pub(super) fn commands() -> [(&'static str, Command); 5] {
+    let (headers, body) = (vec![("a".into(), "b".into())], Some("c".into()));
+    let state = AttemptState::Answered { status: 200, headers, body };
+    let record = IdempotencyRecord { attempt: 1, fingerprint: [7; 32], at: Millis(2), state };
     let events = vec![audit_entry().event];
     [
         ("put_token", AccessCommand::PutToken { token: token(), replaces: Some([8; 32]) }),
         ("revoke_token", AccessCommand::RevokeToken([8; 32])),
         ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
         ("retain_audit", AccessCommand::RetainAudit(audit_log().retention)),
+        ("attempt", AccessCommand::Attempt { key: [8; 32], record }),
     ]
     .map(|(name, command)| (name, Command::Access(Box::new(command))))
 }

@@ -1,0 +1,152 @@
+//! `Idempotency-Key` on a POST (draft-ietf-httpapi-idempotency-key-header): a repetition, at any node, does nothing
+//! twice and gets the first answer.
+//!
+//! Invariant: a request is begun only when its claim of the key is committed. Its answer is committed before it is sent.
+
+use axum::body::{Body, to_bytes};
+use axum::extract::{Request, State};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use holdline_model::access::{AccessCommand, AttemptState, IdempotencyRecord, Sha256Hash};
+use sha2::{Digest as _, Sha256};
+use tokio_util::task::TaskTracker;
+
+use super::cluster_api::ClusterApiError;
+use super::consistency::catch_up;
+use super::problem::kind::{AnswerNotKept, BadRequest, KeyInUse, KeyReused, NotAvailable};
+use super::view::time;
+use super::{AdminOptions, Caller, Problem, guard};
+
+/// Runs a request at most once for its key.
+pub(super) async fn check(
+    State(options): State<AdminOptions>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    // A route test changes nothing, and viewers are not to push others' keys out.
+    let changes = request.method() == Method::POST && request.uri().path() != "/v1/route-tests";
+    let (true, Some(key), Some(caller)) =
+        (changes, request.headers().get(KEY), request.extensions().get::<Caller>())
+    else {
+        return Ok(next.run(request).await);
+    };
+    if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
+        let detail =
+            format!("the Idempotency-Key has {} bytes, not 1 to {MAX_KEY_BYTES}", key.len());
+        return Err(BadRequest::problem(detail, "use a UUID"));
+    }
+    let tenant = caller.tenant.as_deref().unwrap_or_default();
+    let key = hash(&format!("{} {} {tenant}", caller.name, caller.role.as_str()), key.as_bytes());
+    let (head, body) = request.into_parts();
+    let limit = options.limits.config_bytes;
+    let body = to_bytes(body, limit).await.map_err(|_| guard::too_large(limit))?;
+    let claim = IdempotencyRecord {
+        attempt: getrandom::u64()
+            .map_err(|it| NotAvailable::problem(it.to_string(), "ask again"))?,
+        fingerprint: hash(&head.uri.to_string(), &body),
+        at: options.api.now(),
+        state: AttemptState::Begun,
+    };
+    let (request, within) =
+        (Request::from_parts(head, body.into()), options.limits.request_timeout);
+    // A client whose connection breaks comes back for the answer: the work goes on without it, for a bounded time.
+    let work = tokio::time::timeout(within, once(options, key, claim, request, next));
+    match TaskTracker::new().spawn(work).await {
+        Ok(Ok(answer)) => answer,
+        Ok(Err(_)) | Err(_) => Err(ClusterApiError::Undecided.into()),
+    }
+}
+
+async fn once(
+    options: AdminOptions,
+    key: Sha256Hash,
+    claim: IdempotencyRecord,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let commit = |state| {
+        let record = IdempotencyRecord { state, ..claim.clone() };
+        options.api.change_access(AccessCommand::Attempt { key, record })
+    };
+    let holder = || async {
+        catch_up(&options).await?;
+        Ok::<_, Problem>(options.api.attempt(key).await?.filter(|it| it.holds(claim.at)))
+    };
+    if let Some(first) = holder().await? {
+        return replay(first, &claim);
+    }
+    let claimed = async {
+        commit(AttemptState::Begun).await?;
+        holder().await?.ok_or_else(|| Problem::from(ClusterApiError::Overloaded))
+    };
+    let (response, state) = match claimed.await {
+        Ok(first) if first.attempt != claim.attempt => return replay(first, &claim),
+        Ok(_) => kept(next.run(request).await).await?,
+        Err(problem) => (problem.into_response(), AttemptState::Released),
+    };
+    if commit(state).await.is_err() {
+        // The answer is true all the same. A repetition hears that the outcome is unknown.
+        count("not_kept");
+    }
+    Ok(response)
+}
+
+/// An answer, and what is kept of it.
+async fn kept(response: Response) -> Result<(Response, AttemptState), Problem> {
+    if response.status() == StatusCode::SERVICE_UNAVAILABLE {
+        return Ok((response, AttemptState::Released));
+    }
+    let (head, body) = response.into_parts();
+    let bytes = to_bytes(body, usize::MAX).await.map_err(|_| ClusterApiError::Undecided)?;
+    let is_secret = head.headers.get(header::CACHE_CONTROL).is_some_and(|it| it == "no-store");
+    let is_kept = !is_secret && bytes.len() <= IdempotencyRecord::MAX_BODY_BYTES;
+    let body = std::str::from_utf8(&bytes).ok().filter(|_| is_kept).map(str::to_owned);
+    let fields = head.headers.iter();
+    let fields = fields.filter_map(|(name, it)| Some((name.to_string(), it.to_str().ok()?.into())));
+    let state =
+        AttemptState::Answered { status: head.status.into(), headers: fields.collect(), body };
+    Ok((Response::from_parts(head, bytes.into()), state))
+}
+
+fn replay(first: IdempotencyRecord, again: &IdempotencyRecord) -> Result<Response, Problem> {
+    let at = time::format(first.at);
+    if first.fingerprint != again.fingerprint {
+        count("reused");
+        let detail = format!("this Idempotency-Key was used at {at} for another path or body");
+        return Err(KeyReused::problem(detail, "give each request a key of its own"));
+    }
+    let AttemptState::Answered { status, headers, body } = first.state else {
+        count("in_use");
+        return Err(KeyInUse::problem(
+            format!("this request was begun at {at}, and has no answer yet"),
+            "ask again in ten seconds; if it stays so, its node failed: look whether it took effect, and if not, \
+             ask with a new key",
+        ));
+    };
+    count("replayed");
+    let body = body.ok_or_else(|| {
+        AnswerNotKept::problem(
+            format!(
+                "this request was answered {status} at {at}; that answer held a secret or was long"
+            ),
+            "look at what it made; a token whose secret was lost is withdrawn, and made anew",
+        )
+    })?;
+    let response =
+        Response::builder().status(status).header(REPLAYED, HeaderValue::from_static("true"));
+    let response = headers.into_iter().fold(response, |it, (name, value)| it.header(name, value));
+    response.body(Body::from(body)).map_err(|_| ClusterApiError::Undecided.into())
+}
+
+fn hash(line: &str, rest: &[u8]) -> Sha256Hash {
+    Sha256::new_with_prefix(line).chain_update("\n").chain_update(rest).finalize().into()
+}
+
+fn count(outcome: &'static str) {
+    metrics::counter!("holdline_admin_idempotency_total", "outcome" => outcome).increment(1);
+}
+
+pub(super) const KEY: &str = "Idempotency-Key";
+pub(super) const MAX_KEY_BYTES: usize = 255;
+const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
