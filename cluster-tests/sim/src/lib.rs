@@ -21,6 +21,7 @@
 
 mod access;
 pub mod config;
+mod decks;
 pub mod disk;
 pub mod far_end;
 pub mod faults;

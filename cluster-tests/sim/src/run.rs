@@ -210,6 +210,7 @@ impl Run {
             for Planned { fault, .. } in planned.iter().filter(|it| it.to_ms == now) {
                 self.world.end(*fault)?;
             }
+            crate::decks::apply(&self.world.hosts, now);
             if let Some(order) = self.workload.due(now) {
                 self.world.order(order);
             }

@@ -9,6 +9,7 @@ mod backup;
 mod cdrs;
 mod config;
 mod consistency;
+mod deck;
 mod error;
 mod facts;
 mod key;
@@ -32,6 +33,7 @@ pub use backup::{BackupApi, BackupStream};
 pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
 pub use consistency::ConsistencyApi;
+pub use deck::{ActiveDecks, DeckApi, DeckFacts, DeckUpload, ImportedRates};
 pub use error::ClusterApiError;
 pub use facts::{
     ChangeFacts, ClusterFacts, ListenerFacts, LocalFacts, LostMessages, MemberFacts,
@@ -55,6 +57,7 @@ pub trait ClusterApi:
     + ProtectionApi
     + CdrApi
     + ConfigApi
+    + DeckApi
     + RouteApi
     + BackupApi
     + ConsistencyApi

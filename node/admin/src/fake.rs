@@ -5,6 +5,7 @@
 mod access;
 mod cdrs;
 mod config;
+mod deck;
 mod protection;
 mod routes;
 
@@ -59,6 +60,7 @@ pub struct Fake {
     pub disabled: Mutex<BTreeSet<Name>>,
     /// The oldest first.
     pub configs: Mutex<Vec<ConfigVersion>>,
+    pub rates: Mutex<deck::StagedRates>,
     /// Nodes that are down.
     pub dead: BTreeSet<NodeId>,
     /// There is no leader: reads of the cluster go on, changes fail.

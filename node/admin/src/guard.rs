@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt as _;
 use tokio::sync::Semaphore;
 
+use super::handler::deck_import::IMPORT_TIMEOUT;
 use super::problem::kind::{BodyTooLarge, NotAvailable, TookTooLong};
 use super::{AdminLimits, Problem};
 
@@ -38,6 +39,10 @@ pub(super) async fn check(
         true => guard.limits.config_bytes,
         false => guard.limits.body_bytes,
     };
+    let (limit, timeout) = match request.method() == "PUT" && path.starts_with("/v1/decks/") {
+        true => (holdline_deck::MAX_FILE_BYTES, IMPORT_TIMEOUT),
+        false => (limit, guard.limits.request_timeout),
+    };
     if announced_too_large(&request, limit) {
         let swallowed = swallow(request.into_body());
         // Whether it was read to the end makes no difference to the answer.
@@ -49,10 +54,10 @@ pub(super) async fn check(
         let detail = format!("{} requests are being answered", guard.limits.requests);
         return NotAvailable::problem(detail, "ask again in a second").into_response();
     };
-    let answer = tokio::time::timeout(guard.limits.request_timeout, next.run(request)).await;
+    let answer = tokio::time::timeout(timeout, next.run(request)).await;
     answer.unwrap_or_else(|_| {
         TookTooLong::problem(
-            format!("no answer within {} s", guard.limits.request_timeout.as_secs()),
+            format!("no answer within {} s", timeout.as_secs()),
             "if it was a change: look whether it took effect, then ask again; GET /v1/members says what became \
              of one of the members",
         )

@@ -114,6 +114,10 @@ impl From<ClusterApiError> for Problem {
             | ClusterApiError::ConfigChanged { .. }
             | ClusterApiError::Refused(Rejection::ConfigVersion { .. })
             | ClusterApiError::OldFormat { .. } => Self::of_config(&error, detail),
+            ClusterApiError::Refused(Rejection::UnknownRates(_)) => FaultyConfig::problem(
+                detail,
+                "leave `rates` out of that deck, and apply its file again",
+            ),
             ClusterApiError::Refused(_) => {
                 ChangeRefused::problem(detail, "remove what is not needed, or correct the request")
             }

@@ -28,6 +28,7 @@ pub fn router(options: AdminOptions) -> Router {
         .fallback(no_such_path)
         .layer(largest)
         .layer(Extension(exports))
+        .layer(Extension(handler::deck_import::DeckImports::default()))
         .layer(Extension(handler::snapshot::Backups::default()))
         .layer(from_fn_with_state(options.clone(), auth::check))
         .layer(from_fn(count))

@@ -3,6 +3,7 @@
 pub(super) mod access;
 mod cdr;
 mod config;
+mod deck;
 mod route;
 mod user;
 
@@ -16,6 +17,7 @@ pub(super) use cdr::{
     SnapshotCommand,
 };
 pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ThingArgs, ThingCommand};
+pub(super) use deck::{DeckFileArgs, LookupArgs, RateDeckCommand};
 pub(super) use user::{PasswordArgs, RegistrationCommand, UserAddArgs, UserCommand};
 
 use super::credentials::{self, TokenFile};
@@ -84,6 +86,11 @@ pub(super) enum CliCommand {
     Group {
         #[command(subcommand)]
         command: SectionCommand,
+    },
+    /// Read carriers' rate decks, put them in force, and look up prices
+    Deck {
+        #[command(subcommand)]
+        command: RateDeckCommand,
     },
     /// Add, change and remove tenants of the cluster's configuration
     Tenant {

@@ -195,6 +195,17 @@ impl AdminClient {
         self.send(&Method::PUT, path, Some(body))
     }
 
+    /// Puts a CSV file, which may take minutes.
+    pub(super) fn upload(&self, path: &str, file: &[u8]) -> Result<HttpAnswer, ClientError> {
+        self.first_answer(|url| {
+            // A node that refuses says so before the file is sent.
+            let request = self.head(&Method::PUT, url, path).header("expect", "100-continue");
+            let request = request.header("content-type", "text/csv").body(file)?;
+            let request = self.agent.configure_request(request).timeout_global(Some(UPLOAD));
+            read(url, self.agent.run(request.build())?)
+        })
+    }
+
     pub(super) fn patch(&self, path: &str, body: &str) -> Result<HttpAnswer, ClientError> {
         self.send(&Method::PATCH, path, Some(body))
     }
@@ -222,9 +233,16 @@ impl AdminClient {
         path: &str,
         body: Option<&str>,
     ) -> Result<HttpAnswer, ClientError> {
+        self.first_answer(|url| self.ask(method, url, path, body))
+    }
+
+    fn first_answer(
+        &self,
+        ask: impl Fn(&str) -> Result<HttpAnswer, ureq::Error>,
+    ) -> Result<HttpAnswer, ClientError> {
         let (mut tried, mut unavailable) = (Vec::new(), None);
         for url in &self.urls {
-            match self.ask(method, url, path, body) {
+            match ask(url) {
                 // The next one may be able to.
                 Ok(answer) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
                     unavailable.get_or_insert(answer);
@@ -380,6 +398,9 @@ const WHOLE: Duration = Duration::from_secs(15);
 
 /// For a stream from its first byte to its last.
 const STREAM: Duration = Duration::from_secs(120);
+
+/// For a rate deck until it is in force.
+const UPLOAD: Duration = Duration::from_secs(30 * 60);
 
 /// For a backup from its first byte to its last.
 const DOWNLOAD: Duration = Duration::from_secs(24 * 3_600);

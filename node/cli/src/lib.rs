@@ -94,6 +94,14 @@ pub enum CliError {
         /// What is wrong.
         error: String,
     },
+    /// A carrier's file is no rate deck.
+    #[error("{}: {error}", .path.display())]
+    Deck {
+        /// The file.
+        path: std::path::PathBuf,
+        /// What is wrong.
+        error: holdline_deck::ImportError,
+    },
     /// A simulation has nothing to go by.
     #[error("{what}: {error} (docs/limits.md shows patterns and files)")]
     Simulation {
@@ -193,6 +201,7 @@ impl CliError {
         match self {
             Self::Config(_)
             | Self::Limits { .. }
+            | Self::Deck { .. }
             | Self::Simulation { .. }
             | Self::Credentials(_)
             | Self::Client(ClientError::Credentials(_))

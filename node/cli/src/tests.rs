@@ -1,6 +1,7 @@
 //! Whole commands against a served cluster of maps: what is printed, and the exit code.
 
 mod audit;
+mod deck;
 mod docs;
 mod status;
 

@@ -36,6 +36,8 @@ pub enum ConfigSection {
     Tenant,
     /// `[[domain]]`
     Domain,
+    /// `[[deck]]`
+    Deck,
 }
 
 /// What becomes of a thing. The keys are those of its section; with dots those of tables within it.
@@ -96,6 +98,7 @@ impl ConfigSection {
             Self::Route => ("route", &[]),
             Self::Barring => ("barring", &[]),
             Self::Tenant => ("tenant", &["tenant", "tenants", "transit", "match.tenant"]),
+            Self::Deck => ("deck", &[]),
             Self::Domain => ("domain", &[]),
         }
     }

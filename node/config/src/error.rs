@@ -398,6 +398,9 @@ pub enum ConfigFault {
     /// A rule or a condition is refused.
     #[error(transparent)]
     Rule(#[from] RuleError),
+    /// A rate deck is faulty.
+    #[error(transparent)]
+    Deck(crate::DeckFault),
     /// Times of calls contradict each other.
     #[error(transparent)]
     CallOptions(#[from] InvalidOptions),
@@ -514,6 +517,7 @@ impl ConfigFault {
             }
             Self::NotASource(_) => "write 192.0.2.7 or 192.0.2.0/24".to_owned(),
             Self::Rule(error) => error.next_step(),
+Self::Deck(fault) => fault.next_step(),
             Self::Routing(_) => "correct one of the two".to_owned(),
             Self::CallOptions(_) | Self::SipTimers(_) | Self::RaftTuning(_) => {
                 "change one of them, or leave both out for the defaults".to_owned()

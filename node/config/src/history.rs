@@ -204,6 +204,7 @@ impl ConfigHistory {
             NewConfig::Text(text) if text.trim().is_empty() => Err(PlanError::Empty),
             NewConfig::Text(text) => {
                 let text = secret::restore_secrets(text, before, path)?;
+                let text = super::deck::keep_rates(text, before)?;
                 let (text, kept) = match self.quotas.complete(&text) {
                     // Whoever reads it tells all its faults.
                     Err(EditError::Malformed(_)) => return Ok(text),

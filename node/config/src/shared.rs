@@ -18,6 +18,7 @@ use toml::Spanned;
 
 use super::barring::RawBarring;
 use super::calls::RawCalls;
+use super::deck::{self, DeckConfig, RawDeck};
 use super::error::{ConfigError, ConfigFault, nearest};
 use super::limits::{Quotas, RawEmergency, RawRetention};
 use super::locate::ConfigChecker;
@@ -55,6 +56,8 @@ pub struct SharedConfig {
     pub protection: ProtectionConfig,
     /// Limits and retention.
     pub quotas: Quotas,
+    /// What carriers charge.
+    pub decks: Vec<DeckConfig>,
 }
 
 /// As it is written.
@@ -87,6 +90,8 @@ pub(super) struct RawShared {
     pub(super) emergency: RawEmergency,
     #[serde(default)]
     pub(super) retention: RawRetention,
+    #[serde(default)]
+    pub(super) deck: Vec<Spanned<RawDeck>>,
 }
 
 impl SharedConfig {
@@ -219,6 +224,7 @@ impl RawShared {
         // Behind one address there are many phones.
         protection.allow.extend(&registrar.edge_proxies);
         let quotas = Quotas::build(check, self.limits, self.emergency, self.retention);
+        let decks = deck::build_all(check, self.deck, &trunks, &groups);
         SharedConfig {
             trunks,
             groups,
@@ -231,6 +237,7 @@ impl RawShared {
             registrar,
             protection,
             quotas,
+            decks,
         }
     }
 }

@@ -77,7 +77,7 @@ impl<'a> RatesDecoder<'a> {
             destinations: self.text()?.to_owned(),
             tariffs: self.list(Self::tariff)?,
             rows: self.list(Self::row)?,
-            index: Vec::new(),
+            ..RateTable::default()
         };
         let is_whole = self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
         (is_whole && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)

@@ -22,6 +22,7 @@ pub struct RateTable {
     pub(crate) destinations: String,
     /// The prefix of every [`STRIDE`]th row: small enough to stay in the processor's cache.
     pub(crate) index: Vec<DialPrefix>,
+    pub(crate) prefixes: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,8 +100,8 @@ impl RateTable {
 
     /// How many prefixes it has.
     #[must_use]
-    pub fn prefixes(&self) -> usize {
-        self.by_prefix().count()
+    pub const fn prefixes(&self) -> usize {
+        self.prefixes
     }
 
     /// The memory that it takes.
@@ -161,6 +162,7 @@ impl RateTable {
             (row.parent, row.line) = (open.last().map_or(u32::MAX, |(_, place)| *place), 0);
             open.push((row.prefix, place));
         }
+        self.prefixes = self.by_prefix().count();
         self.index = self.rows.iter().step_by(STRIDE).map(|row| row.prefix).collect();
         self
     }

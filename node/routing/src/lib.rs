@@ -28,8 +28,8 @@ pub use ours::{OurContact, OurVia};
 pub use routing::{
     AliveCheck, Cidr, Destination, GroupMember, HashOver, InboundCall, InvalidCidr, PeerSecret,
     Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector, Trunk,
-    TrunkAddress, TrunkChoice, TrunkCredentials, TrunkGroup, TrunkPolicy, TrunkProof, TrunkProxy,
-    TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
+    TrunkAddress, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy, TrunkProof,
+    TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use rules::{
     Barring, CallOrigin, Conditions, Country, HeaderAction, Hosts, NumberEdit, NumberFormat,

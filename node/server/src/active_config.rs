@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use holdline_cluster::gossip::GossipBroadcast;
 use holdline_config::{Config, ConfigSeal, PlanError, SharedConfig};
+use holdline_deck::RateTable;
 use holdline_model::{ConfigVersion, Name};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
@@ -28,6 +29,7 @@ use crate::admin_backend::config_digest::{self, ConfigDigest};
 use crate::bootstrap::NodeError;
 use crate::bootstrap::tls::trunk_certificates;
 use crate::protect::Protection;
+use crate::rate_cache::{DeckTables, RateCache, by_trunk};
 use crate::switch::tls_peers::TlsPeers;
 
 /// One version, ready for use.
@@ -39,6 +41,10 @@ pub(crate) struct ActiveConfig {
     pub(crate) routing: Arc<Routing>,
     /// By which nodes compare what they are configured with.
     pub(crate) digest: ConfigDigest,
+    /// Of its rate decks.
+    pub(crate) tables: DeckTables,
+    /// Where they come from; the same for all versions.
+    pub(crate) rates: Arc<RateCache>,
 }
 
 /// Follows the versions.
@@ -62,12 +68,16 @@ impl ActiveConfig {
         config: &Config,
         state: &StateReader,
     ) -> Result<watch::Sender<Arc<Self>>, NodeError> {
-        let newest = state.config();
-        Ok(watch::Sender::new(Arc::new(Self::new(config, newest.as_deref())?)))
+        let (newest, rates) = (state.config(), RateCache::new(state.clone()));
+        Ok(watch::Sender::new(Arc::new(Self::new(config, newest.as_deref(), rates)?)))
     }
 
     /// What counts, given the newest version.
-    pub(crate) fn new(config: &Config, newest: Option<&ConfigVersion>) -> Result<Self, NodeError> {
+    pub(crate) fn new(
+        config: &Config,
+        newest: Option<&ConfigVersion>,
+        rates: Arc<RateCache>,
+    ) -> Result<Self, NodeError> {
         let version = newest.map_or(0, |newest| newest.version);
         let shared = match newest.filter(|newest| !newest.text.is_empty()) {
             Some(newest) => {
@@ -75,9 +85,11 @@ impl ActiveConfig {
             }
             None => config.shared.clone(),
         };
-        let routing = Arc::new(shared.routing()?.with_version(version));
+        let tables = rates.of_decks(&shared.decks)?;
+        let decks = by_trunk(&shared.decks, &tables);
+        let routing = Arc::new(shared.routing()?.with_decks(decks).with_version(version));
         let digest = ConfigDigest::of(&shared);
-        Ok(Self { version, shared, routing, digest })
+        Ok(Self { version, shared, routing, digest, tables, rates })
     }
 
     /// The trunks that have names.
@@ -146,12 +158,18 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = follower.changed.notified() => {}
         }
+        let rates = Arc::clone(&follower.active.borrow().rates);
         let Some(newest) = follower.state.config().filter(|newest| newest.version != seen) else {
+            let tasks = follower.tasks.clone();
+            // What fails here is told when a version names it.
+            follower.tasks.spawn(async move {
+                holdline_raft::aside(&tasks, move || rates.preload(seen)).await
+            });
             continue;
         };
         seen = newest.version;
         let config = Arc::clone(&follower.config);
-        let read = move || ActiveConfig::new(&config, Some(&newest));
+        let read = move || ActiveConfig::new(&config, Some(&newest), rates);
         match holdline_raft::offload(&follower.tasks, read).await {
             Ok(Ok(config)) => follower.put_in_force(config, &stop),
             Ok(Err(cause)) => {
@@ -177,12 +195,18 @@ impl ConfigFollower {
         self.tls_peers.replace(peers);
         info!(version = config.version, "the cluster's configuration is in force");
         self.tell(&config);
+        config.rates.release(config.version, &config.shared.decks);
         self.active.send_replace(Arc::new(config));
     }
 
     fn tell(&self, active: &ActiveConfig) {
         let version = u32::try_from(active.version).unwrap_or(u32::MAX);
         gauge!("holdline_config_version").set(f64::from(version));
+        let sum = |of: fn(&RateTable) -> usize| {
+            active.tables.values().map(|it| of(it)).sum::<usize>() as f64
+        };
+        gauge!("holdline_deck_prefixes").set(sum(RateTable::prefixes));
+        gauge!("holdline_deck_memory_bytes").set(sum(RateTable::memory_bytes));
         self.broadcast.say(config_digest::TOPIC, active.digest.text());
     }
 }

@@ -25,5 +25,6 @@ mod controller;
 pub mod node_runner;
 pub mod open_files;
 mod protect;
+mod rate_cache;
 mod switch;
 pub mod trust;

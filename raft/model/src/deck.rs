@@ -21,7 +21,7 @@ pub struct RatesId(pub [u8; 16]);
 
 /// A text is no [`RatesId`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no id of rates: holdline deck apply NAME FILE sets it")]
+#[error("{0:?} is no id of rates")]
 pub struct InvalidRatesId(pub String);
 
 /// What is known of stored rates; under their id.

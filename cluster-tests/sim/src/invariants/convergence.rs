@@ -28,6 +28,9 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if !local.lease_held || local.slots_recovering > 0 || local.addresses_missing > 0 {
             return Some(format!("{} is not ready: {local:?}", host.id));
         }
+        if let Some(missing) = crate::decks::missing(host) {
+            return Some(missing);
+        }
         let away = started.raft.state().slots().into_iter().find(|slot| slot.owner != slot.home);
         if let Some(slot) = away {
             return Some(format!("slot {} is not at home", slot.slot));

@@ -124,6 +124,11 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change),
     // It can tell of an old call.
     ("POST", "/v1/route-tests", OPERATOR, AllTenants, Read),
+    // What carriers charge.
+    ("GET", "/v1/decks", ANY, AllTenants, Never),
+    ("GET", "/v1/decks/{name}", ANY, AllTenants, Never),
+    ("PUT DELETE", "/v1/decks/{name}", OPERATOR, AllTenants, Change),
+    ("GET", "/v1/rates", RECORDS, AllTenants, Never),
     // Protection: buckets, caps and bans name numbers and addresses.
     ("GET", "/v1/protection", VIEWER, AllTenants, Never),
     ("GET", "/v1/top/{dimension}", OPERATOR, AllTenants, Read),

@@ -23,6 +23,7 @@ impl Fake {
 /// One of each thing that nothing leads to.
 pub(super) const TEXT: &str = "[[trunk]]\nname = \"a\"\naddress = \"192.0.2.7:5060\"\n\
     [[trunk]]\nname = \"carrier-a\"\naddress = \"192.0.2.9:5060\"\n\
+    [[deck]]\nname = \"carrier-a\"\n\
     [[trunk_group]]\nname = \"carriers\"\nmembers = [{ trunk = \"a\" }]\n\
     [[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n[[barring]]\nname = \"premium\"\nprefixes = [\"+49137\"]\n\
     [[tenant]]\nname = \"acme\"\n[[domain]]\nname = \"example.com\"\n";

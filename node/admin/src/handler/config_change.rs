@@ -37,7 +37,7 @@ pub(crate) struct ConfigQuery {
     version: Option<u64>,
     /// Say what would change, and change nothing
     #[serde(default)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Although it cuts off whoever asks
     #[serde(default)]
     force: bool,
@@ -138,10 +138,15 @@ impl ChangeRequest {
         ))
     }
 
+    /// Whether a PUT may not replace.
+    pub(super) fn only_adds(&self) -> bool {
+        self.headers.if_none_match.is_some() || self.query.replace == Some(false)
+    }
+
     /// The version that the conditions ask for. A PUT that may not replace becomes an addition.
     async fn expected(&self, to: &mut NewConfig) -> Result<Option<u64>, Problem> {
         let ConfigHeaders { if_match, if_none_match } = &self.headers;
-        if if_none_match.is_some() || self.query.replace == Some(false) {
+        if self.only_adds() {
             if if_none_match.as_ref().is_none_or(|tag| tag == "*")
                 && let NewConfig::Edited(edit) = to
                 && let ThingChange::Put(keys) = &mut edit.change

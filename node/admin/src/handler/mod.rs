@@ -17,6 +17,8 @@ mod cluster_health;
 mod config;
 mod config_change;
 mod config_things;
+pub(super) mod deck_import;
+mod decks;
 mod drain;
 mod key;
 mod limits;
@@ -42,6 +44,7 @@ pub(super) mod users;
 pub use cdr_keeping::{CdrKeepingView, CdrSinkView, PurgedView};
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 pub use config_things::ThingView;
+pub use deck_import::DeckChangedView;
 pub use key::KeyView;
 pub use listeners::ListenerView;
 pub use members::{ChangedView, MemberChangeView, MemberView, MembersView, ToleranceView};
@@ -116,6 +119,9 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .merge(config_things::barrings::router())
         .merge(config_things::tenants::router())
         .merge(config_things::domains::router())
+        .routes(routes!(decks::list))
+        .routes(routes!(decks::show, deck_import::put, decks::remove))
+        .routes(routes!(decks::rates))
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))
         .routes(routes!(caps::list))

@@ -62,6 +62,7 @@ problem_kinds! {
     BodyTooLarge: PAYLOAD_TOO_LARGE "too-large" "Body too large";
     FaultyLimits: UNPROCESSABLE_ENTITY "limits-fault" "Faulty limits";
     FaultyConfig: UNPROCESSABLE_ENTITY "config-fault" "Faulty configuration";
+    FaultyDeck: UNPROCESSABLE_ENTITY "deck-fault" "Faulty rate deck";
     TooManyRequests: TOO_MANY_REQUESTS "limited" "Too many requests";
     StateUnreadable: INTERNAL_SERVER_ERROR "unreadable" "State cannot be read";
     NotAvailable: SERVICE_UNAVAILABLE "unavailable" "Not available now";

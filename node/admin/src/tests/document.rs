@@ -48,7 +48,8 @@ pub(super) fn example(
     }
     query.extend(and.map(|(name, value)| format!("{name}={value}")));
     let body = &operation["requestBody"]["content"]["application/json"]["example"];
-    let body = if body.is_null() { String::new() } else { body.to_string() };
+    let csv = operation["requestBody"]["content"]["text/csv"]["example"].as_str();
+    let body = if body.is_null() { csv.unwrap_or_default().to_owned() } else { body.to_string() };
     let request = Request::builder().method(method).uri(format!("{uri}?{}", query.join("&")));
     request.body(Body::from(body)).unwrap()
 }

@@ -8,6 +8,7 @@ mod cdr;
 mod cdr_csv;
 mod certificate;
 mod cluster;
+mod deck;
 mod limits;
 mod page;
 mod protection;
@@ -26,6 +27,7 @@ pub use cdr_csv::CSV_HEADER;
 pub use certificate::CertificateView;
 pub use certificate::days_left;
 pub use cluster::{ClusterHealthView, NodeView};
+pub use deck::{DeckFileView, DeckRateView, DeckView, RatedCall};
 pub use limits::{
     CapsView, LimitCapView, LimitClassView, LimitCountView, LimitEachView, LimitValueView,
     LimitsView,

@@ -63,6 +63,7 @@ const fn path(section: ConfigSection) -> &'static str {
         ConfigSection::Route => "/v1/routes",
         ConfigSection::Barring => "/v1/barrings",
         ConfigSection::Tenant => "/v1/tenants",
+        ConfigSection::Deck => "/v1/decks",
         ConfigSection::Domain => "/v1/domains",
     }
 }

@@ -11,6 +11,7 @@ mod certificate;
 mod certs;
 mod config;
 mod config_thing;
+mod deck;
 mod drain;
 mod key;
 mod limit;
@@ -72,6 +73,7 @@ pub(super) fn run(
         }
         CliCommand::Status => status::run(&target, output),
         CliCommand::Member { command } => member::run(&target, &command, output),
+        CliCommand::Deck { command } => deck::run(&target, &command, output),
         CliCommand::Pop { command } => pop::run(&target, &command, output),
         CliCommand::Certs { command } => certs::run(&target, &command, output),
         CliCommand::Key { command } => key::run(&target, &command, output),

@@ -69,7 +69,7 @@ impl SheetHabits {
         let country = country.and_then(|code| DialPrefix::of_number(&code)).unwrap_or_default();
         let is_dollars = currency.as_ref().is_some_and(|currency| currency.as_str() == "USD");
         let dates = survey.date_order(is_american || is_dollars, report);
-        let zone = utc_offset.unwrap_or_default();
+        let zone = utc_offset.or_else(|| announced_zone(header, report)).unwrap_or_default();
         let hyphens_join = survey.hyphens_join && country.len() == 0;
         if hyphens_join {
             report.guesses.push("a hyphen after a country code is no range".to_owned());
@@ -87,6 +87,18 @@ impl SheetHabits {
             is_npa_nxx,
         })
     }
+}
+
+/// `Effective date (GMT+1)`, in the header or above it.
+fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<ZoneOffset> {
+    let mut texts =
+        header.headings.iter().cloned().chain(header.preamble.iter().map(|row| row.text()));
+    let zone: ZoneOffset = texts.find_map(|text| {
+        let (_, rest) = text.split_once("GMT").or_else(|| text.split_once("UTC"))?;
+        rest.trim().split([' ', ')', '.', ',']).next()?.parse().ok()
+    })?;
+    report.guesses.push(format!("times are at UTC{}", String::from(zone)));
+    Some(zone)
 }
 
 /// `Effective date: 1 Nov 2026`, above a header that has no column for it.

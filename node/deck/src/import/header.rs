@@ -70,7 +70,10 @@ impl SheetHeader {
             header.by_layout(layout);
             Some((header, at))
         });
-        let (header, at) = tried.min_by_key(|(header, _)| Reverse(header.score()))?;
+        let (mut header, at) = tried.min_by_key(|(header, _)| Reverse(header.score()))?;
+        if !layout.columns.contains_key(&Column::Status) && header.lacks().is_none() {
+            header.find_statuses(rows.get(at + 1..)?);
+        }
         Some(Self { preamble: rows.get(..at)?.to_vec(), ..header })
     }
 
@@ -94,7 +97,11 @@ impl SheetHeader {
             Some((Reverse(rank), place, kind))
         });
         let mut kinds: Vec<_> = kinds.collect();
-        kinds.sort_by_key(|(rank, place, _)| (*rank, *place));
+        // A "rate plan" has no prices.
+        let is_priced = |at| rows.iter().any(|row| cells::price(row.cell(at), None).is_ok());
+        kinds.sort_by_cached_key(|&(rank, place, kind)| {
+            (kind == HeadingKind::Holds(Column::Rate) && !is_priced(place), rank, place)
+        });
         let all = |wanted| kinds.iter().filter(move |(.., kind)| *kind == wanted).map(|it| it.1);
         for (_, place, kind) in &kinds {
             let HeadingKind::Holds(column) = *kind else { continue };
@@ -138,6 +145,23 @@ impl SheetHeader {
         if !parts.is_empty() {
             self.assign(Column::Prefix, parts);
         }
+    }
+
+    /// A column that says `blocked` holds a status, whatever its heading is.
+    fn find_statuses(&mut self, rows: &[SheetRow]) {
+        let is_status = |cell: &str| {
+            cell.chars().all(char::is_alphabetic) && CellWords::of(cell).status().is_some()
+        };
+        for place in self.unused() {
+            if rows.iter().any(|row| is_status(row.cell(place))) {
+                self.columns.entry(Column::Status).or_default().push(place);
+            }
+        }
+    }
+
+    pub(super) fn unused(&self) -> Vec<usize> {
+        let is_unused = |place: &usize| !self.columns.values().flatten().any(|at| at == place);
+        (0..self.headings.len()).filter(is_unused).collect()
     }
 
     /// Without a header. Kazoo writes such files, with the price last.

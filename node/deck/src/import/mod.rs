@@ -116,8 +116,7 @@ impl ImportReport {
             true => format!("{encoding} with {delimiter}, without a header"),
             false => format!("{encoding} with {delimiter}, the header on line {}", header.line),
         });
-        let is_unused = |place: &usize| !header.columns.values().flatten().any(|at| at == place);
-        let unused: Vec<_> = names(&(0..header.headings.len()).filter(is_unused).collect());
+        let unused: Vec<_> = names(&header.unused());
         if !unused.is_empty() {
             report.guesses.push(format!("columns that are not used: {}", unused.join(", ")));
         }

@@ -165,6 +165,8 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::Rate), 2, &[CURRENCIES]),
         (is(C::Rate), 2, &["per", "min"]),
         (is(C::Currency), 2, &["currency curr cur ccy währung devise moneda valuta валюта"]),
+        (is(C::Prefix), 1, &["number* pattern range breakout* rufnummer*"]),
+        (is(C::Status), 1, &["increase* trend"]),
         (is(C::Direction), 2, &["direction"]),
         (is(C::Increment), 2, &["billing* next additional"]),
         (is(C::Minimum), 1, &["duration min"]),

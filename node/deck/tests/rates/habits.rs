@@ -18,6 +18,7 @@ fn the_same_rate_is_found_however_it_is_written() {
         "Country Code,Dial Code,Price,Min Duration,Increment\n49,4915,EUR 0.018,30,6",
         "CountryCode,CityCodes,RatePerMin,InitialIncrement,SubsequentIncrement\n49,14 15 16,1.8e-2,30,6",
         "CC,Code,Off-Peak Rate,Peak Rate,Rounding\n49,\"14\n15–17\",\"0,01\",\"0,018\",30/6",
+        "Rate Plan,Number,Price,Billing\nGold,4915,0.018,30/6",
         "Code From,Code To,Rate per second,Increment\n4910,4919,0.0003,30/6",
         "Destination,Description,Interval 1,Interval N,Price 1,Price N,Forbidden\n4915,DE,30,6,0.018,0.018,N",
         "Code,Rate,Increment,Notes\n49-15,0.018,30/6,calls without CLI are blocked\n49-50,0.1,1/1,",
@@ -83,6 +84,7 @@ fn dates_are_read_in_all_their_forms() {
     }
     let apart = "code,rate,Effective Date,Effective Time\n49,1,2026-10-13,14:30";
     assert_eq!(start(apart.to_owned()), at("2026-10-13T14:30"));
+    assert_eq!(start(apart.replace("Time", "Time (GMT+2)")), at("2026-10-13T12:30"));
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn columns_that_nobody_can_guess_are_named() {
 
 #[test]
 fn prefixes_end_are_deleted_and_are_blocked() {
-    let file = "Code,Rate,Start Date,End Date,Change,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
+    let file = "Code,Rate,Start Date,End Date,Flag,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
         42,,2026-12-19,,Deleted,\n43,BLOCKED,,,,\n44,0.4,,,,yes\n";
     let table = read(file).unwrap().table;
     let all = |time| ["41", "42", "43", "44"].map(|number| said(&table, number, time)).join(", ");

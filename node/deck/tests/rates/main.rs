@@ -160,9 +160,15 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
         let (now, start) = (at(TODAY), std::time::Instant::now());
         let (bytes, imported) = (read(file).unwrap().table.encode(), start.elapsed());
         let (table, loaded) = (RateTable::decode(&bytes).unwrap(), start.elapsed());
-        let found = numbers.iter().filter_map(|it| table.lookup(DialPrefix::of_number(it)?, now));
-        assert_eq!(found.count(), numbers.len());
-        let (each, mib) = ((start.elapsed() - loaded) / 1_000_000, table.memory_bytes() >> 20);
+        let batches = numbers.chunks(1_000).map(|batch| {
+            let began = start.elapsed();
+            let found = batch.iter().filter_map(|it| table.lookup(DialPrefix::of_number(it)?, now));
+            assert_eq!(found.count(), 1_000);
+            (start.elapsed() - began) / 1_000
+        });
+        // The median, since some batches wait for the processor.
+        let each = *batches.collect::<Vec<_>>().select_nth_unstable(500).1;
+        let mib = table.memory_bytes() >> 20;
         let (load, stored) = (loaded - imported, bytes.len() >> 20);
         println!(
             "{prices} prices: import {imported:.1?}, load {load:.0?}, lookup {each:?}, {mib} MiB, {stored} MiB stored"

@@ -48,6 +48,8 @@ impl Selector {
         ask: &TrunkRequest<'_>,
         steps: &mut Steps,
     ) {
+        let called =
+            routing.dialled(ask.uri, &ask.origin).map(|it| it.number()).unwrap_or_default();
         let tiers = found.group.tiers.iter().enumerate();
         for (rank, tier, member) in
             tiers.flat_map(|(rank, tier)| tier.iter().map(move |it| (rank, tier, it)))
@@ -55,16 +57,19 @@ impl Selector {
             let Some(trunk) = routing.trunks.get(member.trunk) else { continue };
             let health = self.view.trunks.get(&trunk.name);
             let leads_nowhere = trunk.asked().is_some_and(|asked| names.location(asked).is_none());
-            let state =
-                match (routing.exclusion(found.route, trunk, ask), health.map(|it| &it.gate)) {
-                    (Some(Exclusion::Transit), _) => "is another tenant's, and not in `transit`",
-                    (Some(Exclusion::CallerId), _) => "may not show this caller ID",
-                    (None, Some(TrunkGate::Disabled)) => "is disabled by an administrator",
-                    _ if leads_nowhere => "has a name that leads nowhere",
-                    (None, Some(TrunkGate::Shut { .. })) => "is shut, because it fails",
-                    (None, Some(TrunkGate::Trial(_))) => "is on trial",
-                    (None, Some(TrunkGate::Open) | None) => "is usable",
-                };
+            let state = match (
+                routing.exclusion(found.route, trunk, &called, ask),
+                health.map(|it| &it.gate),
+            ) {
+                (Some(Exclusion::Transit), _) => "is another tenant's, and not in `transit`",
+                (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is left out by its rate deck",
+                (Some(Exclusion::CallerId), _) => "may not show this caller ID",
+                (None, Some(TrunkGate::Disabled)) => "is disabled by an administrator",
+                _ if leads_nowhere => "has a name that leads nowhere",
+                (None, Some(TrunkGate::Shut { .. })) => "is shut, because it fails",
+                (None, Some(TrunkGate::Trial(_))) => "is on trial",
+                (None, Some(TrunkGate::Open) | None) => "is usable",
+            };
             let weights: u16 = tier.iter().map(|it| it.weight).sum();
             let figure = match found.group.policy {
                 Policy::InOrder | Policy::RoundRobin => None,
@@ -75,9 +80,9 @@ impl Selector {
                 Policy::LowestLatency => {
                     health.and_then(|it| it.latency_ms).map(|ms| format!(", {ms} ms"))
                 }
-                Policy::LeastCost => member
-                    .cost
-                    .map(|cost| format!(", cost {}.{:06}", cost / 1_000_000, cost % 1_000_000)),
+                Policy::LeastCost => {
+                    routing.cost(member, &called, &ask.origin).map(|cost| format!(", cost {cost}"))
+                }
                 Policy::BestQuality => {
                     health.and_then(|it| it.quality).map(|ner| format!(", quality {ner} %"))
                 }
@@ -85,9 +90,10 @@ impl Selector {
             let (figure, spare) =
                 (figure.unwrap_or_default(), if rank > 0 { ", in reserve" } else { "" });
             steps.say(|| format!("trunk \"{}\" {state}{figure}{spare}", trunk.name));
-            let mut number =
-                routing.dialled(ask.uri, &ask.origin).map(|it| it.number()).unwrap_or_default();
-            number = number.chars().skip(found.route.strip).collect();
+            if let Some(rate) = routing.explain_rate(trunk, &called, &ask.origin) {
+                steps.say(|| rate);
+            }
+            let mut number: String = called.chars().skip(found.route.strip).collect();
             let is_emergency = ask.is_emergency || found.route.emergency;
             for (stage, rules) in callee_rules(found.route, trunk, is_emergency) {
                 let new = rules.called(&number).into_owned();

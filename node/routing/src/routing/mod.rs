@@ -8,6 +8,7 @@
 //! Invariant: every trunk that a route or group names exists, so resolving cannot fail, only find
 //! nothing.
 
+mod cost;
 mod destination;
 mod dialled;
 mod error;
@@ -26,6 +27,7 @@ use std::net::SocketAddr;
 
 use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
 
+pub use cost::TrunkDeck;
 pub use destination::Destination;
 pub use error::RoutingError;
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
@@ -61,6 +63,8 @@ pub struct Routing {
     /// A trunk or a route has rules.
     has_rules: bool,
     version: u64,
+    /// By trunk.
+    decks: BTreeMap<Name, TrunkDeck>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! The policies: each puts trunks of the same priority in order, for one call.
 
+use holdline_deck::Price;
+
 use super::{HashOver, Policy};
 use crate::dice::{fnv, fnv_from, mix};
 
@@ -13,7 +15,7 @@ pub(super) struct TrunkCandidate<'a> {
     /// Calls it has, and was given since they were counted.
     pub(super) calls: u64,
     pub(super) latency_ms: Option<u32>,
-    pub(super) cost: Option<u64>,
+    pub(super) cost: Option<Price>,
     pub(super) quality: Option<u8>,
 }
 
@@ -49,7 +51,7 @@ impl PolicyMemory {
             }
             Policy::LowestLatency => self.by_latency(of),
             Policy::LeastCost => {
-                of.sort_by_key(|trunk| trunk.cost.unwrap_or(u64::MAX));
+                of.sort_by_key(|trunk| (trunk.cost.is_none(), trunk.cost));
                 if let Some(cheapest) = of.chunk_by_mut(|a, b| a.cost == b.cost).next() {
                     self.rotate(cheapest);
                 }
@@ -221,7 +223,8 @@ mod tests {
 
     #[test]
     fn the_cheapest_take_turns() {
-        let with = |cost, trunk| TrunkCandidate { cost: Some(cost), ..trunk };
+        let with =
+            |cost, trunk| TrunkCandidate { cost: Some(Price::from_millionths(cost)), ..trunk };
         let trunks = [
             trunk(0, "a", 1),
             with(9, trunk(1, "b", 1)),

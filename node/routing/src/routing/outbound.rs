@@ -10,6 +10,10 @@ use crate::{RuleStage, Rules};
 pub(super) enum Exclusion {
     /// It is another tenant's.
     Transit,
+    /// Its rate deck has no prefix of the called number.
+    NoRate,
+    /// Its rate deck has that blocked.
+    Blocked,
     /// It may not show the calling number.
     CallerId,
 }
@@ -20,6 +24,7 @@ impl Routing {
         &self,
         route: &Route,
         trunk: &Trunk,
+        number: &str,
         ask: &TrunkRequest<'_>,
     ) -> Option<Exclusion> {
         let may_show = || {
@@ -31,6 +36,8 @@ impl Routing {
             None
         } else if ask.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
+        } else if let Some(unrated) = self.unrated(trunk, number, &ask.origin) {
+            Some(unrated)
         } else {
             (self.has_rules && !may_show()).then_some(Exclusion::CallerId)
         }
@@ -53,12 +60,12 @@ impl Routing {
         let (trunk, none) = (self.trunk(&target.trunk)?, Route::default());
         let route = self.route(ask.uri, &ask.origin).unwrap_or(&none);
         let is_emergency = ask.is_emergency || route.emergency;
+        let number = self.dialled(ask.uri, &ask.origin).map(|dialled| dialled.number());
         if callee_rules(route, trunk, is_emergency).any(|(_, rules)| !rules.callee.is_empty()) {
-            let number = self.dialled(ask.uri, &ask.origin)?.number();
-            target.uri = with_number(&target.uri, number.get(route.strip..)?);
+            target.uri = with_number(&target.uri, number.as_ref()?.get(route.strip..)?);
             self.translate(route, &mut target, is_emergency);
         }
-        self.exclusion(route, trunk, ask).is_none().then_some(target)
+        self.exclusion(route, trunk, &number.unwrap_or_default(), ask).is_none().then_some(target)
     }
 }
 

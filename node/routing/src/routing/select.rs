@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use holdline_deck::Price;
 use holdline_model::{Cause, Millis, Name, Target, limits};
 
 use super::order::{PolicyMemory, TrunkCandidate};
@@ -154,13 +155,21 @@ impl Selector {
         ask: &TrunkRequest<'_>,
     ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
         let is_emergency = ask.is_emergency || found.route.emergency;
-        let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, ask);
+        let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, ask);
         let mut members =
             found.group.tiers.iter().flatten().filter_map(|it| routing.trunks.get(it.trunk));
         // If all are left out, the one that came furthest says why.
         match members.try_fold(Exclusion::Transit, |why, trunk| Some(why.max(exclusion(trunk)?))) {
             None => {}
             Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
+            Some(Exclusion::NoRate) => {
+                let text = "no trunk of the route has a rate for this number".into();
+                return Err(TrunkChoice::Refused(Cause { status: 404, text }));
+            }
+            Some(Exclusion::Blocked) => {
+                let text = "a rate deck has this number blocked".into();
+                return Err(TrunkChoice::Refused(Cause { status: 403, text }));
+            }
             Some(Exclusion::CallerId) => {
                 let text =
                     format!("no trunk of the route may show caller ID {}", ask.origin.caller);
@@ -169,7 +178,11 @@ impl Selector {
         }
         let key = key(found.group.policy, ask, number);
         let reaches = |trunk: &Trunk| exclusion(trunk).is_none();
-        let SortedTrunks { mut usable, down, until } = self.sort(routing, found, &key, &reaches);
+        let by_cost = found.group.policy == Policy::LeastCost;
+        let cost =
+            |member: &ResolvedMember| by_cost.then(|| routing.cost(member, number, &ask.origin))?;
+        let SortedTrunks { mut usable, down, until } =
+            self.sort(routing, found, &key, &reaches, &cost);
         if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Refuse {
             return Err(TrunkChoice::AllDown { until });
         }
@@ -201,10 +214,12 @@ impl Selector {
         found: FoundRoute<'_>,
         key: &[u8],
         reaches: &dyn Fn(&Trunk) -> bool,
+        cost: &dyn Fn(&ResolvedMember) -> Option<Price>,
     ) -> SortedTrunks<'a> {
         let mut sorted = SortedTrunks::default();
         for (tier, members) in found.group.tiers.iter().enumerate() {
-            let (mut usable, mut down) = self.candidates(routing, members, reaches, &mut sorted);
+            let (mut usable, mut down) =
+                self.candidates(routing, members, reaches, cost, &mut sorted);
             let seed = self.seed;
             let turn = self.turns.entry((found.index, tier));
             let turn = turn.or_insert_with(|| PolicyMemory::starting(seed));
@@ -228,6 +243,7 @@ impl Selector {
         routing: &'a Routing,
         members: &[ResolvedMember],
         reaches: &dyn Fn(&Trunk) -> bool,
+        cost: &dyn Fn(&ResolvedMember) -> Option<Price>,
         sorted: &mut SortedTrunks<'a>,
     ) -> (Vec<TrunkCandidate<'a>>, Vec<TrunkCandidate<'a>>) {
         let (mut usable, mut down) = (Vec::new(), Vec::new());
@@ -242,7 +258,7 @@ impl Selector {
                 weight: member.weight,
                 calls: health.map_or(0, |health| health.calls).saturating_add(given),
                 latency_ms: health.and_then(|health| health.latency_ms),
-                cost: member.cost,
+                cost: cost(member),
                 quality: health.and_then(|health| health.quality),
             };
             match health.map(|health| &health.gate) {

@@ -11,6 +11,7 @@ use holdline_admin::cluster_api::{
 };
 use holdline_cluster::forward::AskRefusal;
 use holdline_config::{ConfigHistory, NewConfig, Quotas};
+use holdline_model::deck::RatesId;
 use holdline_model::{Command, ConfirmConfig, Format, Name, NodeId, Rejection, SetConfig};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -126,13 +127,19 @@ impl NodeApi {
     ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
         let (pop, at, is_trial) = (self.pop.clone(), self.clock.now(), change.is_trial);
         let current = history.current();
+        let kept: Vec<_> =
+            history.versions.last().iter().flat_map(|it| RatesId::named_in(&it.text)).collect();
         let (mut outcome, plan) = self
             .read(move |_| change.plan(&history, &pop, at).map(|(it, plan)| (it, Box::new(plan))))
             .await?;
         if is_trial {
-            self.count_rerouted(plan.shared.routing().unwrap_or_default(), &mut outcome).await;
+            let routing = self.planned_routing(plan.shared.clone()).await?;
+            self.count_rerouted(routing, &mut outcome).await;
         }
         if outcome.version > current {
+            let named = plan.shared.decks.iter().filter_map(|deck| deck.rates);
+            let new: Vec<_> = named.filter(|id| !kept.contains(id)).collect();
+            self.pin_rates(new, outcome.version).await?;
             let Some(index) = self.commit_config(plan.command).await? else { return Ok(None) };
             outcome.index = Some(index);
         }

@@ -24,6 +24,7 @@ mod cdr_api;
 mod config_api;
 pub(crate) mod config_digest;
 mod consistency_api;
+mod deck_api;
 pub(crate) mod hang_up;
 mod limits_api;
 pub(crate) mod member_changes;

@@ -139,6 +139,9 @@ pub enum NodeError {
     /// Trunks and routes contradict each other.
     #[error(transparent)]
     Routing(#[from] RoutingError),
+    /// The rates of a deck cannot be loaded.
+    #[error(transparent)]
+    Rates(#[from] crate::rate_cache::RatesError),
     /// The admin API cannot listen.
     #[error(transparent)]
     Admin(#[from] AdminServerError),

@@ -58,6 +58,7 @@ pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: Can
     let mut up = UpSince::default();
     let mut held = HeldMoves::default();
     let mut swept_at = duties.clock.monotonic();
+    let mut collected_at = swept_at;
     let mut leadership = duties.raft.leadership();
     loop {
         tokio::select! {
@@ -85,6 +86,10 @@ pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: Can
         let refusal = duties.move_slots(&mut up, &mut held).await;
         refused.follow(duties.clock.monotonic(), refusal.as_ref());
         let now = duties.clock.monotonic();
+        if now.saturating_duration_since(collected_at) >= COLLECT_EVERY {
+            collected_at = now;
+            duties.collect_rates().await;
+        }
         if now.saturating_duration_since(swept_at) >= SWEEP_EVERY {
             swept_at = now;
             duties.sweep().await;
@@ -273,6 +278,9 @@ const TURN: Duration = Duration::from_millis(20);
 
 /// How often tombstones are swept, and time passes for the limits.
 const SWEEP_EVERY: Duration = Duration::from_millis(holdline_model::limits::LIMIT_TICK_MS);
+
+/// How often old rates are looked for.
+const COLLECT_EVERY: Duration = Duration::from_secs(3);
 
 /// A follower that is behind by no more entries than this is caught up.
 pub(crate) const CAUGHT_UP: u64 = 1_000;

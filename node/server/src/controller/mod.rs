@@ -12,6 +12,7 @@
 
 pub(crate) mod cdrs;
 mod config;
+mod decks;
 pub(crate) mod formats;
 mod held_moves;
 pub(crate) mod leader;

@@ -13,6 +13,27 @@ pub(super) const METRICS: &[Metric] = &[
     metric(
         "membership",
         MetricKind::Gauge,
+        "holdline_deck_prefixes",
+        &[],
+        "Prefixes of the rate decks by which this node routes.",
+    ),
+    metric(
+        "membership",
+        MetricKind::Gauge,
+        "holdline_deck_memory_bytes",
+        &[],
+        "Memory that their rates take.",
+    ),
+    metric(
+        "membership",
+        MetricKind::Counter,
+        "holdline_deck_files_refused_total",
+        &[],
+        "Files that were refused as rate decks.",
+    ),
+    metric(
+        "membership",
+        MetricKind::Gauge,
         "holdline_format",
         &[],
         "The cluster's format as this node has applied it; docs/upgrade.md.",

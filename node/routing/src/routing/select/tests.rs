@@ -198,3 +198,37 @@ fn calls_from_a_trunk_leave_by_trunks_of_its_tenant_and_of_those_that_are_named(
     assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "an emergency");
 }
+
+#[test]
+fn rate_decks_order_the_trunks_and_leave_some_out() {
+    let decks = [
+        (
+            "a",
+            "1",
+            "code,rate,setup,date\n1,0.02,,\n49,0.02,,\n49,0.04,,2027-01-01\n33,0.01,0.5,\n4990,blocked,,\n",
+        ),
+        ("b", "2", "code,inter,intra\n1205,0.005,0.05\n493,0.015,\n33,0.1,\n112,blocked,\n"),
+        ("spare", "1", "code,rate\n33,0.001\n"),
+    ];
+    let decks = decks.map(|(name, rate, file)| {
+        let deck = holdline_deck::import(file.as_bytes(), Default::default(), None, Millis(0));
+        let (table, exchange_rate) = (deck.unwrap().table.into(), rate.parse().unwrap());
+        (name.into(), crate::TrunkDeck { name: name.into(), table, exchange_rate })
+    });
+    let routing = routing(Policy::LeastCost, WhenDown::Try).with_decks(decks.into());
+    for (uri, caller, now, want) in [
+        ("sip:+4930@h", "", 0, "a b"),
+        ("sip:004930@h", "", 1_798_761_600_000, "b a"),
+        ("sip:+4940@h", "", 0, "a"),
+        ("sip:+331@h", "", 0, "b a spare"),
+        ("sip:+12052010123@h", "+13125550100", 0, "b a"),
+        ("sip:+12052010123@h", "+12515550100", 0, "a b"),
+        ("sip:+49900@h", "", 0, "a rate deck has this number blocked"),
+        ("sip:+81@h", "", 0, "no trunk of the route has a rate for this number"),
+        ("sip:112@h", "", 0, "a b spare"),
+    ] {
+        let origin = CallOrigin { caller, now: Millis(now), ..CallOrigin::default() };
+        let ask = TrunkRequest { origin, ..ask(uri) };
+        assert_eq!(chosen(&mut selector(&[]), &routing, &ask), want, "{uri}");
+    }
+}

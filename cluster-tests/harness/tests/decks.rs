@@ -1,0 +1,234 @@
+//! Rate decks: calls go to the cheapest carrier, and the rates outlive rollbacks, restarts, snapshots and backups.
+
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT};
+use holdline_cluster_tests::sipp::{Scenario, SippPlan};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// What the command line printed, if it went well.
+fn done(command: &mut Command) -> String {
+    let Output { status, stdout, stderr } = command.output().unwrap();
+    let (said, errors) = (String::from_utf8(stdout).unwrap(), String::from_utf8_lossy(&stderr));
+    assert!(status.success(), "{command:?}: {said}{errors}");
+    said
+}
+
+fn run(cluster: &Cluster, line: &str) -> String {
+    done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.folder()))
+}
+
+fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
+    fs::write(cluster.folder().join("deck.csv"), csv).unwrap();
+    run(cluster, &format!("deck apply {deck} deck.csv"))
+}
+
+/// As long as carriers' decks are, with a default.
+fn deck_of(prefixes: usize) -> String {
+    let mut seed = 1_u64;
+    let mut dice = |below: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        (seed >> 24) % below
+    };
+    let mut codes = BTreeSet::from([String::new()]);
+    while codes.len() < prefixes {
+        let below = 10_u64.pow(4 + dice(4) as u32);
+        codes.insert(format!("{}{}", 30 + dice(20), dice(below)));
+    }
+    let mut csv = "prefix,destination,rate,minimum,increment,effective_date\n".to_owned();
+    for code in codes {
+        let steps = ["1,1", "6,6", "30,6", "60,60"][dice(4) as usize];
+        writeln!(csv, "{code},Zone {code:.3},0.{:04},{steps},2020-11-01", 10 + dice(9_000))
+            .unwrap();
+    }
+    csv
+}
+
+/// Waits until a node is ready and routes by so many prefixes.
+async fn has_prefixes(cluster: &Cluster, id: u64, prefixes: usize) {
+    let (admin, until) = (cluster.admin(id), Instant::now() + LIMIT);
+    loop {
+        let found = admin.metrics().await.map(|it| it.sum("holdline_deck_prefixes", &[]) as usize);
+        if found.as_ref().is_ok_and(|found| *found == prefixes) && admin.ready().await {
+            return;
+        }
+        assert!(Instant::now() < until, "node {id} has {found:?} prefixes");
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Makes the cluster anew from a backup. Its log has no beginning then: who joins needs a snapshot.
+async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
+    let (folder, nodes) = (cluster.folder().to_owned(), cluster.running().collect::<Vec<_>>());
+    fs::write(folder.join("key"), "07".repeat(32)).unwrap();
+    fs::set_permissions(folder.join("key"), fs::Permissions::from_mode(0o600)).unwrap();
+    run(cluster, "snapshot save backup --key-file key");
+    for id in &nodes {
+        cluster.kill(*id).unwrap();
+        fs::remove_dir_all(&cluster.node(*id).unwrap().data_dir).unwrap();
+        let restore = format!("snapshot restore backup --key-file key --config node-{id}.toml");
+        done(cluster.command().args(restore.split(' ')).current_dir(&folder));
+    }
+    cluster.start_all().await.unwrap();
+    let (joiner, seed) = (nodes.len() as u64 + 1, cluster.site().node(1, RPC_PORT));
+    cluster.join(joiner, &Joiner::by(seed)).unwrap();
+    for id in cluster.running() {
+        has_prefixes(cluster, id, prefixes).await;
+    }
+    assert!(cluster.node(joiner).unwrap().log_tail(1_000).contains("a snapshot is installed"));
+}
+
+/// Calls a number through a node; its record, if it was answered.
+async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<Value> {
+    let (scenario, from) = (Scenario::Ours("uac.xml"), cluster.site().sipp_caller());
+    let mut plan = SippPlan::caller(scenario, from, cluster.sip(through), 1, 1);
+    plan.number = number.to_owned();
+    let report = plan.start(cluster.folder(), number).unwrap().wait(LIMIT).await.unwrap();
+    let cdrs = cluster.admin(through).document("/v1/cdrs").await.unwrap();
+    (report.successful == 1).then(|| cdrs["items"].as_array().unwrap().last().unwrap().clone())
+}
+
+#[tokio::test]
+async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
+    // No leader dies here: a busy machine is not to depose one.
+    let raft = [
+        ("election_min_ms", 500),
+        ("election_max_ms", 1_000),
+        ("quorum_loss_probe_ms", 2_500),
+        ("lease_ms", 1_500),
+        ("lease_margin_ms", 250),
+        ("deaf_after_ms", 10_000),
+    ];
+    let raft = raft.map(|(key, ms)| (key.to_owned(), ms)).into();
+    let mut cluster = Cluster::start(&ClusterOptions { raft, ..Default::default() }).await.unwrap();
+    let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
+        let address = cluster.site().address(host, 5060);
+        run(&cluster, &format!("trunk add {name} address={address}"));
+        SippPlan::callee(Scenario::Ours("uas.xml"), address).start(cluster.folder(), name).unwrap()
+    });
+    run(&cluster, "group add lcr members=a,b policy=least_cost");
+    run(&cluster, "route add 77 group=lcr");
+    apply(&cluster, "a", "Code;EUR\n771;0,02\n772;0,01\n7729;blocked\n");
+    apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
+    let first = call(&cluster, 1, "7711").await.unwrap();
+    assert_eq!((&first["trunk_out"], &first["config_version"]), (&"b".into(), &6.into()));
+    assert_eq!(call(&cluster, 2, "7721").await.unwrap()["trunk_out"], "a");
+    assert_eq!(call(&cluster, 3, "7729").await, None, "blocked at one, unknown to the other");
+    let tested = run(&cluster, "route test --to 7711 --trunk caller");
+    assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR a minute"), "{tested}");
+
+    // Several chunks, and dearer.
+    fs::write(cluster.folder().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
+    let planned = run(&cluster, "deck plan b new.csv");
+    assert!(planned.contains("1 dearer") && planned.contains("b → a: 1"), "{planned}");
+    run(&cluster, "deck apply b new.csv");
+    assert_eq!(call(&cluster, 3, "7712").await.unwrap()["trunk_out"], "a");
+    run(&cluster, "config rollback");
+    assert_eq!(call(&cluster, 2, "7713").await.unwrap()["trunk_out"], "b");
+    run(&cluster, "config rollback");
+
+    // The first deck of a is its fourth last now: it is collected, and no version can name it.
+    for cents in 3..6 {
+        apply(&cluster, "a", &format!("Code;EUR\n771;0,0{cents}\n"));
+    }
+    restore_and_join(&mut cluster, 10_001).await;
+    assert_eq!(call(&cluster, 1, "7714").await.unwrap()["trunk_out"], "a");
+    let until = Instant::now() + LIMIT;
+    let refusal =
+        |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();
+    while !refusal(&["config", "rollback", "6", "--dry-run"]).contains("are not kept") {
+        assert!(Instant::now() < until, "old rates are not collected");
+        sleep(Duration::from_millis(200)).await;
+    }
+    assert!(refusal(&["config", "rollback", "6"]).contains("are not kept"));
+    for carrier in carriers {
+        carrier.end().await.unwrap();
+    }
+    cluster.pass().unwrap();
+}
+
+/// The commits of all nodes so far, cumulated by the upper bound of their time in microseconds.
+async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
+    let mut all = BTreeMap::new();
+    for id in cluster.running() {
+        for (bound, count) in
+            cluster.admin(id).metrics().await.unwrap().buckets("holdline_commit_seconds")
+        {
+            *all.entry((bound * 1e6) as u64).or_default() += count;
+        }
+    }
+    all
+}
+
+/// Between two counts, in milliseconds; interpolated as Prometheus does.
+fn p99(from: &BTreeMap<u64, f64>, to: &BTreeMap<u64, f64>) -> f64 {
+    let counts = to.iter().map(|(bound, count)| (*bound as f64 / 1e3, count - from[bound]));
+    let counts: Vec<_> = [(0.0, 0.0)].into_iter().chain(counts).collect();
+    let rank = counts.last().unwrap().1 * 0.99;
+    let at = counts.iter().position(|(_, count)| *count >= rank).unwrap();
+    let ((low, below), (high, within)) = (counts[at - 1], counts[at]);
+    low + (high - low) * (rank - below) / (within - below)
+}
+
+/// `HOLDLINE_DECK_PREFIXES` and `HOLDLINE_DECK_CALLS` make it smaller.
+#[tokio::test]
+#[ignore = "needs an optimised program and a quiet machine: make chaos"]
+async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
+    let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
+    let (prefixes, rate) =
+        (size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize, size("HOLDLINE_DECK_CALLS", 200));
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let (folder, site) = (cluster.folder().to_owned(), cluster.site());
+    fs::write(folder.join("million.csv"), deck_of(prefixes)).unwrap();
+    fs::File::open(folder.join("million.csv")).unwrap().sync_all().unwrap();
+    let callee = SippPlan::callee(Scenario::Ours("uas.xml"), site.sipp_callee());
+    let callee = callee.start(&folder, "callee").unwrap();
+    let caller = SippPlan::caller(
+        Scenario::Ours("uac.xml"),
+        site.sipp_caller(),
+        cluster.sip(1),
+        55 * rate,
+        rate,
+    );
+    let caller = caller.start(&folder, "caller").unwrap();
+    let resident = |cluster: &Cluster| {
+        cluster.nodes().map(|it| it.usage().rss_bytes >> 20).collect::<Vec<_>>()
+    };
+    sleep(Duration::from_secs(5)).await;
+    let warm = commits(&cluster).await;
+    sleep(Duration::from_secs(15)).await;
+    let (before, small, began) = (commits(&cluster).await, resident(&cluster), Instant::now());
+    run(&cluster, "deck apply sipp-callee million.csv --trunk sipp-callee");
+    let (applied, after) = (began.elapsed(), commits(&cluster).await);
+    let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
+    sleep(Duration::from_secs(3)).await;
+    let large = resident(&cluster);
+    println!(
+        "{prefixes} prefixes beside {rate} calls/s: applied in {applied:.1?}; p99 of commits {usual:.2} ms, then {beside:.2} ms"
+    );
+    println!("resident MiB of each node, calls included: {small:?}, then {large:?}");
+    let report = caller.wait(LIMIT).await.unwrap();
+    assert_eq!((report.failed, report.successful), (0, u64::from(55 * rate)), "{}", report.errors);
+    callee.end().await.unwrap();
+    let killed = cluster.kill(2).unwrap();
+    cluster.restart(2).unwrap();
+    has_prefixes(&cluster, 2, prefixes).await;
+    let restart = killed.elapsed();
+    println!("ready with them {restart:.1?} after SIGKILL");
+    restore_and_join(&mut cluster, prefixes).await;
+    println!("a restored cluster has them, and a joining node by snapshot");
+    assert!(applied < Duration::from_secs(35), "the calls have ended before it");
+    assert!(beside <= 2.0 * usual && restart < Duration::from_secs(5));
+    assert!(small.iter().zip(large).all(|(small, large)| large < small + 100));
+    cluster.pass().unwrap();
+}

@@ -1,0 +1,53 @@
+//! An administrator who applies one rate deck after the other, at any node, while things go wrong.
+//!
+//! Invariant: the rates that the configuration names are stored whole, and in the end every node routes by them.
+
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+use holdline_admin::cluster_api::{ClusterApi, ConfigChange, DeckUpload, NewConfig};
+use holdline_config::{ConfigEdit, ConfigSection, ThingChange};
+use holdline_model::Millis;
+use holdline_model::deck::{RatesId, StoredRates};
+
+use crate::host::Host;
+
+/// Applies a deck if one is due. Old ones come again, and so meet their collection.
+pub(crate) fn apply(hosts: &[Host], now_ms: u64) {
+    let round = usize::try_from(now_ms / EVERY_MS).unwrap_or(0);
+    if now_ms.is_multiple_of(EVERY_MS)
+        && let Some(host) = hosts.get(round % hosts.len())
+        && let Some(started) = host.started()
+    {
+        // Under faults any step may fail.
+        host.spawn(put(started.api, round % 5).map(drop));
+    }
+}
+
+async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
+    // Two chunks.
+    let file = format!("prefix,rate\n1,0.0{cents}\n2,0.0{cents}\n1000000-1006999,0.1");
+    let (file, (layout, before)) = (file.into_bytes(), Default::default());
+    let rates = api.import_rates(DeckUpload { file, layout, before, now: Millis(0) }).await??;
+    api.stage_rates("callee".into(), &rates).await?;
+    let change = ThingChange::Put([("rates".to_owned(), Some(rates.id.to_string().into()))].into());
+    let edit = ConfigEdit { section: ConfigSection::Deck, name: "callee".to_owned(), change };
+    api.change_config(ConfigChange::new(NewConfig::Edited(edit))).await?;
+    Ok(())
+}
+
+/// What a node lacks of the rates that its configuration names.
+pub(crate) fn missing(host: &Host) -> Option<String> {
+    let state = host.started()?.raft.state().clone();
+    let id = RatesId::named_in(&state.config()?.text).next()?;
+    let is_stored =
+        state.keyed::<StoredRates>(&id.0).ok().flatten().is_some_and(|it| it.is_whole());
+    let active = host.within(|started, _| started.api.decks().now_or_never()?.ok())?;
+    let mut decks = active.iter().flat_map(|active| &active.decks);
+    let is_active =
+        decks.any(|deck| deck.config.rates == Some(id) && deck.table.prefixes() == 7_002);
+    (!is_stored || !is_active)
+        .then(|| format!("{}: rates {id} stored: {is_stored}, in force: {is_active}", host.id))
+}
+
+const EVERY_MS: u64 = 1_700;

@@ -1,0 +1,44 @@
+//! The rate decks of the fake cluster.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use holdline_config::SharedConfig;
+use holdline_deck::ImportError;
+use holdline_model::Name;
+
+use super::{Fake, START};
+use crate::cluster_api::{
+    ActiveDecks, ClusterApiError, ConfigApi as _, DeckApi, DeckFacts, DeckUpload, ImportedRates,
+};
+
+#[async_trait]
+impl DeckApi for Fake {
+    async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
+        let newest = self.config().await?.config;
+        let (shared, _) = SharedConfig::from_toml(&newest.text, Path::new("")).unwrap();
+        let decks = shared.decks.into_iter().map(|config| {
+            let table = config.rates.map(|id| Arc::clone(&self.rates.lock().unwrap()[&id]));
+            DeckFacts { config, table: table.unwrap_or_default() }
+        });
+        Ok(ActiveDecks { version: newest.version, now: START, decks: decks.collect() })
+    }
+
+    async fn import_rates(
+        &self,
+        upload: DeckUpload,
+    ) -> Result<Result<ImportedRates, ImportError>, ClusterApiError> {
+        Ok(upload.import())
+    }
+
+    async fn stage_rates(&self, _deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError> {
+        self.majority()?;
+        self.rates.lock().unwrap().insert(rates.id, Arc::clone(&rates.table));
+        Ok(())
+    }
+}
+
+/// What was staged.
+pub(super) type StagedRates =
+    std::collections::BTreeMap<holdline_model::deck::RatesId, Arc<holdline_deck::RateTable>>;

@@ -1,0 +1,121 @@
+//! `GET /v1/decks`, `GET` and `DELETE /v1/decks/{name}`, `GET /v1/rates`: rate decks, and what they say of a number.
+
+use axum::Json;
+use axum::extract::State;
+use holdline_config::{ConfigEdit, ConfigSection, ThingChange};
+use holdline_deck::{DialPrefix, Jurisdiction};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use super::config::ConfigChangedView;
+use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
+use crate::cluster_api::{DeckFacts, NewConfig};
+use crate::params::{self, PathParams, QueryParams};
+use crate::problem::kind::{BadRequest, ConfigChanged, FaultyConfig, NotFound, PreconditionFailed};
+use crate::view::{DeckRateView, DeckView, PageView, RatedCall};
+use crate::{AdminOptions, Problem};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct DeckPath {
+    /// The deck
+    #[param(max_length = 64, example = "carrier-a")]
+    pub(super) name: String,
+}
+
+/// The rate decks
+#[utoipa::path(
+    get, path = "/v1/decks", operation_id = "listDecks", tag = "configuration",
+    responses((status = 200, description = "All of them, on one page", body = PageView<DeckView>)),
+)]
+pub(crate) async fn list(
+    State(options): State<AdminOptions>,
+) -> Result<Tagged<PageView<DeckView>>, Problem> {
+    let all = options.api.decks().await?;
+    let items = all.decks.into_iter().map(DeckView::from).collect();
+    Ok(tagged(all.version, PageView { items, next: None }))
+}
+
+/// One rate deck
+#[utoipa::path(
+    get, path = "/v1/decks/{name}", operation_id = "getDeck", tag = "configuration", params(DeckPath),
+    responses((status = 200, description = "The deck", body = DeckView), BadRequest, NotFound),
+)]
+pub(crate) async fn show(
+    State(options): State<AdminOptions>,
+    PathParams(path): PathParams<DeckPath>,
+) -> Result<Tagged<DeckView>, Problem> {
+    let all = options.api.decks().await?;
+    Ok(tagged(all.version, find(all.decks, &path.name)?.into()))
+}
+
+/// Remove a rate deck: its trunks are tried for every number again
+#[utoipa::path(
+    delete, path = "/v1/decks/{name}", operation_id = "removeDeck", tag = "configuration",
+    params(DeckPath, ConfigQuery, ConfigHeaders),
+    responses(
+        (status = 200, description = "What it changes", body = ConfigChangedView),
+        BadRequest, NotFound, ConfigChanged, PreconditionFailed, FaultyConfig,
+    ),
+)]
+pub(crate) async fn remove(
+    PathParams(DeckPath { name }): PathParams<DeckPath>,
+    request: ChangeRequest,
+) -> Result<Tagged<ConfigChangedView>, Problem> {
+    let (section, change) = (ConfigSection::Deck, ThingChange::Remove);
+    request.make(NewConfig::Edited(ConfigEdit { section, name, change })).await
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct RateQuery {
+    /// The called number, with its country code
+    #[param(example = "4915112345678")]
+    to: String,
+    /// The calling number, for the jurisdiction
+    from: Option<String>,
+    /// When the call begins; now if not given
+    at: Option<String>,
+    /// How long it is; 60 if not given
+    seconds: Option<u32>,
+    /// Only this deck
+    deck: Option<String>,
+}
+
+/// What a call costs by each rate deck
+#[utoipa::path(
+    get, path = "/v1/rates", operation_id = "lookUpRates", tag = "configuration", params(RateQuery),
+    responses(
+        (status = 200, description = "One for each deck", body = PageView<DeckRateView>),
+        BadRequest, NotFound,
+    ),
+)]
+pub(crate) async fn rates(
+    State(options): State<AdminOptions>,
+    QueryParams(query): QueryParams<RateQuery>,
+) -> Result<Json<PageView<DeckRateView>>, Problem> {
+    // A + that was not encoded has become a space.
+    let (number, from) = (query.to.trim(), query.from.as_deref().unwrap_or_default().trim());
+    let to = DialPrefix::of_number(number).ok_or_else(|| {
+        let detail = format!("to \"{}\" is no number", params::shortened(number));
+        BadRequest::problem(detail, "write it with its country code, as in to=4915112345678")
+    })?;
+    let all = options.api.decks().await?;
+    let at = query.at.map_or(Ok(all.now), |at| params::time("at", &at))?;
+    let (jurisdiction, seconds) = (Jurisdiction::of(from, number), query.seconds.unwrap_or(60));
+    let decks = match query.deck {
+        Some(name) => vec![find(all.decks, &name)?],
+        None => all.decks,
+    };
+    let call = RatedCall { to, at, jurisdiction, seconds };
+    let items = decks.iter().map(|deck| DeckRateView::new(&deck.config.name, &deck.table, call));
+    Ok(Json(PageView { items: items.collect(), next: None }))
+}
+
+fn find(decks: Vec<DeckFacts>, name: &str) -> Result<DeckFacts, Problem> {
+    decks.into_iter().find(|deck| *deck.config.name == *name).ok_or_else(|| {
+        let detail = format!("there is no deck \"{}\"", params::shortened(name));
+        NotFound::problem(detail, "see holdline deck list, or GET /v1/decks")
+    })
+}

@@ -1,0 +1,232 @@
+//! `holdline deck`: carriers' rate decks.
+
+use std::io::Read as _;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use holdline_admin::view::{
+    DeckChangedView, DeckFileView, DeckRateView, DeckView, PageView, RatedCall,
+};
+use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
+use holdline_model::Millis;
+use serde_json::{Value, json};
+
+use super::config::{query, told};
+use crate::CliError;
+use crate::args::{
+    ApplyArgs, ClusterTarget, DeckFileArgs, LookupArgs, OutputFormat, RateDeckCommand,
+};
+use crate::client::{AdminClient, encoded};
+use crate::human::{self, dash};
+use crate::output::Console;
+
+pub(super) fn run(
+    target: &ClusterTarget,
+    command: &RateDeckCommand,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let is_json = target.output == OutputFormat::Json;
+    match command {
+        RateDeckCommand::Check { file, layout } => {
+            let view = DeckFileView::from(import(file, layout.layout())?.report);
+            if is_json { output.line(&json!(view).to_string())? } else { show_file(&view, output)? }
+        }
+        RateDeckCommand::Plan(deck) => upload(target, deck, None, output)?,
+        RateDeckCommand::Apply { deck, how } => upload(target, deck, Some(how), output)?,
+        RateDeckCommand::Lookup(args) => {
+            let rates = lookup(target, args)?;
+            if is_json {
+                output.line(&json!(rates).to_string())?
+            } else {
+                show_rates(rates.items, output)?
+            }
+        }
+        RateDeckCommand::List => {
+            let answer = AdminClient::new(target)?.get("/v1/decks", &[])?;
+            if is_json {
+                output.line(&answer.body)?
+            } else {
+                list(&answer.read::<PageView<_>>()?.items, output)?
+            }
+        }
+        RateDeckCommand::Show { name } => {
+            let answer = AdminClient::new(target)?.get(&path(name), &[])?;
+            if is_json { output.line(&answer.body)? } else { show(&answer.read()?, output)? }
+        }
+        RateDeckCommand::Remove { name, how } => {
+            let answer =
+                AdminClient::new(target)?.delete(&format!("{}?{}", path(name), query(how)))?;
+            told(target, &answer, how.dry_run, output)?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Without `how` it is a plan.
+fn upload(
+    target: &ClusterTarget,
+    deck: &DeckFileArgs,
+    how: Option<&ApplyArgs>,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let mut keys = keys(&deck.layout.layout());
+    keys.extend((!deck.trunk.is_empty()).then(|| ("trunks".to_owned(), deck.trunk.join(","))));
+    keys.extend(deck.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.to_string())));
+    let mut pairs = vec![how.map_or_else(|| "dry_run=true".to_owned(), query)];
+    pairs.extend(keys.iter().map(|(key, value)| format!("{key}={}", encoded(value))));
+    let file = read(&deck.file)?;
+    if file.len() > LARGE_BYTES {
+        output.note(&format!(
+            "sending {} MiB; nothing changes until all of it is there",
+            file.len() >> 20
+        ));
+    }
+    let path = format!("{}?{}", path(&deck.name), pairs.join("&"));
+    let answer = AdminClient::new(target)?.upload(&path, &file)?;
+    if target.output != OutputFormat::Json {
+        show_file(&answer.read::<DeckChangedView>()?.file, output)?;
+    }
+    told(target, &answer, how.is_none_or(|how| how.dry_run), output)
+}
+
+fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRateView>, CliError> {
+    let LookupArgs { number: to, from, at, seconds, .. } = *args;
+    let Some(file) = &args.file else {
+        let query = [
+            ("to", Some(to.to_string())),
+            ("from", from.map(|from| from.to_string())),
+            ("at", at.map(|at| at.to_string())),
+            ("seconds", Some(seconds.to_string())),
+            ("deck", args.deck.clone()),
+        ];
+        return Ok(AdminClient::new(target)?.get("/v1/rates", &query)?.read()?);
+    };
+    let jurisdiction = Jurisdiction::of(&from.unwrap_or_default().to_string(), &to.to_string());
+    let call = RatedCall { to, at: at.unwrap_or_else(now), jurisdiction, seconds };
+    let (name, deck) = (file.file_name().unwrap_or_default(), import(file, args.layout.layout())?);
+    Ok(PageView {
+        items: vec![DeckRateView::new(&name.to_string_lossy(), &deck.table, call)],
+        next: None,
+    })
+}
+
+fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> {
+    for (column, headings) in &file.columns {
+        let how = if file.named.contains(column) { "named:  " } else { "guessed:" };
+        output.line(&format!("{how} {column} is in column \"{}\"", headings.join("\" + \"")))?;
+    }
+    for guess in &file.guesses {
+        output.line(&format!("guessed: {guess}"))?;
+    }
+    for warning in &file.warnings {
+        output.error(&format!("warning: {warning}"));
+    }
+    let DeckFileView { rows, prefixes, blocked, later, .. } = file;
+    Ok(output.line(&format!(
+        "rows: {rows}, prefixes: {prefixes}, blocked: {blocked}, rates that begin later: {later}"
+    ))?)
+}
+
+fn show_rates(rates: Vec<DeckRateView>, output: &mut Console) -> Result<(), CliError> {
+    let rows = rates.into_iter().map(|it| {
+        let rate = match (it.rate, it.jurisdiction, it.interstate.zip(it.intrastate)) {
+            (None, ..) => if it.barred { "blocked" } else { "no rate" }.to_owned(),
+            (Some(rate), Some(kind), Some((inter, intra))) => {
+                format!("{rate} {kind} (inter {inter}, intra {intra})")
+            }
+            (Some(rate), ..) => rate,
+        };
+        vec![
+            it.deck,
+            dash(it.prefix.map(|prefix| if prefix.is_empty() { "any".to_owned() } else { prefix })),
+            dash(it.destination),
+            dash(it.effective.as_deref().map(human::time)),
+            rate,
+            dash(it.connect_fee),
+            dash(it.minimum_s.zip(it.increment_s).map(|(first, step)| format!("{first}/{step}"))),
+            dash(it.billed_seconds.map(|seconds| format!("{seconds} s"))),
+            dash(it.price.map(|price| format!("{price} {}", it.currency.unwrap_or_default()))),
+        ]
+    });
+    let header = [
+        "DECK",
+        "PREFIX",
+        "DESTINATION",
+        "SINCE",
+        "PER MINUTE",
+        "PER CALL",
+        "STEPS",
+        "BILLED",
+        "PRICE",
+    ];
+    Ok(output.table(&header, &[7], rows.collect())?)
+}
+
+fn list(decks: &[DeckView], output: &mut Console) -> Result<(), CliError> {
+    Ok(output.table(&HEADER, &[2, 3], decks.iter().map(row).collect())?)
+}
+
+fn show(deck: &DeckView, output: &mut Console) -> Result<(), CliError> {
+    let layout = keys(&DeckLayout { currency: None, ..deck.layout.clone() });
+    for (key, value) in HEADER.map(str::to_lowercase).into_iter().zip(row(deck)).chain(layout) {
+        output.line(&format!("{key:<15}{value}"))?;
+    }
+    Ok(())
+}
+
+fn row(deck: &DeckView) -> Vec<String> {
+    vec![
+        deck.name.clone(),
+        dash(Some(deck.trunks.join(",")).filter(|trunks| !trunks.is_empty())),
+        deck.prefixes.to_string(),
+        format!("{} KiB", deck.memory_bytes.div_ceil(1 << 10)),
+        dash(deck.currency.as_ref()),
+        dash(deck.exchange_rate.as_ref()),
+        dash(deck.rates.as_ref()),
+    ]
+}
+
+/// What a layout says, as the API's parameters.
+fn keys(layout: &DeckLayout) -> Vec<(String, String)> {
+    let Value::Object(keys) = json!(layout) else { return Vec::new() };
+    let said = keys.into_iter().filter(|(_, value)| !value.is_null());
+    said.map(|(key, value)| (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+        .collect()
+}
+
+fn import(file: &Path, layout: DeckLayout) -> Result<DeckImport, CliError> {
+    let imported = holdline_deck::import(&read(file)?, layout, None, now());
+    imported.map_err(|error| CliError::Deck { path: file.to_owned(), error })
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, CliError> {
+    let (mut bytes, limit) = (Vec::new(), MAX_FILE_BYTES as u64 + 1);
+    let read = match path == Path::new("-") {
+        true => std::io::stdin().take(limit).read_to_end(&mut bytes),
+        false => {
+            std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
+        }
+    };
+    let error = match read {
+        Ok(length) if length <= MAX_FILE_BYTES => return Ok(bytes),
+        Ok(_) => std::io::Error::other(format!("it has more than {} MiB", MAX_FILE_BYTES >> 20)),
+        Err(error) => error,
+    };
+    Err(CliError::File { path: path.to_owned(), error })
+}
+
+fn path(name: &str) -> String {
+    format!("/v1/decks/{}", encoded(name))
+}
+
+#[expect(clippy::disallowed_methods, reason = "without a cluster there is only this host's clock")]
+fn now() -> Millis {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
+}
+
+const HEADER: [&str; 7] =
+    ["DECK", "TRUNKS", "PREFIXES", "MEMORY", "CURRENCY", "EXCHANGE RATE", "RATES"];
+
+/// A file above this takes seconds.
+const LARGE_BYTES: usize = 4 << 20;

@@ -1,0 +1,76 @@
+//! `holdline deck`, with the sample decks of `node/deck`.
+
+use super::*;
+
+fn sample(name: &str) -> String {
+    format!("{}/../deck/tests/rates/files/{name}.csv", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn written(text: &str) -> tempfile::NamedTempFile {
+    let mut file = tempfile::NamedTempFile::new().unwrap();
+    file.write_all(text.as_bytes()).unwrap();
+    file
+}
+
+#[test]
+fn a_file_is_checked_and_asked_without_a_cluster() {
+    let checked = holdline(&["deck", "check", &sample("az-spreadsheet")]).out;
+    assert!(
+        checked.contains("guessed: prefix is in column \"Country Code\" + \"Area Code\""),
+        "{checked}"
+    );
+    let (code, error) = holdline(&["deck", "check", &sample("damaged-by-a-spreadsheet")]).error();
+    assert!(code == 2 && error.matches("\nline ").count() == 4, "{error}");
+    let lookup = [
+        "deck",
+        "lookup",
+        "+12052010123",
+        "--from=+13125550123",
+        "--at=2026-12-18",
+        "--seconds=205",
+    ];
+    let found = holdline(&[&lookup[..], &["--file", &sample("us-jurisdiction")]].concat()).out;
+    assert!(found.ends_with("210 s  0.00665 USD\n"), "{found}");
+}
+
+#[test]
+fn columns_are_named_once_and_a_document_without_rates_keeps_them() {
+    let served = serve(Fake::populated());
+    let with = |words: &[&str], text| {
+        shown(&served, &[words, &[written(text).path().to_str().unwrap()]].concat())
+    };
+    let price = || shown(&served, &["deck", "lookup", "+4930", "--deck", "a"]);
+    with(&["deck", "apply", "a", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
+    let planned = with(&["deck", "plan", "a"], "Y;X\n0,2;49");
+    assert!(planned.contains("named:   rate") && planned.contains("1 dearer"), "{planned}");
+    assert!(price().ends_with("0.1000 EUR\n"), "a plan changes nothing");
+    with(&["deck", "apply", "a"], "Y;X\n0,2;49");
+    with(&["config", "apply"], "[[deck]]\nname = \"a\"\n");
+    assert!(price().ends_with("0.2000 EUR\n"));
+    let damaged = sample("damaged-by-a-spreadsheet");
+    let (_, error) = holdline(&["deck", "apply", "a", &damaged, "--url", &served.url]).error();
+    assert_eq!(error.matches("\nline ").count(), 4, "{error}");
+    assert!(price().ends_with("0.2000 EUR\n"), "nor does a damaged file");
+    shown(&served, &["deck", "remove", "a"]);
+    assert_eq!(shown(&served, &["deck", "list"]).lines().count(), 1);
+}
+
+#[test]
+fn a_trunk_has_one_deck_and_currencies_are_compared_only_at_a_rate() {
+    let served = serve(Fake::populated());
+    shown(&served, &["group", "add", "lcr", "members=a,carrier-a", "policy=least_cost"]);
+    shown(&served, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);
+    let dollars = sample("us-jurisdiction");
+    let apply = |option| holdline(&["deck", "apply", "a", &dollars, option, "--url", &served.url]);
+    for (option, fault) in [
+        ("--trunk=a", "would compare its USD with EUR"),
+        ("--trunk=carrier-a", "has the deck \"carrier-a\" already"),
+        ("--trunk=carier-a", "did you mean \"carrier-a\"?"),
+        ("--exchange-rate=0", "makes every call free"),
+    ] {
+        let (_, error) = apply(option).error();
+        assert!(error.contains(fault), "{error}");
+    }
+    apply("--exchange-rate=0.92").result.unwrap();
+    assert!(shown(&served, &["deck", "show", "a"]).contains("exchange rate  0.9200\n"));
+}

@@ -1,0 +1,132 @@
+//! Rate decks, for the admin API: staged through the log at a pace that leaves it to calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use holdline_admin::cluster_api::{
+    ActiveDecks, ClusterApiError, DeckApi, DeckFacts, DeckUpload, ImportedRates,
+};
+use holdline_config::{DeckConfig, SharedConfig};
+use holdline_deck::ImportError;
+use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
+use holdline_model::{Command, Format, Name, Rejection};
+use holdline_routing::Routing;
+
+use super::api::NodeApi;
+use crate::rate_cache::{RatesError, by_trunk};
+
+#[async_trait]
+impl DeckApi for NodeApi {
+    async fn decks(&self) -> Result<ActiveDecks, ClusterApiError> {
+        let (mut active, newest) = (self.config.clone(), self.newest_version());
+        let active = active.wait_for(|active| active.version >= newest).await;
+        let active = active.map_err(|_| ClusterApiError::Stopping)?;
+        let facts = |config: &DeckConfig| {
+            let table = active.tables.get(&config.name).cloned().unwrap_or_default();
+            DeckFacts { config: config.clone(), table }
+        };
+        let decks = active.shared.decks.iter().map(facts).collect();
+        Ok(ActiveDecks { version: active.version, now: self.clock.now(), decks })
+    }
+
+    async fn import_rates(
+        &self,
+        upload: DeckUpload,
+    ) -> Result<Result<ImportedRates, ImportError>, ClusterApiError> {
+        let cache = Arc::clone(&self.config.borrow().rates);
+        let shared =
+            move |it: ImportedRates| ImportedRates { table: cache.share(it.id, it.table), ..it };
+        let imported = holdline_raft::aside(&self.tasks, || upload.import().map(shared));
+        imported.await.map_err(|_| ClusterApiError::Stopping)
+    }
+
+    async fn stage_rates(&self, deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError> {
+        if self.config.borrow().shared.decks.iter().any(|deck| deck.rates == Some(rates.id)) {
+            return Ok(());
+        }
+        self.wait_for_format(Format::SHARED_CONFIG).await?;
+        let (id, parts) = (rates.id, rates.bytes.chunks(CHUNK_BYTES));
+        let chunks = u16::try_from(parts.len()).unwrap_or(u16::MAX);
+        let stored = self.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;
+        for (index, part) in (0..chunks).zip(parts).skip(stored.map_or(0, |it| it.staged.into())) {
+            let (chunk, at) = (RatesChunk(rates.bytes.slice_ref(part)), self.clock.now());
+            let began = self.clock.monotonic();
+            self.commit_rates(DeckCommand::Stage {
+                id,
+                deck: deck.clone(),
+                chunks,
+                index,
+                chunk,
+                at,
+            })
+            .await?;
+            let took = self.clock.monotonic().saturating_duration_since(began);
+            tokio::time::sleep((took * PAUSE_PER_COMMIT).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+        }
+        self.pin_rates([id], self.newest_version() + 1).await?;
+        tokio::time::sleep(LOAD_PER_CHUNK * u32::from(chunks)).await;
+        Ok(())
+    }
+}
+
+impl NodeApi {
+    /// The routing of a planned version; refused if its rates are not kept.
+    pub(super) async fn planned_routing(
+        &self,
+        shared: SharedConfig,
+    ) -> Result<Routing, ClusterApiError> {
+        let cache = Arc::clone(&self.config.borrow().rates);
+        self.read(move |_| {
+            let decks = by_trunk(&shared.decks, &cache.of_decks(&shared.decks)?);
+            Ok::<_, RatesError>(shared.routing().unwrap_or_default().with_decks(decks))
+        })
+        .await
+    }
+
+    /// Before a version is proposed: the rates that it newly names are there, and stay.
+    pub(super) async fn pin_rates(
+        &self,
+        ids: impl IntoIterator<Item = RatesId>,
+        version: u64,
+    ) -> Result<(), ClusterApiError> {
+        for id in ids {
+            self.commit_rates(DeckCommand::Pin { id, version, at: self.clock.now() }).await?;
+        }
+        Ok(())
+    }
+
+    /// These commands may be repeated, so a staging outlasts a change of leader.
+    async fn commit_rates(&self, command: DeckCommand) -> Result<(), ClusterApiError> {
+        let command = Command::Deck(Box::new(command));
+        let reply = match self.commit(&command).await {
+            Err(ClusterApiError::Undecided) => self.commit(&command).await,
+            reply => reply,
+        };
+        let entry = reply?.entry().ok_or(ClusterApiError::NoMajority)?;
+        entry.map(drop).map_err(ClusterApiError::Refused)
+    }
+
+    fn newest_version(&self) -> u64 {
+        self.state.config().map_or(0, |config| config.version)
+    }
+}
+
+impl From<RatesError> for ClusterApiError {
+    fn from(error: RatesError) -> Self {
+        match error {
+            RatesError::Missing(id) | RatesError::Damaged(id, _) => {
+                Self::Refused(Rejection::UnknownRates(id))
+            }
+            RatesError::State(error) => error.into(),
+        }
+    }
+}
+
+/// After a chunk the log is left to calls for so many times as long as its commit took.
+const PAUSE_PER_COMMIT: u32 = 4;
+const MIN_PAUSE: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(200);
+
+/// What the other nodes are given to load pinned rates: a second for a million, ten times what they need.
+const LOAD_PER_CHUNK: Duration = Duration::from_millis(4);

@@ -1,0 +1,25 @@
+//! Garbage collection of the rates of decks: abandoned stagings, and what no rollback needs.
+
+use holdline_model::Command;
+use holdline_model::deck::StoredRates;
+use tracing::warn;
+
+use super::leader::LeaderLoop;
+use crate::rate_cache::stored_rates;
+
+impl LeaderLoop {
+    /// Drops one at a time: the leader has more urgent duties.
+    pub(crate) async fn collect_rates(&self) {
+        let (state, now) = (self.state.clone(), self.clock.for_removal());
+        let garbage = move || {
+            stored_rates(&state).map(|all| StoredRates::garbage(&all, &state.configs(), now).pop())
+        };
+        match holdline_raft::offload(&self.tasks, garbage).await {
+            Ok(Ok(Some(drop))) => {
+                self.propose(Command::Deck(Box::new(drop)), "drop old rates").await;
+            }
+            Ok(Err(error)) => warn!(%error, "the leader could not look for old rates"),
+            Ok(Ok(None)) | Err(_) => {}
+        }
+    }
+}
