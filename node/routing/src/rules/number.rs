@@ -113,7 +113,8 @@ impl Country {
         let whole =
             number.strip_prefix('+').or_else(|| number.strip_prefix(&self.international_prefix));
         if let Some(whole) = whole {
-            return (whole.len() > 1).then(|| whole.to_owned());
+            // No country code begins with 0: as digits, +00882 would be a call to +882.
+            return (whole.len() > 1 && !whole.starts_with('0')).then(|| whole.to_owned());
         }
         let (national, least) = match (self.code.as_str(), self.national_prefix.as_str()) {
             // Ten digits, with or without a 1 before them.
@@ -126,10 +127,14 @@ impl Country {
     }
 
     fn write(&self, whole: &str, format: NumberFormat) -> String {
-        match (format, whole.strip_prefix(&self.code)) {
+        let national =
+            whole.strip_prefix(&self.code).map(|rest| format!("{}{rest}", self.national_prefix));
+        // It must stay the number that was barred or priced: +490882 as 00882 is one abroad.
+        let national = national.filter(|it| self.read(it).is_none_or(|read| read == whole));
+        match (format, national) {
             (NumberFormat::E164, _) => ["+", whole].concat(),
             (NumberFormat::Digits, _) => whole.to_owned(),
-            (NumberFormat::National, Some(national)) => [&self.national_prefix, national].concat(),
+            (NumberFormat::National, Some(national)) => national,
             (NumberFormat::National | NumberFormat::International, _) => {
                 [&self.international_prefix, whole].concat()
             }
@@ -230,6 +235,12 @@ mod tests {
             (&us, National, "+12125550123", "2125550123"),
             (&it, E164, "0612345678", "+390612345678"),
             (&it, E164, "113", "113"),
+            (&it, National, "+390612345678", "0612345678"),
+            // None becomes another number on its way out.
+            (&de, National, "+490882123456", "00490882123456"),
+            (&de, Digits, "+00882123456", "+00882123456"),
+            (&us, National, "+1011882123456", "0111011882123456"),
+            (&us, National, "+119005550123", "011119005550123"),
         ] {
             assert_eq!(by(NumberEdit::Format(format, country.clone()), number), expected);
         }
