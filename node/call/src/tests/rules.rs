@@ -194,6 +194,15 @@ fn no_rule_stands_in_the_way_of_an_emergency_call() {
 }
 
 #[test]
+fn no_trunk_is_left_out_for_112_though_nobody_has_configured_it() {
+    let mut world = ruled(|trunks| {
+        trunks[1].policy.outbound = Rules { caller_ids: numbers("+1*"), ..Rules::default() };
+    });
+    dial(&mut world, "030555", "112", "");
+    assert_eq!(uris(&world.the("INVITE > target0").message())[0], "sip:112@198.51.100.1:5060");
+}
+
+#[test]
 fn a_long_number_is_translated_though_it_begins_like_one_of_emergency() {
     let edit = NumberEdit::Splice { strip: 3, prepend: "+49".into() };
     let mut world = ruled(|trunks| trunks[0].policy.inbound.callee[0].edit = edit);

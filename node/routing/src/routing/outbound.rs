@@ -2,7 +2,7 @@
 
 use holdline_model::Target;
 
-use super::{Route, Routing, Trunk, TrunkRequest, with_number};
+use super::{EMERGENCY_NUMBERS, Route, Routing, Trunk, TrunkRequest, with_number};
 use crate::{RuleStage, Rules};
 
 /// Why a trunk of a call's route is not for this call, whatever its state.
@@ -36,6 +36,9 @@ impl Routing {
             None
         } else if ask.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
+        } else if EMERGENCY_NUMBERS.contains(&number) {
+            // Not configured as such, but no deck has a price for them.
+            None
         } else if let Some(unrated) = self.unrated(trunk, number, &ask.origin) {
             Some(unrated)
         } else {
