@@ -203,6 +203,15 @@ fn no_trunk_is_left_out_for_112_though_nobody_has_configured_it() {
 }
 
 #[test]
+fn a_long_number_is_barred_though_it_begins_like_one_of_emergency() {
+    for (to, said) in [("1100", "INVITE > target0"), ("110123456789", "607 INVITE > caller")] {
+        let mut world = ruled(|_| {});
+        dial(&mut world, "030666", to, "");
+        world.the(said);
+    }
+}
+
+#[test]
 fn a_long_number_is_translated_though_it_begins_like_one_of_emergency() {
     let edit = NumberEdit::Splice { strip: 3, prepend: "+49".into() };
     let mut world = ruled(|trunks| trunks[0].policy.inbound.callee[0].edit = edit);

@@ -107,7 +107,15 @@ impl Routing {
                 text: format!("caller ID {received} is not allowed from {}", origin.trunk).into(),
             }),
         };
-        if let Some(cause) = refusal.take_if(|_| is_spared(dialled)) {
+        // A route for 911 takes 911123456789, too: to a carrier that is Delhi.
+        let only_begins_so = || {
+            let prefix = self.route(dialled, &origin).map_or("", |route| route.prefix.as_str());
+            called.len() >= FULL_NUMBER_DIGITS
+                && called.starts_with(|c: char| c.is_ascii_digit())
+                && (1..=SHORT_CODE_DIGITS).contains(&prefix.len())
+                && !is_listed(dialled)
+        };
+        if let Some(cause) = refusal.take_if(|_| is_spared(dialled) && !only_begins_so()) {
             steps.say(|| format!("an emergency call passes, though: {}", cause.text));
         }
         ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, refusal }
@@ -116,3 +124,6 @@ impl Routing {
 
 /// An emergency number of so many digits is one before any translation.
 const SHORT_CODE_DIGITS: usize = 6;
+
+/// So many digits are no short code with a slip of the finger after it.
+const FULL_NUMBER_DIGITS: usize = 10;
