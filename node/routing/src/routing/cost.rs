@@ -88,6 +88,8 @@ impl Routing {
 
 impl TrunkDeck {
     fn rate(&self, number: &str, origin: &CallOrigin<'_>) -> Option<DeckRate<'_>> {
+        // Exchanges take a # for the end of the number.
+        let number = number.trim_end_matches("%23").trim_end_matches('#');
         self.table.lookup(DialPrefix::of_number(number)?, origin.now)
     }
 }
