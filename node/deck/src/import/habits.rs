@@ -120,7 +120,9 @@ impl SheetSurvey {
         let mut dates = std::collections::BTreeSet::new();
         while let Some(row) = reader.below(header.line) {
             let (prefix, price) = (header.cell(row, Column::Prefix), header.cell(row, rate));
-            survey.ones += usize::from(crate::prefix::international(prefix).starts_with('1'));
+            // "164000 records" below the rates is no prefix.
+            let is_one = crate::prefix::international(prefix).starts_with('1');
+            survey.ones += usize::from(is_one && !price.is_empty());
             survey.hyphens_join |= codes::is_hyphenated(prefix);
             let mark = cells::decimal_mark(price);
             survey.commas += usize::from(mark == Some(','));

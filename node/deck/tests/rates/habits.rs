@@ -153,3 +153,9 @@ fn damage_is_never_taken_for_a_rate() {
     }
     assert_eq!(read("code,rate\n").unwrap_err(), ImportError::Empty);
 }
+
+#[test]
+fn a_count_below_a_north_american_deck_is_no_country_code() {
+    let table = read("NPANXX,Inter,Intra\n205201,0.002,0.01\n164000 records\n").unwrap().table;
+    assert_eq!(said(&table, "+12052010123", TODAY), "1205201 0.0020 60/60");
+}
