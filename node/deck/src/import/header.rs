@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::sheet::{SheetReader, SheetRow};
-use super::vocabulary::{CellWords, HeadingKind};
+use super::vocabulary::{CellWords, HeadingKind, NOT_OURS};
 use super::{ImportError, cells, codes, dates, shortened};
 use crate::prefix::international;
 use crate::{Column, DeckLayout};
@@ -153,7 +153,8 @@ impl SheetHeader {
             cell.chars().all(char::is_alphabetic) && CellWords::of(cell).status().is_some()
         };
         for place in self.unused() {
-            if rows.iter().any(|row| is_status(row.cell(place))) {
+            let is_ours = !CellWords::of(&self.name(place)).has(NOT_OURS);
+            if is_ours && rows.iter().any(|row| is_status(row.cell(place))) {
                 self.columns.entry(Column::Status).or_default().push(place);
             }
         }

@@ -7,7 +7,7 @@ use holdline_model::Millis;
 use super::habits::SheetHabits;
 use super::header::SheetHeader;
 use super::sheet::SheetRow;
-use super::vocabulary::{self, BLOCKED, CellWords, ENABLED, TOTAL};
+use super::vocabulary::{self, BLOCKED, CellWords, DELETED, ENABLED, TOTAL};
 use super::{ImportReport, MAX_KNOWN_CELLS, RowFault, RowProblem, cells, codes, dates};
 use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
 
@@ -157,11 +157,14 @@ impl<'a> RowParser<'a> {
             let cell = row.cell(*place);
             remembered(&mut self.statuses, (*place, cell.to_owned()), || {
                 let (heading, words) = (CellWords::of(&header.name(*place)), CellWords::of(cell));
-                let is_flagged = (heading.has(BLOCKED) && words.has("yes y true 1 x ja"))
+                let is_yes = words.has("yes y true 1 x ja");
+                let is_flagged = (heading.has(BLOCKED) && is_yes)
+                    || words.begins_blocked()
                     || (heading.has(ENABLED) && words.has("no n false 0 nein"));
                 // "Calls without CLI are blocked" is a remark.
                 let said = words.status().filter(|_| cell.split_whitespace().count() <= 3);
-                is_flagged.then_some(RateStatus::Blocked).or(said)
+                let deleted = (heading.has(DELETED) && is_yes).then_some(RateStatus::Deleted);
+                is_flagged.then_some(RateStatus::Blocked).or(deleted).or(said)
             })
         });
         said.unwrap_or(RateStatus::Priced)

@@ -60,8 +60,19 @@ impl CellWords {
         if self.has("not no non nicht") {
             return self.has("available offered supported service").then_some(RateStatus::Blocked);
         }
+        // It is not the prefix that is removed.
+        if self.has(DELETED) && self.has("block surcharge* fee discount promo*") {
+            return None;
+        }
         let deleted = || self.has(DELETED).then_some(RateStatus::Deleted);
         self.has(BLOCKED).then_some(RateStatus::Blocked).or_else(deleted)
+    }
+
+    /// Whether it says that all calls are blocked, and then why or since when.
+    pub(super) fn begins_blocked(&self) -> bool {
+        let first = self.0.first().map_or("", String::as_str);
+        matches!(first, "blocked" | "barred" | "gesperrt")
+            && !self.has("cli ani origin* without if ohne")
     }
 
     /// The currency that it names by its letters.
@@ -85,12 +96,12 @@ const CURRENCIES: &str = "usd eur gbp chf cad aud nzd sek nok dkk pln czk huf ru
 pub(super) const BLOCKED: &str = "block blocked barred banned forbidden disabled inactive suspended \
     unavailable gesperrt bloqu* bloccat* geblokkeerd заблок*";
 pub(super) const ENABLED: &str = "enabled active aktiv";
-const DELETED: &str =
+pub(super) const DELETED: &str =
     "delete* remove* closed terminated discontinued gelöscht entfällt supprim* eliminad* удал*";
 pub(super) const TOTAL: &str = "total totals totale subtotal sum summe gesamt* average итого";
 
 /// Of the deck before, or of the caller.
-const NOT_OURS: &str =
+pub(super) const NOT_OURS: &str =
     "old prev* prior alt alter bisher* ancien anterior origin* ani iso lata ocn id";
 const PRICE: &str = "rate* *price cost* charge* fee tarif* *preis *gebühr prix precio prezzo preço tarief \
     pris cena цена тариф стоимость";
@@ -108,6 +119,7 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
     &[
         (is(C::Expires), 2, &["expir* enddate validto until till"]),
         (is(C::Expires), 2, &["end to through thru stop bis fin hasta", DATE]),
+        (is(C::Status), 1, &["change", "type"]),
         (None, 1, &["issue* created modified updated sent nocharge center centre type version"]),
         (is(C::Effective), 4, &["effective* eff start* valid* effet", "date*"]),
         (Some(Time), 1, &["effective eff", "time"]),
@@ -166,7 +178,7 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::Rate), 2, &["per", "min"]),
         (is(C::Currency), 2, &["currency curr cur ccy währung devise moneda valuta валюта"]),
         (is(C::Prefix), 1, &["number* pattern range breakout* rufnummer*"]),
-        (is(C::Status), 1, &["increase* trend"]),
+        (is(C::Status), 1, &["increase* trend discontinued deleted"]),
         (is(C::Direction), 2, &["direction"]),
         (is(C::Increment), 2, &["billing* next additional"]),
         (is(C::Minimum), 1, &["duration min"]),

@@ -159,3 +159,21 @@ fn a_count_below_a_north_american_deck_is_no_country_code() {
     let table = read("NPANXX,Inter,Intra\n205201,0.002,0.01\n164000 records\n").unwrap().table;
     assert_eq!(said(&table, "+12052010123", TODAY), "1205201 0.0020 60/60");
 }
+
+#[test]
+fn a_status_is_told_from_a_remark() {
+    let (priced, blocked, deleted) = ("4915 0.1000 60/60", "4915 blocked", "49 0.0100 60/60");
+    for (heading, cell, expected) in [
+        ("Status", "Blocked - no change", blocked),
+        ("Status", "Blocked due to fraud", blocked),
+        ("Status", "Block removed", priced),
+        ("Comments", "Surcharge removed", priced),
+        ("Comments", "Blocked without a valid CLI", priced),
+        ("Previous Status", "Blocked", priced),
+        ("Change Type", "Code Deleted", deleted),
+        ("Discontinued", "Y", deleted),
+    ] {
+        let file = format!("Code,Rate,{heading}\n49,0.01,\n4915,0.1,{cell}\n");
+        assert_eq!(said(&read(&file).unwrap().table, "+491511", TODAY), expected, "{file}");
+    }
+}
