@@ -18,6 +18,7 @@ fn the_same_rate_is_found_however_it_is_written() {
         "Country Code,Dial Code,Price,Min Duration,Increment\n49,4915,EUR 0.018,30,6",
         "CountryCode,CityCodes,RatePerMin,InitialIncrement,SubsequentIncrement\n49,14 15 16,1.8e-2,30,6",
         "CC,Code,Off-Peak Rate,Peak Rate,Rounding\n49,\"14\n15–17\",\"0,01\",\"0,018\",30/6",
+        "Tech Prefix,Rate Code,Code,Rate Difference,Rate,Billing\n9901,1001,4915,0.001,0.018,30/6",
         "Rate Plan,Number,Price,Billing\nGold,4915,0.018,30/6",
         "Code From,Code To,Rate per second,Increment\n4910,4919,0.0003,30/6",
         "Destination,Description,Interval 1,Interval N,Price 1,Price N,Forbidden\n4915,DE,30,6,0.018,0.018,N",
@@ -176,4 +177,10 @@ fn a_status_is_told_from_a_remark() {
         let file = format!("Code,Rate,{heading}\n49,0.01,\n4915,0.1,{cell}\n");
         assert_eq!(said(&read(&file).unwrap().table, "+491511", TODAY), expected, "{file}");
     }
+}
+
+#[test]
+fn a_surcharge_by_origin_is_no_connect_fee() {
+    let table = read("Code,Rate,Non-EEA Surcharge\n49,0.01,0.2\n").unwrap().table;
+    assert_eq!(lookup(&table, "49", TODAY).unwrap().tariff.connect_fee, Price::default());
 }
