@@ -30,18 +30,21 @@ impl<'a> RowParser<'a> {
     ) -> Self {
         let mut scales = BTreeMap::new();
         for column in RATES.into_iter().chain([Column::ConnectFee]) {
-            let words = CellWords::of(&header.heading(column).replace('¢', " cent "));
-            let mut scale = (1, 1);
+            let heading = header.heading(column).replace('¢', " cent ");
+            let words = CellWords::of(&heading.replace("(c/", " cent "));
+            let mut scale = (1_u64, 1_u64);
             if words.has("cent cents ct eurocent* pence") {
                 report.guesses.push(format!("the {column} is in hundredths"));
                 scale.1 = 100;
             }
             if words.has("sec second sekunde")
-                && !words.has("60 min minute")
+                && !words.has("60 min minute bill*")
                 && column != Column::ConnectFee
             {
-                report.guesses.push(format!("the {column} is per second"));
-                scale.0 = 60;
+                let mut numbers = heading.split(|c: char| !c.is_ascii_digit());
+                let seconds = numbers.find_map(|it| it.parse::<u8>().ok()).unwrap_or(1).max(1);
+                report.guesses.push(format!("the {column} is for {seconds} s"));
+                scale = (60, scale.1 * u64::from(seconds));
             }
             scales.insert(column, scale);
         }
