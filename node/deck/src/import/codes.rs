@@ -45,7 +45,15 @@ pub(super) fn extended(
     check_unformatted(cell, is_first)?;
     let cell = cell.replace(['–', '—', '~'], "-").replace("..", "-").replace(" to ", "-");
     let items = cell.split([',', ';', '|', '\n', '\r']).map(str::trim);
+    let head = items.clone().next().and_then(|item| international(item).split_once(' '));
+    let country = head.map(|(head, _)| head).filter(|head| is_first && is_country(head));
     for item in items.filter(|item| !item.is_empty()) {
+        // The 160 of `49 151, 160` is hardly North American.
+        if country
+            .is_some_and(|country| is_digits(item) && !international(item).starts_with(country))
+        {
+            return Err(RowProblem::NoCountry);
+        }
         expand(item, is_first, hyphens_join, &mut add)?;
     }
     if all.is_empty() { Err(RowProblem::Prefix) } else { Ok(all) }

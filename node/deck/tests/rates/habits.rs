@@ -146,6 +146,7 @@ fn damage_is_never_taken_for_a_rate() {
         ("4919-4915,0.1,,,", RowProblem::Range),
         ("4900000000-4999999999,0.1,,,", RowProblem::Range),
         ("030,0.1,,,", RowProblem::NoCountry),
+        ("\"49 151, 160\",0.1,,,", RowProblem::NoCountry),
         ("5-Jan,0.1,,,", RowProblem::Prefix),
         ("5-Jan,blocked,,,", RowProblem::Prefix),
         ("4915123456789012,0.1,,,", RowProblem::Prefix),
