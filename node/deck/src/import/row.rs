@@ -240,8 +240,17 @@ fn is_blank(cell: &str) -> bool {
 const RATES: [Column; 4] =
     [Column::Rate, Column::Interstate, Column::Intrastate, Column::Indeterminate];
 
-const UNDATED: [&str; 7] =
-    ["immediate", "immediately", "now", "current", "sofort", "never", "open"];
+const UNDATED: [&str; 9] = [
+    "immediate",
+    "immediately",
+    "now",
+    "current",
+    "sofort",
+    "never",
+    "open",
+    "0000-00-00",
+    "0000-00-00 00:00:00",
+];
 
 /// Its numbers keep their 0 after the country code.
 const ITALY: &str = "39";

@@ -22,6 +22,7 @@ fn the_same_rate_is_found_however_it_is_written() {
         "Code,Rate (per second billing),Increment\n4915,0.018,30/6",
         "Code,Rate per 6 sec,Increment\n4915,0.0018,30/6",
         "Code,Rate (c/min),Increment\n4915,1.8,30/6",
+        "Code,Rate,Increment,End Date\n4915,0.018,30/6,0000-00-00 00:00:00",
         "Rate Plan,Number,Price,Billing\nGold,4915,0.018,30/6",
         "Code From,Code To,Rate per second,Increment\n4910,4919,0.0003,30/6",
         "Destination,Description,Interval 1,Interval N,Price 1,Price N,Forbidden\n4915,DE,30,6,0.018,0.018,N",
