@@ -29,7 +29,7 @@ impl Selector {
         if route.strip > 0 {
             steps.say(|| format!("the route strips it to {}", dialled.stripped(route.strip)));
         }
-        if ask.is_emergency || route.emergency {
+        if ask.is_emergency || route.is_emergency(&number) {
             steps.say(|| "it is an emergency call: trunks that are shut are tried, too".to_owned());
         }
         if let Some(group) = &route.group {
@@ -94,8 +94,7 @@ impl Selector {
                 steps.say(|| rate);
             }
             let mut number: String = called.chars().skip(found.route.strip).collect();
-            let is_emergency = ask.is_emergency || found.route.emergency;
-            for (stage, rules) in callee_rules(found.route, trunk, is_emergency) {
+            for (stage, rules) in callee_rules(found.route, trunk, &called, ask) {
                 let new = rules.called(&number).into_owned();
                 if new != number {
                     steps.say(|| format!("{}: callee {number} → {new}", stage.at(&trunk.name)));

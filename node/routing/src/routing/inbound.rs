@@ -6,6 +6,7 @@ use std::borrow::Cow;
 
 use holdline_model::{Cause, Name};
 
+use super::route::SHORT_CODE_DIGITS;
 use super::{Dialled, EMERGENCY_NUMBERS, Routing, is_sos, with_number};
 use crate::{CallOrigin, RuleStage, Rules, Steps};
 
@@ -77,7 +78,10 @@ impl Routing {
             steps.say(|| format!("inbound rules: caller {received} → {caller}"));
         }
         let is_emergency = |uri: &str| {
-            is_listed(uri) || self.route(uri, &origin).is_some_and(|route| route.emergency)
+            is_listed(uri)
+                || self
+                    .route(uri, &origin)
+                    .is_some_and(|route| route.is_emergency(&Self::number(uri)))
         };
         // Whoever has forgotten to configure these has not meant to bar them. They get no other privilege.
         let is_spared = |uri: &str| {
@@ -107,23 +111,9 @@ impl Routing {
                 text: format!("caller ID {received} is not allowed from {}", origin.trunk).into(),
             }),
         };
-        // A route for 911 takes 911123456789, too: to a carrier that is Delhi.
-        let only_begins_so = || {
-            let prefix = self.route(dialled, &origin).map_or("", |route| route.prefix.as_str());
-            called.len() >= FULL_NUMBER_DIGITS
-                && called.starts_with(|c: char| c.is_ascii_digit())
-                && (1..=SHORT_CODE_DIGITS).contains(&prefix.len())
-                && !is_listed(dialled)
-        };
-        if let Some(cause) = refusal.take_if(|_| is_spared(dialled) && !only_begins_so()) {
+        if let Some(cause) = refusal.take_if(|_| is_spared(dialled)) {
             steps.say(|| format!("an emergency call passes, though: {}", cause.text));
         }
         ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, refusal }
     }
 }
-
-/// An emergency number of so many digits is one before any translation.
-const SHORT_CODE_DIGITS: usize = 6;
-
-/// So many digits are no short code with a slip of the finger after it.
-const FULL_NUMBER_DIGITS: usize = 10;

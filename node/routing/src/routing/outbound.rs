@@ -32,7 +32,7 @@ impl Routing {
             caller
                 .is_some_and(|it| trunk.policy.outbound.calling(RuleStage::Outbound, &it).is_some())
         };
-        if ask.is_emergency || route.emergency {
+        if ask.is_emergency || route.is_emergency(number) {
             None
         } else if ask.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
@@ -47,9 +47,15 @@ impl Routing {
     }
 
     /// Gives a target the called number as its route and its trunk want it.
-    pub(super) fn translate(&self, route: &Route, target: &mut Target, is_emergency: bool) {
+    pub(super) fn translate(
+        &self,
+        route: &Route,
+        target: &mut Target,
+        number: &str,
+        ask: &TrunkRequest<'_>,
+    ) {
         let Some(trunk) = self.trunk(&target.trunk) else { return };
-        for (_, rules) in callee_rules(route, trunk, is_emergency) {
+        for (_, rules) in callee_rules(route, trunk, number, ask) {
             if let Some(uri) = Self::translated(&target.uri, rules) {
                 target.uri = uri;
             }
@@ -62,13 +68,13 @@ impl Routing {
     pub fn redirected_to(&self, mut target: Target, ask: &TrunkRequest<'_>) -> Option<Target> {
         let (trunk, none) = (self.trunk(&target.trunk)?, Route::default());
         let route = self.route(ask.uri, &ask.origin).unwrap_or(&none);
-        let is_emergency = ask.is_emergency || route.emergency;
         let number = self.dialled(ask.uri, &ask.origin).map(|dialled| dialled.number());
-        if callee_rules(route, trunk, is_emergency).any(|(_, rules)| !rules.callee.is_empty()) {
+        let called = number.as_deref().unwrap_or_default();
+        if callee_rules(route, trunk, called, ask).any(|(_, rules)| !rules.callee.is_empty()) {
             target.uri = with_number(&target.uri, number.as_ref()?.get(route.strip..)?);
-            self.translate(route, &mut target, is_emergency);
+            self.translate(route, &mut target, called, ask);
         }
-        self.exclusion(route, trunk, &number.unwrap_or_default(), ask).is_none().then_some(target)
+        self.exclusion(route, trunk, called, ask).is_none().then_some(target)
     }
 }
 
@@ -76,8 +82,11 @@ impl Routing {
 pub(super) fn callee_rules<'a>(
     route: &'a Route,
     trunk: &'a Trunk,
-    is_emergency: bool,
-) -> impl Iterator<Item = (RuleStage, &'a Rules)> {
+    number: &str,
+    ask: &TrunkRequest<'_>,
+) -> impl Iterator<Item = (RuleStage, &'a Rules)> + use<'a> {
+    let is_emergency =
+        ask.is_emergency || route.is_emergency(number) || EMERGENCY_NUMBERS.contains(&number);
     let outbound = (!is_emergency).then_some((RuleStage::Outbound, &trunk.policy.outbound));
     [(RuleStage::Route, &route.rules)].into_iter().chain(outbound)
 }

@@ -42,4 +42,19 @@ impl Route {
     pub fn rank(&self) -> impl Ord {
         (self.priority, std::cmp::Reverse(self.when.count()), self.id())
     }
+
+    /// Whether it makes an emergency call of one to a number. A route for 911 takes 911123456789, too: to a carrier
+    /// that is Delhi.
+    pub(super) fn is_emergency(&self, number: &str) -> bool {
+        let only_begins_so = number.len() >= FULL_NUMBER_DIGITS
+            && number.starts_with(|c: char| c.is_ascii_digit())
+            && (1..=SHORT_CODE_DIGITS).contains(&self.prefix.len());
+        self.emergency && !only_begins_so
+    }
 }
+
+/// An emergency number of so many digits is one before any translation.
+pub(super) const SHORT_CODE_DIGITS: usize = 6;
+
+/// So many digits are no short code with a slip of the finger after it.
+const FULL_NUMBER_DIGITS: usize = 10;

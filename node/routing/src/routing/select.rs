@@ -119,8 +119,9 @@ impl Selector {
         let Some((found, dialled)) = routing.find(ask.uri, &ask.origin) else {
             return TrunkChoice::NoRoute;
         };
-        let is_emergency = ask.is_emergency || found.route.emergency;
-        let usable = match self.trunks(routing, found, &dialled.number(), ask) {
+        let number = dialled.number();
+        let is_emergency = ask.is_emergency || found.route.is_emergency(&number);
+        let usable = match self.trunks(routing, found, &number, ask) {
             Ok(usable) => usable,
             Err(refusal) => return refusal,
         };
@@ -132,7 +133,7 @@ impl Selector {
         let user = if is_believed { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
         let mut targets = self.targets(&usable, &user, ask.local, names);
         for target in targets.iter_mut().filter(|_| routing.has_rules) {
-            routing.translate(found.route, target, is_emergency);
+            routing.translate(found.route, target, &number, ask);
         }
         if targets.is_empty() {
             // An administrator disabled all of them, or it is not known where their names lead.
@@ -154,7 +155,7 @@ impl Selector {
         number: &str,
         ask: &TrunkRequest<'_>,
     ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
-        let is_emergency = ask.is_emergency || found.route.emergency;
+        let is_emergency = ask.is_emergency || found.route.is_emergency(number);
         let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, ask);
         let mut members =
             found.group.tiers.iter().flatten().filter_map(|it| routing.trunks.get(it.trunk));

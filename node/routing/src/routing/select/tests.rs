@@ -197,6 +197,8 @@ fn calls_from_a_trunk_leave_by_trunks_of_its_tenant_and_of_those_that_are_named(
     assert_eq!(chosen(&from("other", &["third", "acme"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "an emergency");
+    assert_eq!(chosen(&from("other", &[]), "sip:1122@h"), "a b spare", "a slip of the finger");
+    assert_eq!(chosen(&from("other", &[]), "sip:112123456789@h"), "no transit");
 }
 
 #[test]
@@ -227,9 +229,47 @@ fn rate_decks_order_the_trunks_and_leave_some_out() {
         ("sip:+49900@h", "", 0, "a rate deck has this number blocked"),
         ("sip:+81@h", "", 0, "no trunk of the route has a rate for this number"),
         ("sip:112@h", "", 0, "a b spare"),
+        ("sip:112123456789@h", "", 0, "a"),
     ] {
         let origin = CallOrigin { caller, now: Millis(now), ..CallOrigin::default() };
         let ask = TrunkRequest { origin, ..ask(uri) };
         assert_eq!(chosen(&mut selector(&[]), &routing, &ask), want, "{uri}");
+    }
+}
+
+#[test]
+fn a_number_with_more_digits_is_another_number() {
+    let callees = Some(["100", "200*"].into_iter().collect());
+    let barring = crate::Barring { callees, status: 403, ..Default::default() };
+    let routing = routing(Policy::InOrder, WhenDown::Try).with_barrings(vec![barring]);
+    let screen = |uri| {
+        let call = crate::InboundCall {
+            origin: CallOrigin::default(),
+            uri,
+            asserted: &[],
+            dialled_by: None,
+        };
+        routing.screen(&call, &|uri| uri == "tel:1120000000", &mut crate::Steps::kept())
+    };
+    let barred = ["tel:100", "tel:1001", "tel:2001"].map(|uri| screen(uri).refusal.is_some());
+    assert_eq!(barred, [true, false, true]);
+    let uris = ["tel:112", "urn:service:sos", "tel:1120000000", "tel:1123456789"];
+    assert_eq!(uris.map(|uri| screen(uri).is_emergency), [true, true, true, false]);
+}
+
+#[test]
+fn a_trunks_rules_leave_112_and_911_alone_though_nobody_has_configured_them() {
+    let mut carrier = trunk("a", 1);
+    let edit = crate::NumberEdit::Splice { strip: 1, prepend: "77".into() };
+    carrier.policy.outbound.callee = vec![crate::NumberRule { prefix: String::new(), edit }];
+    let any = Route { trunks: vec!["a".into()], ..Route::default() };
+    let routing = Routing::new(vec![carrier], vec![any]).unwrap();
+    for (uri, want) in
+        [("tel:112", "112"), ("tel:911", "911"), ("urn:service:sos", "112"), ("tel:113", "7713")]
+    {
+        let choice = selector(&[]).choose(&routing, &crate::NoNames, &ask(uri));
+        let TrunkChoice::Targets(targets) = choice else { panic!("{uri}: {choice:?}") };
+        let redirected = routing.redirected_to(targets[0].clone(), &ask(uri)).unwrap();
+        assert_eq!([&targets[0], &redirected].map(|it| Routing::number(&it.uri)), [want; 2]);
     }
 }
