@@ -107,6 +107,8 @@ pub enum RowProblem {
     Duplicate { prefix: DialPrefix, first: u32 },
     #[error("a prefix may have {} dates", super::builder::MAX_DATES)]
     TooManyDates,
+    #[error("a destination without a prefix: write its prefix, or * for all other numbers")]
+    NoPrefix,
 }
 
 impl RowFault {

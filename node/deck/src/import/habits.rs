@@ -21,6 +21,8 @@ pub(super) struct SheetHabits {
     pub(super) hyphens_join: bool,
     /// So is `205-300`.
     pub(super) is_npa_nxx: bool,
+    /// The minimum and the increment of rows that have neither.
+    pub(super) steps: (u16, u16),
 }
 
 /// What the rows show.
@@ -85,6 +87,7 @@ impl SheetHabits {
             country,
             hyphens_join,
             is_npa_nxx,
+            steps: announced_steps(header, report),
         })
     }
 }
@@ -112,6 +115,45 @@ fn announced_date(header: &SheetHeader) -> Option<String> {
             label.has("effective valid gültig") && !label.has("until till to through bis");
         is_start.then(|| date.trim().to_owned())
     })
+}
+
+/// `Billing increment: 30/6`, above a header that has no column for it; else 60/60.
+fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> (u16, u16) {
+    let mut steps = (60, 60);
+    if header.has(Column::Minimum) || header.has(Column::Increment) {
+        return steps;
+    }
+    let mut said = Vec::new();
+    for line in header.preamble.iter().map(|row| row.text().to_lowercase()) {
+        let words = CellWords::of(&line);
+        if !words.has("billing billed increment* interval* pulse rounding *takt")
+            || words.has("date period cycle payment")
+        {
+            continue;
+        }
+        said.extend(line.replace('-', " ").contains("per second").then_some((1, 1)));
+        let parts: Vec<_> = line.split([' ', ',', ';', ':', '(', ')', '.']).collect();
+        said.extend(parts.iter().enumerate().filter_map(|(at, part)| {
+            let (minimum, step) = cells::seconds(part).ok()?;
+            let is_seconds = parts.get(at + 1).is_some_and(|unit| unit.starts_with("sec"));
+            let minimum = minimum.or(is_seconds.then_some(step))?;
+            // 24/7 is none.
+            (minimum.checked_rem(step) == Some(0)).then_some((minimum, step))
+        }));
+    }
+    said.dedup();
+    match said.as_slice() {
+        [] => {}
+        [one] => steps = *one,
+        _ => report.warnings.push(
+            "several increments stand above the header, and none is used: add a column for them"
+                .to_owned(),
+        ),
+    }
+    report
+        .guesses
+        .push(format!("no column has increments: calls are billed {}/{}", steps.0, steps.1));
+    steps
 }
 
 impl SheetSurvey {

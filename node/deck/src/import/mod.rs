@@ -83,6 +83,7 @@ pub fn import(
                 builder.add(&prefixes, tariff, header.cell(row, Column::Destination), row.line);
             }
             Ok(None) => {
+                parser.follow_title(row, &mut report);
                 skipped += 1;
                 if skipped <= MAX_SKIPPED {
                     let (line, text) = (row.line, shortened(&row.text()));
@@ -120,8 +121,13 @@ impl ImportReport {
         if !unused.is_empty() {
             report.guesses.push(format!("columns that are not used: {}", unused.join(", ")));
         }
-        if !header.has(Column::Minimum) && !header.has(Column::Increment) {
-            report.guesses.push("no column has increments: calls are billed 60/60".to_owned());
+        let is_zone = |name: &&String| name.to_lowercase().replace([' ', '_'], "") == "timezone";
+        if let Some(zone) =
+            unused.iter().find(is_zone).filter(|_| report.layout.utc_offset.is_none())
+        {
+            report
+                .warnings
+                .push(format!("{zone:?} is not read: if it is not UTC, say --utc-offset"));
         }
         report
     }

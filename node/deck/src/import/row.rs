@@ -7,7 +7,7 @@ use holdline_model::Millis;
 use super::habits::SheetHabits;
 use super::header::SheetHeader;
 use super::sheet::SheetRow;
-use super::vocabulary::{self, BLOCKED, CellWords, DELETED, ENABLED, TOTAL};
+use super::vocabulary::{self, BLOCKED, CENTS, CellWords, DELETED, ELSEWHERE, ENABLED, TOTAL};
 use super::{ImportReport, MAX_KNOWN_CELLS, RowFault, RowProblem, cells, codes, dates};
 use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
 
@@ -20,6 +20,8 @@ pub(super) struct RowParser<'a> {
     /// Cells that were read before: a million rows have few dates and few statuses.
     dates: BTreeMap<(Column, String), Option<Millis>>,
     statuses: BTreeMap<(usize, String), Option<RateStatus>>,
+    /// What the last title said of the rows below it.
+    section: RateStatus,
 }
 
 impl<'a> RowParser<'a> {
@@ -28,12 +30,15 @@ impl<'a> RowParser<'a> {
         habits: &'a SheetHabits,
         report: &mut ImportReport,
     ) -> Self {
+        let in_cents =
+            header.preamble.iter().any(|row| CellWords::of(&row.text()).announces_cents());
         let mut scales = BTreeMap::new();
         for column in RATES.into_iter().chain([Column::ConnectFee]) {
             let heading = header.heading(column).replace('¢', " cent ");
             let words = CellWords::of(&heading.replace("(c/", " cent "));
             let mut scale = (1_u64, 1_u64);
-            if words.has("cent cents ct eurocent* pence") {
+            let has_no_unit = header.has(column) && vocabulary::currency(&heading).is_none();
+            if words.has(CENTS) || (in_cents && has_no_unit) {
                 report.guesses.push(format!("the {column} is in hundredths"));
                 scale.1 = 100;
             }
@@ -48,7 +53,25 @@ impl<'a> RowParser<'a> {
             }
             scales.insert(column, scale);
         }
-        Self { header, habits, scales, dates: BTreeMap::new(), statuses: BTreeMap::new() }
+        Self {
+            header,
+            habits,
+            scales,
+            dates: BTreeMap::new(),
+            statuses: BTreeMap::new(),
+            section: RateStatus::Priced,
+        }
+    }
+
+    /// A row that is no rate may begin a section: "Deleted codes".
+    pub(super) fn follow_title(&mut self, row: &SheetRow, report: &mut ImportReport) {
+        let title = row.filled().next().filter(|_| row.filled().count() == 1);
+        let Some(section) = title.and_then(|title| CellWords::of(title).section()) else { return };
+        self.section = section;
+        if section != RateStatus::Priced && report.warnings.len() < super::MAX_SKIPPED {
+            let (line, title) = (row.line, super::shortened(&row.text()));
+            report.warnings.push(format!("line {line}: the rows under {title:?} are not priced"));
+        }
     }
 
     /// `None`: it is prose, a total or a heading.
@@ -100,7 +123,7 @@ impl<'a> RowParser<'a> {
         }
         let has_digit =
             self.header.cell(row, Column::Prefix).contains(|c: char| c.is_ascii_digit());
-        is_total() || !(has_price() || (has_digit && self.status(row) != RateStatus::Priced))
+        is_total() || !(has_price() || (has_digit && self.status(row).is_some()))
     }
 
     fn prefixes(&self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowFault> {
@@ -125,11 +148,18 @@ impl<'a> RowParser<'a> {
             }
             all = codes::extended(&all, cell, self.habits.hyphens_join).map_err(fault)?;
         }
+        let name = self.header.cell(row, Column::Destination);
+        if all == [DialPrefix::default()]
+            && places.iter().all(|place| is_blank(row.cell(*place)))
+            && !CellWords::of(name).has_only(ELSEWHERE)
+        {
+            return Err(RowFault::new(row.line, name, RowProblem::NoPrefix));
+        }
         Ok(all)
     }
 
     fn tariff(&mut self, row: &SheetRow) -> Result<Tariff, RowFault> {
-        let status = self.status(row);
+        let status = self.status(row).unwrap_or(self.section);
         let (mut rates, mut connect_fee, mut steps) = ([Price(0); 3], None, (0, 0));
         if status == RateStatus::Priced {
             self.check_currency(row, self.header.cell(row, Column::Currency))?;
@@ -152,11 +182,11 @@ impl<'a> RowParser<'a> {
         Ok(Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status })
     }
 
-    fn status(&mut self, row: &SheetRow) -> RateStatus {
+    fn status(&mut self, row: &SheetRow) -> Option<RateStatus> {
         let header = self.header;
         let prices = RATES.iter().flat_map(|column| header.places(*column));
         let worded = prices.filter(|place| row.cell(**place).starts_with(char::is_alphabetic));
-        let said = header.places(Column::Status).iter().chain(worded).find_map(|place| {
+        header.places(Column::Status).iter().chain(worded).find_map(|place| {
             let cell = row.cell(*place);
             remembered(&mut self.statuses, (*place, cell.to_owned()), || {
                 let (heading, words) = (CellWords::of(&header.name(*place)), CellWords::of(cell));
@@ -169,8 +199,7 @@ impl<'a> RowParser<'a> {
                 let deleted = (heading.has(DELETED) && is_yes).then_some(RateStatus::Deleted);
                 is_flagged.then_some(RateStatus::Blocked).or(deleted).or(said)
             })
-        });
-        said.unwrap_or(RateStatus::Priced)
+        })
     }
 
     fn price(&self, row: &SheetRow, column: Column) -> Result<Option<Price>, RowFault> {
@@ -207,8 +236,10 @@ impl<'a> RowParser<'a> {
             seconds.transpose().map_err(|problem| RowFault::new(row.line, cell, problem))
         });
         let (minimum, increment) = (minimum?, increment?);
-        let first = minimum.or(increment).map_or(60, |(first, step)| first.unwrap_or(step));
-        Ok((first, increment.or(minimum).map_or(60, |(_, step)| step.max(1))))
+        let first = minimum
+            .or(increment)
+            .map_or(self.habits.steps.0, |(first, step)| first.unwrap_or(step));
+        Ok((first, increment.or(minimum).map_or(self.habits.steps.1, |(_, step)| step.max(1))))
     }
 
     fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowFault> {

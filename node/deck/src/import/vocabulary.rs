@@ -75,6 +75,33 @@ impl CellWords {
             && !self.has("cli ani origin* without if ohne")
     }
 
+    /// Whether prose says that prices are in hundredths. "A fee of 5 cents" and "rounded to cents" do not.
+    pub(super) fn announces_cents(&self) -> bool {
+        let words = self.0.iter().filter(|word| !is_among(word, "us usd eur euro gbp"));
+        let mut pairs = words.clone().zip(words.skip(1));
+        self.has("rates prices preise tarif* currency unit")
+            && pairs.any(|(before, word)| {
+                is_among(before, "in en are rates prices currency unit") && is_among(word, CENTS)
+            })
+    }
+
+    /// Whether it has no other words than these.
+    pub(super) fn has_only(&self, words: &str) -> bool {
+        self.0.iter().all(|word| is_among(word, words))
+    }
+
+    /// What such a title says of the rows below it. "Europe" says nothing.
+    pub(super) fn section(&self) -> Option<RateStatus> {
+        let is_of_codes = self.0.len() == 1 || self.has(CODE) || self.has("dest* rates breakout*");
+        let is_remark = self.0.len() > 6 || self.has("no not none marked shown in if");
+        match self.status() {
+            Some(status) => (is_of_codes && !is_remark).then_some(status),
+            None => self
+                .has("new neu* add* *change increase* decrease* current active other rate* price*")
+                .then_some(RateStatus::Priced),
+        }
+    }
+
     /// The currency that it names by its letters.
     pub(super) fn currency(&self) -> Option<Currency> {
         let code = CURRENCIES.split(' ').find(|code| self.has(code));
@@ -87,6 +114,15 @@ pub(super) fn currency(text: &str) -> Option<Currency> {
     let signed = || SIGNS.iter().find(|(sign, _)| text.contains(*sign))?.1.parse().ok();
     CellWords::of(text).currency().or_else(signed)
 }
+
+fn is_among(word: &str, words: &str) -> bool {
+    words.split(' ').any(|it| it == word)
+}
+
+pub(super) const CENTS: &str = "cent cents ct eurocent eurocents pence";
+/// What the name of the row for all other numbers is made of.
+pub(super) const ELSEWHERE: &str = "default all any other others everything everywhere else rest of the world worldwide \
+    row catch international destinations countries numbers rate alle sonstige übrige der welt";
 
 const SIGNS: [(char, &str); 5] =
     [('€', "EUR"), ('£', "GBP"), ('$', "USD"), ('₹', "INR"), ('₽', "RUB")];
@@ -121,6 +157,7 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::Expires), 2, &["end to through thru stop bis fin hasta", DATE]),
         (is(C::Status), 1, &["change", "type"]),
         (None, 1, &["tech technical techprefix diff difference delta variance"]),
+        (None, 1, &["time", "zone"]),
         (None, 1, &["surcharge", "eea eu cli obr"]),
         (None, 1, &["issue* created modified updated sent nocharge center centre type version"]),
         (is(C::Effective), 4, &["effective* eff start* valid* effet", "date*"]),
@@ -149,6 +186,8 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::ConnectFee), 1, &["set", "up"]),
         (is(C::ConnectFee), 1, &["per", "call"]),
         (None, 1, &["minimum", "charge cost price fee"]),
+        (is(C::Rate), 2, &["first initial 1st", "price cost"]),
+        (is(C::Rate), 3, &["next subsequent", "price cost"]),
         (
             is(C::Minimum),
             2,

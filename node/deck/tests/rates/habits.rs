@@ -23,6 +23,11 @@ fn the_same_rate_is_found_however_it_is_written() {
         "Code,Rate per 6 sec,Increment\n4915,0.0018,30/6",
         "Code,Rate (c/min),Increment\n4915,1.8,30/6",
         "Code,Rate,Increment,End Date\n4915,0.018,30/6,0000-00-00 00:00:00",
+        "All rates are in US cents per minute\nBilling increment: 30/6.\nCode,Rate\n4915,1.8",
+        "Rates are rounded to cents; a fee is 5 cents\nBilling desk 24/7\nBilling,30+6\nCode,Rate\n4915,0.018",
+        "Rates in cents\nBilling 1/1\nCode,Rate (USD),Increment\n4915,0.018,30/6",
+        "Code,First Price,Next Price,First Interval,Next Interval\n4915,0.02,0.018,30,6",
+        "Code,First Price,Billing,Date,Time Zone\n4915,0.018,30/6,2026-11-01,Europe/Berlin",
         "Rate Plan,Number,Price,Billing\nGold,4915,0.018,30/6",
         "Code From,Code To,Rate per second,Increment\n4910,4919,0.0003,30/6",
         "Destination,Description,Interval 1,Interval N,Price 1,Price N,Forbidden\n4915,DE,30,6,0.018,0.018,N",
@@ -146,6 +151,7 @@ fn damage_is_never_taken_for_a_rate() {
         ("\"4,9152E+12\",0.1,,,", RowProblem::Scientific),
         ("4919-4915,0.1,,,", RowProblem::Range),
         ("4900000000-4999999999,0.1,,,", RowProblem::Range),
+        (",0.1,,,Germany - Other", RowProblem::NoPrefix),
         ("030,0.1,,,", RowProblem::NoCountry),
         ("\"49 151, 160\",0.1,,,", RowProblem::NoCountry),
         ("5-Jan,0.1,,,", RowProblem::Prefix),
@@ -188,4 +194,28 @@ fn a_status_is_told_from_a_remark() {
 fn a_surcharge_by_origin_is_no_connect_fee() {
     let table = read("Code,Rate,Non-EEA Surcharge\n49,0.01,0.2\n").unwrap().table;
     assert_eq!(lookup(&table, "49", TODAY).unwrap().tariff.connect_fee, Price::default());
+}
+
+#[test]
+fn a_title_counts_for_its_section() {
+    let file = "Code,Rate\n4,0.5\nClosed user groups\n41,0.1\nDeleted codes\nCode,Rate\nEurope\n42,0.2\n\
+        Blocked destinations\n43,\nNew codes\nDeleted codes: none\n44,0.4\n";
+    let table = read(file).unwrap().table;
+    let all = ["41", "42", "43", "44"].map(|number| said(&table, number, TODAY)).join(", ");
+    assert_eq!(all, "41 0.1000 60/60, 4 0.5000 60/60, 43 blocked, 44 0.4000 60/60");
+}
+
+#[test]
+fn what_is_taken_in_doubt_is_warned_of() {
+    for (file, warning) in [
+        ("Billing 1/1; USA 6/6\nCode,Rate\n49,0.1", "several increments"),
+        ("Code,Rate,Time Zone\n49,0.1,CET", "--utc-offset"),
+        ("Code,Rate\n49,0.1\nDeleted codes\n33,0.1", "not priced"),
+        ("Code,Rate,Name\n33,0.2,France\n,0.1,Rest of World", "the default"),
+        ("Code,Rate,Name\n33,0.2,France\n*,0.1,Zone 9", "the default"),
+    ] {
+        let deck = read(file).expect(file);
+        assert!(said(&deck.table, "49", TODAY).ends_with("0.1000 60/60"), "{file}");
+        assert!(deck.report.warnings.iter().any(|it| it.contains(warning)), "{file}");
+    }
 }
