@@ -12,6 +12,7 @@ mod certs;
 mod config;
 mod config_thing;
 mod doctor;
+mod deck;
 mod drain;
 mod key;
 mod limit;
@@ -77,6 +78,7 @@ pub(super) fn run(
         CliCommand::Completion { shell } => manual::completion(shell, output),
         CliCommand::Man { folder } => manual::man(&folder, output),
         CliCommand::Member { command } => member::run(&target, &command, output),
+        CliCommand::Deck { command } => deck::run(&target, &command, output),
         CliCommand::Pop { command } => pop::run(&target, &command, output),
         CliCommand::Certs { command } => certs::run(&target, &command, output),
         CliCommand::Key { command } => key::run(&target, &command, output),

@@ -21,6 +21,8 @@ pub(super) struct SheetHabits {
     pub(super) hyphens_join: bool,
     /// So is `205-300`.
     pub(super) is_npa_nxx: bool,
+    /// The minimum and the increment of rows that have neither.
+    pub(super) steps: (u16, u16),
 }
 
 /// What the rows show.
@@ -69,7 +71,7 @@ impl SheetHabits {
         let country = country.and_then(|code| DialPrefix::of_number(&code)).unwrap_or_default();
         let is_dollars = currency.as_ref().is_some_and(|currency| currency.as_str() == "USD");
         let dates = survey.date_order(is_american || is_dollars, report);
-        let zone = utc_offset.unwrap_or_default();
+        let zone = utc_offset.or_else(|| announced_zone(header, report)).unwrap_or_default();
         let hyphens_join = survey.hyphens_join && country.len() == 0;
         if hyphens_join {
             report.guesses.push("a hyphen after a country code is no range".to_owned());
@@ -85,8 +87,21 @@ impl SheetHabits {
             country,
             hyphens_join,
             is_npa_nxx,
+            steps: announced_steps(header, report),
         })
     }
+}
+
+/// `Effective date (GMT+1)`, in the header or above it.
+fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<ZoneOffset> {
+    let mut texts =
+        header.headings.iter().cloned().chain(header.preamble.iter().map(|row| row.text()));
+    let zone: ZoneOffset = texts.find_map(|text| {
+        let (_, rest) = text.split_once("GMT").or_else(|| text.split_once("UTC"))?;
+        rest.trim().split([' ', ')', '.', ',']).next()?.parse().ok()
+    })?;
+    report.guesses.push(format!("times are at UTC{}", String::from(zone)));
+    Some(zone)
 }
 
 /// `Effective date: 1 Nov 2026`, above a header that has no column for it.
@@ -102,13 +117,54 @@ fn announced_date(header: &SheetHeader) -> Option<String> {
     })
 }
 
+/// `Billing increment: 30/6`, above a header that has no column for it; else 60/60.
+fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> (u16, u16) {
+    let mut steps = (60, 60);
+    if header.has(Column::Minimum) || header.has(Column::Increment) {
+        return steps;
+    }
+    let mut said = Vec::new();
+    for line in header.preamble.iter().map(|row| row.text().to_lowercase()) {
+        let words = CellWords::of(&line);
+        if !words.has("billing billed increment* interval* pulse rounding *takt")
+            || words.has("date period cycle payment")
+        {
+            continue;
+        }
+        said.extend(line.replace('-', " ").contains("per second").then_some((1, 1)));
+        let parts: Vec<_> = line.split([' ', ',', ';', ':', '(', ')', '.']).collect();
+        said.extend(parts.iter().enumerate().filter_map(|(at, part)| {
+            let (minimum, step) = cells::seconds(part).ok()?;
+            let is_seconds = parts.get(at + 1).is_some_and(|unit| unit.starts_with("sec"));
+            let minimum = minimum.or(is_seconds.then_some(step))?;
+            // 24/7 is none.
+            (minimum.checked_rem(step) == Some(0)).then_some((minimum, step))
+        }));
+    }
+    said.dedup();
+    match said.as_slice() {
+        [] => {}
+        [one] => steps = *one,
+        _ => report.warnings.push(
+            "several increments stand above the header, and none is used: add a column for them"
+                .to_owned(),
+        ),
+    }
+    report
+        .guesses
+        .push(format!("no column has increments: calls are billed {}/{}", steps.0, steps.1));
+    steps
+}
+
 impl SheetSurvey {
     fn of(text: &str, header: &SheetHeader, rate: Column) -> Self {
         let (mut survey, mut reader) = (Self::default(), SheetReader::new(text, header.delimiter));
         let mut dates = std::collections::BTreeSet::new();
         while let Some(row) = reader.below(header.line) {
             let (prefix, price) = (header.cell(row, Column::Prefix), header.cell(row, rate));
-            survey.ones += usize::from(crate::prefix::international(prefix).starts_with('1'));
+            // "164000 records" below the rates is no prefix.
+            let is_one = crate::prefix::international(prefix).starts_with('1');
+            survey.ones += usize::from(is_one && !price.is_empty());
             survey.hyphens_join |= codes::is_hyphenated(prefix);
             let mark = cells::decimal_mark(price);
             survey.commas += usize::from(mark == Some(','));

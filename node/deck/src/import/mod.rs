@@ -83,6 +83,7 @@ pub fn import(
                 builder.add(&prefixes, tariff, header.cell(row, Column::Destination), row.line);
             }
             Ok(None) => {
+                parser.follow_title(row, &mut report);
                 skipped += 1;
                 if skipped <= MAX_SKIPPED {
                     let (line, text) = (row.line, shortened(&row.text()));
@@ -116,13 +117,17 @@ impl ImportReport {
             true => format!("{encoding} with {delimiter}, without a header"),
             false => format!("{encoding} with {delimiter}, the header on line {}", header.line),
         });
-        let is_unused = |place: &usize| !header.columns.values().flatten().any(|at| at == place);
-        let unused: Vec<_> = names(&(0..header.headings.len()).filter(is_unused).collect());
+        let unused: Vec<_> = names(&header.unused());
         if !unused.is_empty() {
             report.guesses.push(format!("columns that are not used: {}", unused.join(", ")));
         }
-        if !header.has(Column::Minimum) && !header.has(Column::Increment) {
-            report.guesses.push("no column has increments: calls are billed 60/60".to_owned());
+        let is_zone = |name: &&String| name.to_lowercase().replace([' ', '_'], "") == "timezone";
+        if let Some(zone) =
+            unused.iter().find(is_zone).filter(|_| report.layout.utc_offset.is_none())
+        {
+            report
+                .warnings
+                .push(format!("{zone:?} is not read: if it is not UTC, say --utc-offset"));
         }
         report
     }

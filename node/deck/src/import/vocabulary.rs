@@ -60,8 +60,46 @@ impl CellWords {
         if self.has("not no non nicht") {
             return self.has("available offered supported service").then_some(RateStatus::Blocked);
         }
+        // It is not the prefix that is removed.
+        if self.has(DELETED) && self.has("block surcharge* fee discount promo*") {
+            return None;
+        }
         let deleted = || self.has(DELETED).then_some(RateStatus::Deleted);
         self.has(BLOCKED).then_some(RateStatus::Blocked).or_else(deleted)
+    }
+
+    /// Whether it says that all calls are blocked, and then why or since when.
+    pub(super) fn begins_blocked(&self) -> bool {
+        let first = self.0.first().map_or("", String::as_str);
+        matches!(first, "blocked" | "barred" | "gesperrt")
+            && !self.has("cli ani origin* without if ohne")
+    }
+
+    /// Whether prose says that prices are in hundredths. "A fee of 5 cents" and "rounded to cents" do not.
+    pub(super) fn announces_cents(&self) -> bool {
+        let words = self.0.iter().filter(|word| !is_among(word, "us usd eur euro gbp"));
+        let mut pairs = words.clone().zip(words.skip(1));
+        self.has("rates prices preise tarif* currency unit")
+            && pairs.any(|(before, word)| {
+                is_among(before, "in en are rates prices currency unit") && is_among(word, CENTS)
+            })
+    }
+
+    /// Whether it has no other words than these.
+    pub(super) fn has_only(&self, words: &str) -> bool {
+        self.0.iter().all(|word| is_among(word, words))
+    }
+
+    /// What such a title says of the rows below it. "Europe" says nothing.
+    pub(super) fn section(&self) -> Option<RateStatus> {
+        let is_of_codes = self.0.len() == 1 || self.has(CODE) || self.has("dest* rates breakout*");
+        let is_remark = self.0.len() > 6 || self.has("no not none marked shown in if");
+        match self.status() {
+            Some(status) => (is_of_codes && !is_remark).then_some(status),
+            None => self
+                .has("new neu* add* *change increase* decrease* current active other rate* price*")
+                .then_some(RateStatus::Priced),
+        }
     }
 
     /// The currency that it names by its letters.
@@ -77,6 +115,15 @@ pub(super) fn currency(text: &str) -> Option<Currency> {
     CellWords::of(text).currency().or_else(signed)
 }
 
+fn is_among(word: &str, words: &str) -> bool {
+    words.split(' ').any(|it| it == word)
+}
+
+pub(super) const CENTS: &str = "cent cents ct eurocent eurocents pence";
+/// What the name of the row for all other numbers is made of.
+pub(super) const ELSEWHERE: &str = "default all any other others everything everywhere else rest of the world worldwide \
+    row catch international destinations countries numbers rate alle sonstige übrige der welt";
+
 const SIGNS: [(char, &str); 5] =
     [('€', "EUR"), ('£', "GBP"), ('$', "USD"), ('₹', "INR"), ('₽', "RUB")];
 const CURRENCIES: &str = "usd eur gbp chf cad aud nzd sek nok dkk pln czk huf rub uah jpy cny hkd \
@@ -85,12 +132,12 @@ const CURRENCIES: &str = "usd eur gbp chf cad aud nzd sek nok dkk pln czk huf ru
 pub(super) const BLOCKED: &str = "block blocked barred banned forbidden disabled inactive suspended \
     unavailable gesperrt bloqu* bloccat* geblokkeerd заблок*";
 pub(super) const ENABLED: &str = "enabled active aktiv";
-const DELETED: &str =
+pub(super) const DELETED: &str =
     "delete* remove* closed terminated discontinued gelöscht entfällt supprim* eliminad* удал*";
 pub(super) const TOTAL: &str = "total totals totale subtotal sum summe gesamt* average итого";
 
 /// Of the deck before, or of the caller.
-const NOT_OURS: &str =
+pub(super) const NOT_OURS: &str =
     "old prev* prior alt alter bisher* ancien anterior origin* ani iso lata ocn id";
 const PRICE: &str = "rate* *price cost* charge* fee tarif* *preis *gebühr prix precio prezzo preço tarief \
     pris cena цена тариф стоимость";
@@ -108,6 +155,10 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
     &[
         (is(C::Expires), 2, &["expir* enddate validto until till"]),
         (is(C::Expires), 2, &["end to through thru stop bis fin hasta", DATE]),
+        (is(C::Status), 1, &["change", "type"]),
+        (None, 1, &["tech technical techprefix diff difference delta variance"]),
+        (None, 1, &["time", "zone"]),
+        (None, 1, &["surcharge", "eea eu cli obr"]),
         (None, 1, &["issue* created modified updated sent nocharge center centre type version"]),
         (is(C::Effective), 4, &["effective* eff start* valid* effet", "date*"]),
         (Some(Time), 1, &["effective eff", "time"]),
@@ -135,6 +186,8 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (is(C::ConnectFee), 1, &["set", "up"]),
         (is(C::ConnectFee), 1, &["per", "call"]),
         (None, 1, &["minimum", "charge cost price fee"]),
+        (is(C::Rate), 2, &["first initial 1st", "price cost"]),
+        (is(C::Rate), 3, &["next subsequent", "price cost"]),
         (
             is(C::Minimum),
             2,
@@ -159,12 +212,15 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
         (Some(AreaCode), 2, &["npa ndc areacode* citycode* ortsvorwahl"]),
         (Some(Exchange), 2, &["nxx"]),
         (is(C::Prefix), 3, &["*prefix dial*"]),
+        (is(C::Prefix), 1, &["rate tariff product", "code"]),
         (is(C::Prefix), 2, &[CODE]),
         (is(C::Rate), 3, &[PRICE]),
         (is(C::Rate), 2, &["peak minute ppm cpm buy buyrate euro cents"]),
         (is(C::Rate), 2, &[CURRENCIES]),
         (is(C::Rate), 2, &["per", "min"]),
         (is(C::Currency), 2, &["currency curr cur ccy währung devise moneda valuta валюта"]),
+        (is(C::Prefix), 1, &["number* pattern range breakout* rufnummer*"]),
+        (is(C::Status), 1, &["increase* trend discontinued deleted"]),
         (is(C::Direction), 2, &["direction"]),
         (is(C::Increment), 2, &["billing* next additional"]),
         (is(C::Minimum), 1, &["duration min"]),

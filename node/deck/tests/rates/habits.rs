@@ -18,6 +18,17 @@ fn the_same_rate_is_found_however_it_is_written() {
         "Country Code,Dial Code,Price,Min Duration,Increment\n49,4915,EUR 0.018,30,6",
         "CountryCode,CityCodes,RatePerMin,InitialIncrement,SubsequentIncrement\n49,14 15 16,1.8e-2,30,6",
         "CC,Code,Off-Peak Rate,Peak Rate,Rounding\n49,\"14\n15–17\",\"0,01\",\"0,018\",30/6",
+        "Tech Prefix,Rate Code,Code,Rate Difference,Rate,Billing\n9901,1001,4915,0.001,0.018,30/6",
+        "Code,Rate (per second billing),Increment\n4915,0.018,30/6",
+        "Code,Rate per 6 sec,Increment\n4915,0.0018,30/6",
+        "Code,Rate (c/min),Increment\n4915,1.8,30/6",
+        "Code,Rate,Increment,End Date\n4915,0.018,30/6,0000-00-00 00:00:00",
+        "All rates are in US cents per minute\nBilling increment: 30/6.\nCode,Rate\n4915,1.8",
+        "Rates are rounded to cents; a fee is 5 cents\nBilling desk 24/7\nBilling,30+6\nCode,Rate\n4915,0.018",
+        "Rates in cents\nBilling 1/1\nCode,Rate (USD),Increment\n4915,0.018,30/6",
+        "Code,First Price,Next Price,First Interval,Next Interval\n4915,0.02,0.018,30,6",
+        "Code,First Price,Billing,Date,Time Zone\n4915,0.018,30/6,2026-11-01,Europe/Berlin",
+        "Rate Plan,Number,Price,Billing\nGold,4915,0.018,30/6",
         "Code From,Code To,Rate per second,Increment\n4910,4919,0.0003,30/6",
         "Destination,Description,Interval 1,Interval N,Price 1,Price N,Forbidden\n4915,DE,30,6,0.018,0.018,N",
         "Code,Rate,Increment,Notes\n49-15,0.018,30/6,calls without CLI are blocked\n49-50,0.1,1/1,",
@@ -83,6 +94,7 @@ fn dates_are_read_in_all_their_forms() {
     }
     let apart = "code,rate,Effective Date,Effective Time\n49,1,2026-10-13,14:30";
     assert_eq!(start(apart.to_owned()), at("2026-10-13T14:30"));
+    assert_eq!(start(apart.replace("Time", "Time (GMT+2)")), at("2026-10-13T12:30"));
 }
 
 #[test]
@@ -115,7 +127,7 @@ fn columns_that_nobody_can_guess_are_named() {
 
 #[test]
 fn prefixes_end_are_deleted_and_are_blocked() {
-    let file = "Code,Rate,Start Date,End Date,Change,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
+    let file = "Code,Rate,Start Date,End Date,Flag,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
         42,,2026-12-19,,Deleted,\n43,BLOCKED,,,,\n44,0.4,,,,yes\n";
     let table = read(file).unwrap().table;
     let all = |time| ["41", "42", "43", "44"].map(|number| said(&table, number, time)).join(", ");
@@ -139,7 +151,9 @@ fn damage_is_never_taken_for_a_rate() {
         ("\"4,9152E+12\",0.1,,,", RowProblem::Scientific),
         ("4919-4915,0.1,,,", RowProblem::Range),
         ("4900000000-4999999999,0.1,,,", RowProblem::Range),
+        (",0.1,,,Germany - Other", RowProblem::NoPrefix),
         ("030,0.1,,,", RowProblem::NoCountry),
+        ("\"49 151, 160\",0.1,,,", RowProblem::NoCountry),
         ("5-Jan,0.1,,,", RowProblem::Prefix),
         ("5-Jan,blocked,,,", RowProblem::Prefix),
         ("4915123456789012,0.1,,,", RowProblem::Prefix),
@@ -150,4 +164,58 @@ fn damage_is_never_taken_for_a_rate() {
         assert_eq!(found, [(5, problem)], "{row}");
     }
     assert_eq!(read("code,rate\n").unwrap_err(), ImportError::Empty);
+}
+
+#[test]
+fn a_count_below_a_north_american_deck_is_no_country_code() {
+    let table = read("NPANXX,Inter,Intra\n205201,0.002,0.01\n164000 records\n").unwrap().table;
+    assert_eq!(said(&table, "+12052010123", TODAY), "1205201 0.0020 60/60");
+}
+
+#[test]
+fn a_status_is_told_from_a_remark() {
+    let (priced, blocked, deleted) = ("4915 0.1000 60/60", "4915 blocked", "49 0.0100 60/60");
+    for (heading, cell, expected) in [
+        ("Status", "Blocked - no change", blocked),
+        ("Status", "Blocked due to fraud", blocked),
+        ("Status", "Block removed", priced),
+        ("Comments", "Surcharge removed", priced),
+        ("Comments", "Blocked without a valid CLI", priced),
+        ("Previous Status", "Blocked", priced),
+        ("Change Type", "Code Deleted", deleted),
+        ("Discontinued", "Y", deleted),
+    ] {
+        let file = format!("Code,Rate,{heading}\n49,0.01,\n4915,0.1,{cell}\n");
+        assert_eq!(said(&read(&file).unwrap().table, "+491511", TODAY), expected, "{file}");
+    }
+}
+
+#[test]
+fn a_surcharge_by_origin_is_no_connect_fee() {
+    let table = read("Code,Rate,Non-EEA Surcharge\n49,0.01,0.2\n").unwrap().table;
+    assert_eq!(lookup(&table, "49", TODAY).unwrap().tariff.connect_fee, Price::default());
+}
+
+#[test]
+fn a_title_counts_for_its_section() {
+    let file = "Code,Rate\n4,0.5\nClosed user groups\n41,0.1\nDeleted codes\nCode,Rate\nEurope\n42,0.2\n\
+        Blocked destinations\n43,\nNew codes\nDeleted codes: none\n44,0.4\n";
+    let table = read(file).unwrap().table;
+    let all = ["41", "42", "43", "44"].map(|number| said(&table, number, TODAY)).join(", ");
+    assert_eq!(all, "41 0.1000 60/60, 4 0.5000 60/60, 43 blocked, 44 0.4000 60/60");
+}
+
+#[test]
+fn what_is_taken_in_doubt_is_warned_of() {
+    for (file, warning) in [
+        ("Billing 1/1; USA 6/6\nCode,Rate\n49,0.1", "several increments"),
+        ("Code,Rate,Time Zone\n49,0.1,CET", "--utc-offset"),
+        ("Code,Rate\n49,0.1\nDeleted codes\n33,0.1", "not priced"),
+        ("Code,Rate,Name\n33,0.2,France\n,0.1,Rest of World", "the default"),
+        ("Code,Rate,Name\n33,0.2,France\n*,0.1,Zone 9", "the default"),
+    ] {
+        let deck = read(file).expect(file);
+        assert!(said(&deck.table, "49", TODAY).ends_with("0.1000 60/60"), "{file}");
+        assert!(deck.report.warnings.iter().any(|it| it.contains(warning)), "{file}");
+    }
 }

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 
 use holdline_model::{Cause, Name};
 
+use super::route::SHORT_CODE_DIGITS;
 use super::{Dialled, EMERGENCY_NUMBERS, Routing, is_sos, with_number};
 use crate::{CallOrigin, RuleStage, Rules, Steps};
 
@@ -77,7 +78,10 @@ impl Routing {
             steps.say(|| format!("inbound rules: caller {received} → {caller}"));
         }
         let is_emergency = |uri: &str| {
-            is_listed(uri) || self.route(uri, &origin).is_some_and(|route| route.emergency)
+            is_listed(uri)
+                || self
+                    .route(uri, &origin)
+                    .is_some_and(|route| route.is_emergency(&Self::number(uri)))
         };
         // Whoever has forgotten to configure these has not meant to bar them. They get no other privilege.
         let is_spared = |uri: &str| {
@@ -113,6 +117,3 @@ impl Routing {
         ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, refusal }
     }
 }
-
-/// An emergency number of so many digits is one before any translation.
-const SHORT_CODE_DIGITS: usize = 6;

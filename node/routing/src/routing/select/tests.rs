@@ -197,4 +197,79 @@ fn calls_from_a_trunk_leave_by_trunks_of_its_tenant_and_of_those_that_are_named(
     assert_eq!(chosen(&from("other", &["third", "acme"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "an emergency");
+    assert_eq!(chosen(&from("other", &[]), "sip:1122@h"), "a b spare", "a slip of the finger");
+    assert_eq!(chosen(&from("other", &[]), "sip:112123456789@h"), "no transit");
+}
+
+#[test]
+fn rate_decks_order_the_trunks_and_leave_some_out() {
+    let decks = [
+        (
+            "a",
+            "1",
+            "code,rate,setup,date\n1,0.02,,\n49,0.02,,\n49,0.04,,2027-01-01\n33,0.01,0.5,\n4990,blocked,,\n",
+        ),
+        ("b", "2", "code,inter,intra\n1205,0.005,0.05\n493,0.015,\n33,0.1,\n112,blocked,\n"),
+        ("spare", "1", "code,rate\n33,0.001\n"),
+    ];
+    let decks = decks.map(|(name, rate, file)| {
+        let deck = holdline_deck::import(file.as_bytes(), Default::default(), None, Millis(0));
+        let (table, exchange_rate) = (deck.unwrap().table.into(), rate.parse().unwrap());
+        (name.into(), crate::TrunkDeck { name: name.into(), table, exchange_rate })
+    });
+    let routing = routing(Policy::LeastCost, WhenDown::Try).with_decks(decks.into());
+    for (uri, caller, now, want) in [
+        ("sip:+4930@h", "", 0, "a b"),
+        ("sip:004930@h", "", 1_798_761_600_000, "b a"),
+        ("sip:+4940@h", "", 0, "a"),
+        ("sip:+4940%23@h", "", 0, "a"),
+        ("sip:+331@h", "", 0, "b a spare"),
+        ("sip:+12052010123@h", "+13125550100", 0, "b a"),
+        ("sip:+12052010123@h", "+12515550100", 0, "a b"),
+        ("sip:+49900@h", "", 0, "a rate deck has this number blocked"),
+        ("sip:+81@h", "", 0, "no trunk of the route has a rate for this number"),
+        ("sip:112@h", "", 0, "a b spare"),
+        ("sip:112123456789@h", "", 0, "a"),
+    ] {
+        let origin = CallOrigin { caller, now: Millis(now), ..CallOrigin::default() };
+        let ask = TrunkRequest { origin, ..ask(uri) };
+        assert_eq!(chosen(&mut selector(&[]), &routing, &ask), want, "{uri}");
+    }
+}
+
+#[test]
+fn a_number_with_more_digits_is_another_number() {
+    let callees = Some(["100", "200*"].into_iter().collect());
+    let barring = crate::Barring { callees, status: 403, ..Default::default() };
+    let routing = routing(Policy::InOrder, WhenDown::Try).with_barrings(vec![barring]);
+    let screen = |uri| {
+        let call = crate::InboundCall {
+            origin: CallOrigin::default(),
+            uri,
+            asserted: &[],
+            dialled_by: None,
+        };
+        routing.screen(&call, &|uri| uri == "tel:1120000000", &mut crate::Steps::kept())
+    };
+    let barred = ["tel:100", "tel:1001", "tel:2001"].map(|uri| screen(uri).refusal.is_some());
+    assert_eq!(barred, [true, false, true]);
+    let uris = ["tel:112", "urn:service:sos", "tel:1120000000", "tel:1123456789"];
+    assert_eq!(uris.map(|uri| screen(uri).is_emergency), [true, true, true, false]);
+}
+
+#[test]
+fn a_trunks_rules_leave_112_and_911_alone_though_nobody_has_configured_them() {
+    let mut carrier = trunk("a", 1);
+    let edit = crate::NumberEdit::Splice { strip: 1, prepend: "77".into() };
+    carrier.policy.outbound.callee = vec![crate::NumberRule { prefix: String::new(), edit }];
+    let any = Route { trunks: vec!["a".into()], ..Route::default() };
+    let routing = Routing::new(vec![carrier], vec![any]).unwrap();
+    for (uri, want) in
+        [("tel:112", "112"), ("tel:911", "911"), ("urn:service:sos", "112"), ("tel:113", "7713")]
+    {
+        let choice = selector(&[]).choose(&routing, &crate::NoNames, &ask(uri));
+        let TrunkChoice::Targets(targets) = choice else { panic!("{uri}: {choice:?}") };
+        let redirected = routing.redirected_to(targets[0].clone(), &ask(uri)).unwrap();
+        assert_eq!([&targets[0], &redirected].map(|it| Routing::number(&it.uri)), [want; 2]);
+    }
 }
