@@ -88,6 +88,12 @@ pub enum PlanError {
         "limits and retention cannot be taken back before the cluster has a configuration: apply one without them first"
     )]
     NoWayBack,
+    /// It shortens the retention, which its author may not have noticed.
+    #[error(
+        "call detail records older than {} would be removed for good: insist with --force (force=true)",
+        write_time(*.0)
+    )]
+    LosesRecords(u64),
 }
 
 impl ConfigHistory {
@@ -126,6 +132,13 @@ impl ConfigHistory {
         let confirmed = self.versions.iter().rfind(|config| config.confirm_by.is_none());
         let oldest = self.versions.first().filter(|oldest| oldest.version > 1);
         confirmed.or(oldest).map_or(0, |config| config.version)
+    }
+
+    /// Whether a retention would remove records that the one in force keeps.
+    #[must_use]
+    pub const fn keeps_longer_than(&self, cdr_keep_ms: u64) -> bool {
+        let kept_ms = self.quotas.cdr_keep_ms;
+        cdr_keep_ms != 0 && (kept_ms == 0 || cdr_keep_ms < kept_ms)
     }
 
     /// What a version says, its secrets sealed.
@@ -173,8 +186,7 @@ impl ConfigHistory {
             text.push('\n');
         }
         let Quotas { limits, cdr_keep_ms } = shared.quotas.clone();
-        let kept_ms = self.quotas.cdr_keep_ms;
-        if cdr_keep_ms != 0 && (kept_ms == 0 || cdr_keep_ms < kept_ms) {
+        if self.keeps_longer_than(cdr_keep_ms) {
             let time = write_time(cdr_keep_ms);
             warnings.push(format!(
                 "call detail records older than {time} are removed: no rollback brings them back"

@@ -58,7 +58,7 @@ pub struct ConfigChange {
     pub confirm_within: Option<Duration>,
     /// Nothing is changed.
     pub is_trial: bool,
-    /// Who must not be cut off by it, unless it takes itself back.
+    /// Who must not be cut off by it, unless it takes itself back. `None`: it is forced, and may remove records, too.
     pub source: Option<IpAddr>,
 }
 
@@ -138,6 +138,10 @@ impl ConfigChange {
         let (lockouts, takes_back) = (lockouts.unwrap_or_default(), self.confirm_within.is_some());
         if !lockouts.is_empty() && !self.is_trial && !takes_back {
             return Err(ClusterApiError::Lockout(lockouts));
+        }
+        let is_guarded = self.source.is_some() && !self.is_trial && !takes_back;
+        if is_guarded && history.keeps_longer_than(plan.command.cdr_keep_ms) {
+            return Err(PlanError::LosesRecords(plan.command.cdr_keep_ms).into());
         }
         if takes_back && !history.is_shared() && plan.shared.quotas != history.quotas {
             return Err(PlanError::NoWayBack.into());

@@ -38,7 +38,7 @@ pub(crate) struct ConfigQuery {
     /// Say what would change, and change nothing
     #[serde(default)]
     dry_run: bool,
-    /// Although it cuts off whoever asks
+    /// Although it cuts off whoever asks, or removes call detail records
     #[serde(default)]
     force: bool,
     /// Of a PUT of one thing: whether it may be there already; true if not given

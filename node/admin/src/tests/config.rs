@@ -47,3 +47,16 @@ async fn a_secret_is_written_and_replaced_and_never_read_back() {
     let shown = get(&fake, PATH).await.json()["config"].to_string();
     assert_eq!(put(&fake, PATH, &shown).await.json()["changes"], json!([]));
 }
+
+#[tokio::test]
+async fn a_document_removes_records_only_for_whoever_insists() {
+    let fake = Fake::populated().shared();
+    let body = json!({"text": "[retention]\ncdrs = \"1d\"\n"}).to_string();
+    for (query, is_done) in [("", false), ("?dry_run=true", true), ("?force=true", true)] {
+        let source = crate::metered::RequestSource(std::net::Ipv4Addr::LOCALHOST.into());
+        let request = Request::put(format!("/v1/config{query}")).extension(source);
+        let answer = send(options(&fake), request.body(Body::from(body.clone())).unwrap()).await;
+        assert_eq!(answer.status.is_success(), is_done, "{}", answer.body);
+        assert!(answer.body.contains("older than 1d"), "{}", answer.body);
+    }
+}

@@ -83,7 +83,7 @@ pub(crate) struct ApplyArgs {
     /// Say what would change, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Although it cuts you off
+    /// Although it cuts you off, or removes call detail records
     #[arg(long)]
     pub(crate) force: bool,
 }
