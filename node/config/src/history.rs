@@ -159,6 +159,16 @@ impl ConfigHistory {
         text.ok_or(PlanError::UnknownVersion(version))
     }
 
+    /// The first version, of `--bootstrap`. Nobody sees its plan: so limits, emergency numbers and retention that an
+    /// older cluster has set stay.
+    ///
+    /// # Errors
+    /// See [`PlanError`].
+    pub fn first(&self) -> Result<NewConfig, PlanError> {
+        let text = self.seal.open(&self.of_node)?;
+        Ok(NewConfig::Text(self.quotas.write(&text, &Quotas::default())?))
+    }
+
     /// What differs between two versions, a sentence each.
     ///
     /// # Errors

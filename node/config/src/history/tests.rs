@@ -143,6 +143,15 @@ fn limits_and_retention_are_written_into_the_text_and_stay_when_it_is_silent() {
 }
 
 #[test]
+fn a_bootstrap_keeps_what_an_older_cluster_has_set() {
+    let of_node = format!("{TEXT}[emergency]\nnumbers = [\"112\"]\n[retention]\n");
+    let quotas = Quotas { cdr_keep_ms: 0, ..Quotas::default() };
+    let old = ConfigHistory { versions: Vec::new(), of_node, quotas, ..history(TEXT) };
+    let first = old.plan(&old.first().unwrap(), Millis(1)).unwrap().command;
+    assert_eq!((first.cdr_keep_ms, first.limits.emergency.len()), (0, 1));
+}
+
+#[test]
 fn who_would_be_cut_off_is_told() {
     let history = history(TEXT);
     let told = |text: String, source: &str| {

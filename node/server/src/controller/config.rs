@@ -15,8 +15,7 @@ impl LeaderLoop {
     pub(crate) async fn set_first_config(&self) {
         let is_due = self.state.config().is_none() && self.state.format() >= Format::SHARED_CONFIG;
         if self.config.bootstraps && is_due {
-            let first = |it: &ConfigHistory| Ok(NewConfig::Text(it.seal.open(&it.of_node)?));
-            self.set_config(0, first, "the cluster began with it".to_owned()).await;
+            self.set_config(0, ConfigHistory::first, "the cluster began with it".to_owned()).await;
         }
     }
 
