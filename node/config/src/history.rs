@@ -88,6 +88,9 @@ pub enum PlanError {
         "limits and retention cannot be taken back before the cluster has a configuration: apply one without them first"
     )]
     NoWayBack,
+    /// The version that is to come back would not be kept.
+    #[error("too many versions wait for a confirmation: confirm them or roll them back first")]
+    TooManyUnconfirmed,
     /// It shortens the retention, which its author may not have noticed.
     #[error(
         "call detail records older than {} would be removed for good: insist with --force (force=true)",
@@ -132,6 +135,12 @@ impl ConfigHistory {
         let confirmed = self.versions.iter().rfind(|config| config.confirm_by.is_none());
         let oldest = self.versions.first().filter(|oldest| oldest.version > 1);
         confirmed.or(oldest).map_or(0, |config| config.version)
+    }
+
+    /// Whether that is each node's own file, which says nothing of limits and retention.
+    #[must_use]
+    pub fn falls_back_to_files(&self) -> bool {
+        self.stored(self.last_confirmed()).is_ok_and(str::is_empty)
     }
 
     /// Whether a retention would remove records that the one in force keeps.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 pub use holdline_config::NewConfig;
 use holdline_config::{ConfigHistory, ConfigPlan, PlanError, hide_secrets};
+use holdline_model::limits::MAX_CONFIG_VERSIONS;
 use holdline_model::{ConfigVersion, Millis, Name, NodeId};
 
 use super::ClusterApiError;
@@ -143,7 +144,7 @@ impl ConfigChange {
         if is_guarded && history.keeps_longer_than(plan.command.cdr_keep_ms) {
             return Err(PlanError::LosesRecords(plan.command.cdr_keep_ms).into());
         }
-        if takes_back && !history.is_shared() && plan.shared.quotas != history.quotas {
+        if takes_back && history.falls_back_to_files() && plan.shared.quotas != history.quotas {
             return Err(PlanError::NoWayBack.into());
         }
         let mut warnings: Vec<_> =
@@ -157,6 +158,9 @@ impl ConfigChange {
             let builds_on = matches!(self.to, NewConfig::Edited(_) | NewConfig::Quotas(_));
             let own = self.confirm_within.map(|within| at + within);
             (version, confirm_by) = (new.version, own.or(confirm_by.filter(|_| builds_on)));
+            if confirm_by.is_some() && version - history.last_confirmed() >= MAX_CONFIG_VERSIONS {
+                return Err(PlanError::TooManyUnconfirmed.into());
+            }
             (new.author, new.comment, new.confirm_by) = (self.author, self.comment, confirm_by);
         }
         let changes = std::mem::take(&mut plan.changes);

@@ -60,3 +60,21 @@ async fn a_document_removes_records_only_for_whoever_insists() {
         assert!(answer.body.contains("older than 1d"), "{}", answer.body);
     }
 }
+
+#[tokio::test]
+async fn what_waits_for_its_confirmation_keeps_its_way_back() {
+    let fake = Fake::populated().shared();
+    assert_eq!(ask(&fake, Method::POST, "/v1/config/confirm?version=1").await.status, 200);
+    for number in 1..holdline_model::limits::MAX_CONFIG_VERSIONS {
+        let answer = put(&fake, &format!("/v1/tenants/t{number}?confirm_within_s=60"), "{}").await;
+        assert_eq!(answer.status, 200, "{}", answer.body);
+    }
+    let refused = put(&fake, "/v1/tenants/last", "{}").await.problem();
+    assert!(refused.detail.contains("too many versions"), "{refused:?}");
+    // Behind an unconfirmed first version there are only the nodes' files.
+    fake.configs.lock().unwrap().clear();
+    assert_eq!(put(&fake, "/v1/tenants/t?confirm_within_s=60", "{}").await.status, 200);
+    let body = json!({"text": "[retention]\ncdrs = \"1d\"\n", "confirm_within_s": 60});
+    let refused = put(&fake, "/v1/config", &body.to_string()).await.problem();
+    assert!(refused.detail.contains("cannot be taken back"), "{refused:?}");
+}
