@@ -166,6 +166,8 @@ impl ConfigEdit {
             (ThingChange::Add(keys) | ThingChange::Put(keys), None) => {
                 let mut table = Table::new();
                 self.fill(&mut table, keys)?;
+                // Else tables within the last thing could come to stand behind this one, and so be its.
+                table.set_position(all.iter().filter_map(last_position).max());
                 all.push(table);
             }
             (ThingChange::Put(keys), Some((_, table))) => self.fill(table, keys)?,
@@ -214,6 +216,15 @@ impl ConfigEdit {
         };
         changes::things(text).into_iter().filter(|it| leads(&it.1)).map(|it| it.0).collect()
     }
+}
+
+/// Where the last of a table and those within it stands in the text.
+fn last_position(table: &Table) -> Option<isize> {
+    let within = table.iter().filter_map(|(_, item)| match item.as_array_of_tables() {
+        Some(all) => all.iter().filter_map(last_position).max(),
+        None => item.as_table().and_then(last_position),
+    });
+    within.chain(table.position()).max()
 }
 
 fn names(value: &Value, name: &str) -> bool {

@@ -79,6 +79,15 @@ fn one_thing_changes_and_the_rest_stays_as_it_was_written() {
 }
 
 #[test]
+fn a_new_thing_takes_no_rules_from_the_one_before() {
+    let text = "[[trunk]]\nname = \"a\"\n[[trunk.inbound.callee]]\nstrip = 1\n\
+        [[trunk.outbound.callee]]\nstrip = 2\n[[trunk.inbound.caller]]\nstrip = 3\n";
+    let change = ThingChange::Add(std::collections::BTreeMap::new());
+    let edit = ConfigEdit { section: ConfigSection::Trunk, name: "b".to_owned(), change };
+    assert_eq!(edit.apply(text).unwrap(), format!("{text}\n[[trunk]]\nname = \"b\"\n"));
+}
+
+#[test]
 fn what_is_needed_stays_and_names_are_not_mixed_up() {
     for (section, line, expected) in [
         (ConfigSection::Trunk, "remove a", "trunk \"a\" is needed by trunk_group \"g\""),
