@@ -198,9 +198,13 @@ async fn put(
     options: &AdminOptions,
     caller: &Caller,
     old: Option<ApiToken>,
-    token: ApiToken,
+    mut token: ApiToken,
     secret: Option<String>,
 ) -> Result<Uncached, Problem> {
+    // A tenant gives no more time than it was given.
+    if caller.tenant.is_some() {
+        token.expires_at = token.expires_at.into_iter().chain(caller.expires_at).min();
+    }
     let replaces = old.as_ref().map(|old| old.digest);
     options.api.change_access(AccessCommand::PutToken { token: token.clone(), replaces }).await?;
     let view = TokenView::new(token, options.api.now());

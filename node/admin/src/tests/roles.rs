@@ -151,6 +151,19 @@ async fn a_tenant_s_admin_gives_no_more_than_he_has_and_no_secret_is_audited() {
 }
 
 #[tokio::test]
+async fn a_tenant_s_admin_gives_no_more_time_than_he_has() {
+    let fake = Fake::populated().shared();
+    let line =
+        r#"POST /v1/tokens {"name": "boss", "role": "admin", "tenant": "acme", "ttl_s": 60}"#;
+    let boss = send_as(&fake, TOKEN, request(line)).await.json();
+    let heir = r#"POST /v1/tokens {"name": "heir", "role": "admin"}"#;
+    for line in ["POST /v1/tokens/boss/renew?ttl_s=0", heir] {
+        let made = send_as(&fake, boss["secret"].as_str().unwrap(), request(line)).await.json();
+        assert_eq!(made["expires_at"], boss["expires_at"], "{line}");
+    }
+}
+
+#[tokio::test]
 async fn without_a_majority_an_operator_looks_and_bans_and_changes_nothing_else() {
     let fake = Fake { no_majority: true, ..Fake::populated() }.shared();
     let secret = fake.access.grant("ops", Operator, None);
