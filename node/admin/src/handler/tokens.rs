@@ -136,6 +136,10 @@ pub(crate) async fn create(
         let detail = format!("the name \"{}\" is reserved", body.name);
         return Err(BadRequest::problem(detail, "name it after who will use it"));
     }
+    if caller.tenant.is_some() && visible(&options, &caller).await?.len() >= MAX_OF_TENANT {
+        let detail = format!("a tenant may make {MAX_OF_TENANT} tokens, and this one has them");
+        return Err(ChangeRefused::problem(detail, "revoke some, or ask an admin of all tenants"));
+    }
     let (digest, secret) = match &body.certificate {
         Some(pem) => (fingerprint(pem)?, None),
         None => new_secret()?,
@@ -294,6 +298,9 @@ impl From<Caller> for IdentityView {
         }
     }
 }
+
+/// So that no tenant takes all the room that the cluster has for tokens.
+const MAX_OF_TENANT: usize = 64;
 
 const DEFAULT_TTL_S: u64 = 90 * 86_400;
 const MAX_TTL_S: u64 = 3_650 * 86_400;

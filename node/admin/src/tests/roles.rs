@@ -164,6 +164,16 @@ async fn a_tenant_s_admin_gives_no_more_time_than_he_has() {
 }
 
 #[tokio::test]
+async fn a_tenant_leaves_room_for_the_tokens_of_others() {
+    let fake = Fake::populated().shared();
+    let secrets: Vec<_> =
+        (0..64).map(|n| fake.access.grant(&format!("t{n}"), Admin, Some("acme"))).collect();
+    let line = r#"POST /v1/tokens {"name": "x", "role": "viewer", "tenant": "acme"}"#;
+    assert!(send_as(&fake, &secrets[0], request(line)).await.body.contains("may make 64"));
+    assert_eq!(status(&fake, TOKEN, line).await, 201);
+}
+
+#[tokio::test]
 async fn without_a_majority_an_operator_looks_and_bans_and_changes_nothing_else() {
     let fake = Fake { no_majority: true, ..Fake::populated() }.shared();
     let secret = fake.access.grant("ops", Operator, None);
