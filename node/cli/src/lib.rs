@@ -116,6 +116,12 @@ pub enum CliError {
     /// A version of the configuration is not kept.
     #[error("there is no version {0} of the configuration; see: holdline config history")]
     UnknownConfigVersion(u64),
+    /// A rollback would leave the cluster without a configuration, and that was not said.
+    #[error(
+        "there is no earlier version; if each node is to go by its own file, which may name no trunk: \
+         holdline config rollback 0"
+    )]
+    NoEarlierVersion,
     /// The editor did not end well.
     #[error("{0} ended with an error; nothing was changed")]
     Editor(String),
@@ -220,6 +226,7 @@ impl CliError {
             | Self::Editor(_)
             | Self::KeyFile { .. }
             | Self::Declined
+            | Self::NoEarlierVersion
             | Self::Output(_) => FAILED,
         }
     }

@@ -12,7 +12,7 @@ use holdline_model::access::{AuditEvent, AuditKind};
 use super::Caller;
 use super::rights::AuditRule;
 use crate::metered::RequestSource;
-use crate::problem::kind::NotAvailable;
+use crate::problem::kind::{BadRequest, NotAvailable};
 use crate::token::PREFIX;
 use crate::{ClusterApi, Problem};
 
@@ -56,6 +56,12 @@ pub(super) async fn run(
     request.extensions_mut().insert(caller.clone());
     match rule {
         AuditRule::Never => next.run(request).await,
+        // Else padding would hide what was asked for.
+        _ if request.uri().query().is_some() && request.uri().to_string().len() > URI_BYTES => {
+            let detail =
+                format!("path and query are longer than the {URI_BYTES} bytes that are audited");
+            refuse(api, event, BadRequest::problem(detail, "shorten the query")).await
+        }
         AuditRule::Read => {
             let response = next.run(request).await;
             let is_refused = response.status() == StatusCode::FORBIDDEN;
@@ -137,6 +143,8 @@ fn bounded(lines: &[String]) -> Vec<String> {
 }
 
 const LINE_BYTES: usize = 1024;
+/// So that it fits into a line behind its method.
+const URI_BYTES: usize = 1000;
 const SECRETS: [&str; 5] = ["token", "password", "secret", "auth", "ha1"];
 
 #[cfg(test)]

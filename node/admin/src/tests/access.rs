@@ -154,3 +154,9 @@ async fn an_address_in_use_is_named() {
     tasks.close();
     tokio::time::timeout(Duration::from_secs(5), tasks.wait()).await.expect("the server ends");
 }
+
+#[tokio::test]
+async fn padding_hides_no_filter_from_the_audit_log() {
+    let path = format!("/v1/cdrs?{}tenant=acme", "&".repeat(1_024));
+    assert!(get(&Fake::populated().shared(), &path).await.problem().detail.contains("audited"));
+}

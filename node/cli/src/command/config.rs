@@ -32,7 +32,8 @@ pub(crate) fn run(
         ConfigCommand::Apply { file, how } => apply(target, file, how, output)?,
         ConfigCommand::Rollback { version, how } => {
             let in_force = current(target)?.version;
-            let back_to = version.unwrap_or_else(|| in_force.saturating_sub(1));
+            let back_to = version.or((in_force > 1).then(|| in_force - 1));
+            let back_to = back_to.ok_or(CliError::NoEarlierVersion)?;
             let how = ApplyArgs { if_version: how.if_version.or(Some(in_force)), ..how.clone() };
             send(
                 target,

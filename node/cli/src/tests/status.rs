@@ -54,3 +54,12 @@ fn what_became_of_a_change_of_the_members_can_be_asked() {
         "ASKED HERE           CHANGE         OUTCOME\n2026-11-23 00:00:00  remove node 4  made\n";
     assert!(text.ends_with(change), "{text}");
 }
+
+#[test]
+fn a_rollback_gives_the_configuration_up_only_if_that_is_said() {
+    let fake = Fake::populated().shared();
+    fake.configs.lock().unwrap().truncate(1);
+    let served = serve_shared(&fake);
+    let (_, text) = holdline(&["config", "rollback", "--url", &served.url]).error();
+    assert!(text.starts_with("there is no earlier version"), "{text}");
+}
