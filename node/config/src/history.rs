@@ -88,6 +88,15 @@ pub enum PlanError {
         "limits and retention cannot be taken back before the cluster has a configuration: apply one without them first"
     )]
     NoWayBack,
+    /// The version that is to come back would not be kept.
+    #[error("too many versions wait for a confirmation: confirm them or roll them back first")]
+    TooManyUnconfirmed,
+    /// It shortens the retention, which its author may not have noticed.
+    #[error(
+        "call detail records older than {} would be removed for good: insist with --force (force=true)",
+        write_time(*.0)
+    )]
+    LosesRecords(u64),
 }
 
 impl ConfigHistory {
@@ -128,6 +137,19 @@ impl ConfigHistory {
         confirmed.or(oldest).map_or(0, |config| config.version)
     }
 
+    /// Whether that is each node's own file, which says nothing of limits and retention.
+    #[must_use]
+    pub fn falls_back_to_files(&self) -> bool {
+        self.stored(self.last_confirmed()).is_ok_and(str::is_empty)
+    }
+
+    /// Whether a retention would remove records that the one in force keeps.
+    #[must_use]
+    pub const fn keeps_longer_than(&self, cdr_keep_ms: u64) -> bool {
+        let kept_ms = self.quotas.cdr_keep_ms;
+        cdr_keep_ms != 0 && (kept_ms == 0 || cdr_keep_ms < kept_ms)
+    }
+
     /// What a version says, its secrets sealed.
     ///
     /// # Errors
@@ -144,6 +166,16 @@ impl ConfigHistory {
         let kept = self.versions.iter().find(|config| config.version == version);
         let text = kept.map(|config| config.text.as_str()).or((version == 0).then_some(""));
         text.ok_or(PlanError::UnknownVersion(version))
+    }
+
+    /// The first version, of `--bootstrap`. Nobody sees its plan: so limits, emergency numbers and retention that an
+    /// older cluster has set stay.
+    ///
+    /// # Errors
+    /// See [`PlanError`].
+    pub fn first(&self) -> Result<NewConfig, PlanError> {
+        let text = self.seal.open(&self.of_node)?;
+        Ok(NewConfig::Text(self.quotas.write(&text, &Quotas::default())?))
     }
 
     /// What differs between two versions, a sentence each.
@@ -173,8 +205,7 @@ impl ConfigHistory {
             text.push('\n');
         }
         let Quotas { limits, cdr_keep_ms } = shared.quotas.clone();
-        let kept_ms = self.quotas.cdr_keep_ms;
-        if cdr_keep_ms != 0 && (kept_ms == 0 || cdr_keep_ms < kept_ms) {
+        if self.keeps_longer_than(cdr_keep_ms) {
             let time = write_time(cdr_keep_ms);
             warnings.push(format!(
                 "call detail records older than {time} are removed: no rollback brings them back"

@@ -64,3 +64,12 @@ fn doctor_names_an_address_that_is_on_two_hosts() {
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
     assert!(ran.out.contains("floating addresses are on another host, too"), "{}", ran.out);
 }
+
+#[test]
+fn a_rollback_gives_the_configuration_up_only_if_that_is_said() {
+    let fake = Fake::populated().shared();
+    fake.configs.lock().unwrap().truncate(1);
+    let served = serve_shared(&fake);
+    let (_, text) = holdline(&["config", "rollback", "--url", &served.url]).error();
+    assert!(text.starts_with("there is no earlier version"), "{text}");
+}

@@ -79,6 +79,15 @@ fn one_thing_changes_and_the_rest_stays_as_it_was_written() {
 }
 
 #[test]
+fn a_new_thing_takes_no_rules_from_the_one_before() {
+    let text = "[[trunk]]\nname = \"a\"\n[[trunk.inbound.callee]]\nstrip = 1\n\
+        [[trunk.outbound.callee]]\nstrip = 2\n[[trunk.inbound.caller]]\nstrip = 3\n";
+    let change = ThingChange::Add(std::collections::BTreeMap::new());
+    let edit = ConfigEdit { section: ConfigSection::Trunk, name: "b".to_owned(), change };
+    assert_eq!(edit.apply(text).unwrap(), format!("{text}\n[[trunk]]\nname = \"b\"\n"));
+}
+
+#[test]
 fn what_is_needed_stays_and_names_are_not_mixed_up() {
     for (section, line, expected) in [
         (ConfigSection::Trunk, "remove a", "trunk \"a\" is needed by trunk_group \"g\""),
@@ -140,6 +149,15 @@ fn limits_and_retention_are_written_into_the_text_and_stay_when_it_is_silent() {
     let back = apply(&mut history, &NewConfig::Version(1)).unwrap();
     assert_eq!(history.quotas, Quotas::default());
     assert!(back.warnings[0].contains("older than 90d"), "{:?}", back.warnings);
+}
+
+#[test]
+fn a_bootstrap_keeps_what_an_older_cluster_has_set() {
+    let of_node = format!("{TEXT}[emergency]\nnumbers = [\"112\"]\n[retention]\n");
+    let quotas = Quotas { cdr_keep_ms: 0, ..Quotas::default() };
+    let old = ConfigHistory { versions: Vec::new(), of_node, quotas, ..history(TEXT) };
+    let first = old.plan(&old.first().unwrap(), Millis(1)).unwrap().command;
+    assert_eq!((first.cdr_keep_ms, first.limits.emergency.len()), (0, 1));
 }
 
 #[test]
