@@ -37,6 +37,23 @@ pub struct Run {
     pub mutant: Option<String>,
 }
 
+/// `:config-write`, `:config-read`: a version of the cluster's configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConfigFact {
+    /// The node that is asked.
+    pub via: u64,
+    /// Tells the text from all others; 0: that before the first.
+    pub mark: u64,
+    /// A write is only for this version.
+    pub expected: Option<u64>,
+    /// The version that was written or read.
+    pub version: u64,
+    /// Of a read: the marks of the trunks, the limits and the retention that were in force with it.
+    pub parts: Vec<u64>,
+    /// Of a write: the versions that nodes acted by afterwards, of those that it vouched for.
+    pub acting: Vec<u64>,
+}
+
 /// `:inject`: a fault begins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inject {

@@ -244,7 +244,7 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
     let newest = in_force(&cluster, accepted.last().unwrap().0).await;
     for id in 1..=3 {
         let kept: Value = cluster.admin(id).document("/v1/config/versions").await.unwrap();
-        let kept = kept.as_array().unwrap();
+        let kept = kept["items"].as_array().unwrap();
         assert!(kept.iter().map(|it| it["version"].as_u64().unwrap()).eq((1..=newest).rev()));
         for (version, mark) in &accepted {
             let found = kept.iter().find(|it| it["version"] == *version).unwrap();

@@ -185,6 +185,10 @@ async fn the_golden_folders_are_opened_and_served() {
         assert_eq!(found, expected, "format {format}: see the head of this file");
         done(&mut cluster.operator(&["trunk", "enable", "backup"]));
         wait_format(&cluster, FORMAT).await;
+        // Its first configuration takes over its limits and its retention.
+        done(&mut cluster.operator(&["tenant", "add", "acme"]));
+        let taken = known(&cluster).await;
+        assert!(["limits", "retention"].iter().all(|it| taken[it] == expected[it]), "{taken}");
         cluster.kill(1).unwrap();
         cluster.start_all().await.unwrap();
         assert_eq!(

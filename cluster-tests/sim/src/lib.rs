@@ -20,6 +20,7 @@
 //! the tests on real processes look at those.
 
 mod access;
+pub mod administrator;
 pub mod config;
 mod decks;
 pub mod disk;

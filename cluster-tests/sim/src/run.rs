@@ -4,6 +4,7 @@ use std::fmt;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
 
+use crate::administrator::Administrator;
 use crate::config::{self, Cluster};
 use crate::faults::{self, Planned};
 use crate::invariants::{convergence, ledgers};
@@ -126,7 +127,14 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
         _ => Vec::new(),
     };
     world.put_in(plan.mutant);
-    let mut run = Run { world, workload, random, planned, fresh: Vec::new() };
+    let mut run = Run {
+        world,
+        workload,
+        random,
+        planned,
+        fresh: Vec::new(),
+        administrator: Administrator::default(),
+    };
     run.whole(plan)?;
     run.outcome(plan, nodes)
 }
@@ -144,6 +152,7 @@ struct Run {
     random: Random,
     planned: Vec<Planned>,
     fresh: Vec<String>,
+    administrator: Administrator,
 }
 
 impl Run {
@@ -211,6 +220,7 @@ impl Run {
                 self.world.end(*fault)?;
             }
             crate::decks::apply(&self.world.hosts, now);
+            self.administrator.work(now, &self.world.hosts);
             if let Some(order) = self.workload.due(now) {
                 self.world.order(order);
             }
@@ -250,13 +260,16 @@ impl Run {
     }
 
     fn outcome(self, plan: &Plan, nodes: usize) -> anyhow::Result<Outcome> {
-        let Self { world, workload, planned, fresh, .. } = self;
+        let Self { world, workload, planned, fresh, administrator, .. } = self;
         let mut faults = world.judge.faults();
         let [callee, backup] = &world.callees;
         if faults.is_empty() {
             let callees = [&callee.ledger, &backup.ledger];
             let state = world.judge.state();
             faults.extend(ledgers::faults(&world.caller.ledger, &callees, &state, plan.faults)?);
+            for started in world.hosts.iter().filter_map(crate::host::Host::started) {
+                faults.extend(administrator.faults(&started.raft.state(), !plan.faults)?);
+            }
             faults.extend(convergence::fresh(&fresh, &world.caller.ledger));
         }
         let answered = world.caller.ledger.entries().iter();

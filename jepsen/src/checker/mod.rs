@@ -8,6 +8,7 @@
 mod acting;
 mod cdr_cursor;
 mod cdr_once;
+mod configuration;
 mod converge;
 mod duration;
 mod effect;
@@ -76,7 +77,7 @@ pub struct Checker {
 }
 
 /// All checkers.
-pub const ALL: [Checker; 18] = [
+pub const ALL: [Checker; 19] = [
     effect::CHECKER,
     ledgers::CHECKER,
     known::CHECKER,
@@ -95,6 +96,7 @@ pub const ALL: [Checker; 18] = [
     resources::CHECKER,
     restored::CHECKER,
     window::CHECKER,
+    configuration::CHECKER,
 ];
 
 impl Checker {

@@ -31,6 +31,11 @@ fn write(out: &mut String, place: &Place) -> std::fmt::Result {
     writeln!(out, "Workloads (--workload NAME)")?;
     writeln!(out, "  {:22} calls in all phases, and a consumer of their records", "calls")?;
     writeln!(out, "  {:22} the same, and registers of the admin API: drain per node", "admin")?;
+    writeln!(
+        out,
+        "  {:22} calls, and administrators who change the configuration",
+        "configuration"
+    )?;
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();
     writeln!(out, "\nPhases in which every fault strikes: {}", phases.join(", "))?;
     writeln!(out, "(and admin writes, with --workload admin)\n")?;

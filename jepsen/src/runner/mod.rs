@@ -23,8 +23,8 @@ use tokio::time::Instant;
 use crate::fact::Converged;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    Calls, Kind, ProbeWorkload, Registers, WorkloadDice, consume, final_states, limit, resources,
-    storm,
+    ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, WorkloadDice, administer, consume,
+    final_states, limit, resources, storm,
 };
 use crate::world::{DRAINED, Needs, Place, World};
 
@@ -113,6 +113,11 @@ impl Run<'_> {
                     eprintln!("jepsen: the limited calls have ended: {error}");
                 }
             });
+        }
+        for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
+        {
+            let (admins, dice) = (self.world.admins(), self.dice.fork());
+            observers.spawn(administer(number, admins, recorder.clone(), dice));
         }
         tokio::time::sleep(WARM_UP).await;
         resources(&mut self.world, "before").await;

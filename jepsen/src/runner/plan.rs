@@ -22,6 +22,8 @@ pub enum Workload {
     Admin,
     /// Calls, and besides them four times as many of a limited class as it may admit.
     Limits,
+    /// Calls, and administrators who write and read the cluster's configuration all the time.
+    Configuration,
 }
 
 /// What is asked of a run.
@@ -125,7 +127,13 @@ impl Plan {
             Workload::Calls => (names(&["calls", "cdr-consumer"]), names(&CHECKERS)),
             Workload::Admin => (names(&["calls", "cdr-consumer", "admin"]), names(&CHECKERS)),
             Workload::Limits => (names(&["calls", "cdr-consumer", "limits"]), names(&CHECKERS)),
+            Workload::Configuration => {
+                (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
+            }
         };
+        if self.workload == Workload::Configuration {
+            checkers.push("configuration".into());
+        }
         if self.workload == Workload::Admin {
             checkers.extend(names(&["linearizable", "log-index"]));
         }
@@ -162,6 +170,7 @@ impl Plan {
             Workload::Calls => "calls",
             Workload::Admin => "admin",
             Workload::Limits => "limits",
+            Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");
         let (minutes, seed) = (self.request.minutes, self.seed);

@@ -3,6 +3,7 @@
 mod admin;
 mod calls;
 mod cdrs;
+mod configuration;
 mod dice;
 mod limits;
 mod probe;
@@ -10,6 +11,7 @@ mod probe;
 pub use admin::Registers;
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
+pub use configuration::{ADMINISTRATORS, administer};
 pub use dice::WorkloadDice;
 pub use limits::{limit, storm};
 pub use probe::{ProbeWorkload, final_states, resources};

@@ -54,7 +54,7 @@ pub enum ClientError {
     #[error("{0}")]
     Credentials(#[from] CredentialsError),
     /// A node answered with a problem.
-    #[error("{}: {}; {}", .0.title, .0.detail, .0.next_step)]
+    #[error("{}", in_words(.0))]
     Refused(Problem),
     /// An answer that is not this API's.
     #[error(
@@ -66,6 +66,14 @@ pub enum ClientError {
         /// What is odd.
         detail: String,
     },
+}
+
+/// A list, of mistakes or of changes, has its lines to itself.
+fn in_words(Problem { title, detail, next_step, .. }: &Problem) -> String {
+    match detail.contains('\n') {
+        true => format!("{title}:\n{detail}\n{next_step}"),
+        false => format!("{title}: {detail}; {next_step}"),
+    }
 }
 
 impl ClientError {

@@ -124,6 +124,11 @@ pub enum CliError {
     /// A version of the configuration is not kept.
     #[error("there is no version {0} of the configuration; see: holdline config history")]
     UnknownConfigVersion(u64),
+    /// A node's file was taken for the cluster's configuration.
+    #[error(
+        "this is a node's file; its part for the cluster: holdline config import FILE > cluster.toml"
+    )]
+    NodeFile,
     /// The editor did not end well.
     #[error("{0} ended with an error; nothing was changed")]
     Editor(String),
@@ -207,10 +212,16 @@ impl CliError {
             | Self::Client(ClientError::Credentials(_))
             | Self::User { .. }
             | Self::Key(_)
+            | Self::NodeFile
             | Self::Password { .. }
             | Self::Line { .. } => USAGE,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
             Self::Client(error) if error.is_not_found() => NOT_FOUND,
+            Self::Client(ClientError::Refused(problem))
+                if problem.kind.ends_with(":config-fault") =>
+            {
+                USAGE
+            }
             Self::UnknownConfigVersion(_) => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => MISSED,
             Self::Snapshot(

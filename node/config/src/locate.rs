@@ -179,9 +179,9 @@ pub(super) fn malformed_next_step(message: &str) -> String {
     } else if message.contains("IP address") {
         "write an IP address, such as \"192.0.2.10\""
     } else if message.contains("invalid type") || message.contains("invalid value") {
-        "see `holdline config example` for its form"
+        "see `holdline config example [--cluster]` for its form"
     } else {
-        "see `holdline config example`"
+        "see `holdline config example [--cluster]`"
     };
     step.to_owned()
 }

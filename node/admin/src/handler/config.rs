@@ -13,8 +13,8 @@ use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{
     BadRequest, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
 };
-use crate::view::ReroutedView;
 use crate::view::time::{self, Timestamp};
+use crate::view::{PageView, ReroutedView};
 use crate::{AdminOptions, Caller, Problem};
 
 /// A version of the configuration that all nodes share.
@@ -86,13 +86,13 @@ pub(crate) async fn show(
 /// Its versions, the newest first
 #[utoipa::path(
     get, path = "/v1/config/versions", operation_id = "listConfigVersions", tag = "configuration",
-    responses((status = 200, description = "Those that are kept", body = Vec<ConfigView>)),
+    responses((status = 200, description = "Those that are kept", body = PageView<ConfigView>)),
 )]
 pub(crate) async fn versions(
     State(options): State<AdminOptions>,
-) -> Result<Json<Vec<ConfigView>>, Problem> {
+) -> Result<Json<PageView<ConfigView>>, Problem> {
     let versions = options.api.configs().await?.into_iter().rev();
-    Ok(Json(versions.map(ConfigView::new).collect()))
+    Ok(Json(PageView { items: versions.map(ConfigView::new).collect(), next: None }))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

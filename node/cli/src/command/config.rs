@@ -96,7 +96,7 @@ fn current(target: &ClusterTarget) -> Result<ConfigView, CliError> {
 
 fn versions(target: &ClusterTarget) -> Result<(HttpAnswer, Vec<ConfigView>), CliError> {
     let answer = AdminClient::new(target)?.get(&format!("{PATH}/versions"), &[])?;
-    let versions = answer.read()?;
+    let versions = answer.read::<holdline_admin::view::PageView<_>>()?.items;
     Ok((answer, versions))
 }
 
@@ -168,7 +168,11 @@ fn apply(
     how: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    send(target, &ConfigBody { text: Some(read(file)?), ..ConfigBody::default() }, how, output)
+    let text = read(file)?;
+    if is_of_node(&text) {
+        return Err(CliError::NodeFile);
+    }
+    send(target, &ConfigBody { text: Some(text), ..ConfigBody::default() }, how, output)
 }
 
 fn send(

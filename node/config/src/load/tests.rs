@@ -100,12 +100,12 @@ fn values_of_the_wrong_form_are_named() {
     assert_eq!(
         message("id = 1\n", "id = \"one\"\n"),
         "node.toml:2:6: [node] id: invalid type: string \"one\", expected a whole number; see `holdline \
-         config example` for its form"
+         config example [--cluster]` for its form"
     );
     assert_eq!(
         message("id = 1\n", "id = \n"),
         "node.toml:2:6: [node] id: string values must be quoted, expected literal string; see \
-         `holdline config example`"
+         `holdline config example [--cluster]`"
     );
 }
 

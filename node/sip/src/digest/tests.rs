@@ -202,6 +202,15 @@ fn a_count_is_accepted_once_and_its_retransmission_known() {
 }
 
 #[test]
+fn a_longer_life_brings_no_forgotten_nonce_back() {
+    let (mut replays, later) = (replays(8), Millis(3 * LIFE_MS));
+    assert_eq!(replays.note(Millis(1), &nonce(0, 1), 1, 100), NonceUse::First);
+    assert_eq!(replays.note(later, &nonce(later.0, 2), 1, 101), NonceUse::First);
+    replays.set_bounds(later, 9 * LIFE_MS, NonZeroUsize::MAX);
+    assert_eq!(replays.note(later, &nonce(0, 1), 1, 102), NonceUse::Stale);
+}
+
+#[test]
 fn a_nonce_ends_with_its_life() {
     let mut replays = replays(8);
     let n = nonce(0, 1);

@@ -1,0 +1,111 @@
+//! Versions of the configuration: linearizable, none lost, none half in force.
+//!
+//! Each write has a mark of its own and each answer names a version, so the order is given and needs no search. It is a
+//! linearization if versions and marks go together one to one and it agrees with real time. A version that was lost shows
+//! as a read that goes back, or as a number that is given twice.
+
+use std::collections::BTreeMap;
+
+use super::{Checker, Finding, Opinion};
+use crate::fact::ConfigFact;
+use crate::history::{History, HistoryOp, OpType, edn, pairs};
+
+pub(super) const CHECKER: Checker = Checker {
+    name: "configuration",
+    about: "versions of the configuration are linearizable, none is lost, none is half in force",
+    check,
+};
+
+const WRITE: &str = "config-write";
+const READ: &str = "config-read";
+
+fn check(history: &History) -> Opinion {
+    let fact = |op: &HistoryOp| edn::from_value::<ConfigFact>(&op.value).ok();
+    let all = pairs(history, &[WRITE, READ]);
+    let possible = all.iter().filter(|it| it.invoke.f == WRITE && it.outcome() != OpType::Fail);
+    let writes: BTreeMap<_, _> = possible
+        .filter_map(|it| fact(it.invoke).map(|asked| (asked.mark, (it.invoke, asked.expected))))
+        .collect();
+    let done = all.iter().filter(|it| it.outcome() == OpType::Ok);
+    let done: Vec<_> = done.filter_map(|it| Some((it.invoke, it.end?, fact(it.end?)?))).collect();
+    let newest_before = |op: &HistoryOp| {
+        done.iter().filter(|it| it.1.index < op.index).map(|it| it.2.version).max().unwrap_or(0)
+    };
+    let (mut marks, mut versions, mut findings) =
+        (BTreeMap::from([(0, 0)]), BTreeMap::new(), Vec::new());
+    for (invoke, end, ConfigFact { version, mark, parts, acting, .. }) in &done {
+        let write = writes.get(mark).filter(|(write, _)| write.index < end.index);
+        let faults = [
+            (marks.entry(*version).or_insert(*mark) != mark, "has two texts"),
+            (
+                versions.entry(*mark).or_insert(*version) != version,
+                "is a write that took effect twice",
+            ),
+            (*version < newest_before(invoke), "is older than one that was seen before"),
+            (*version > 0 && write.is_none(), "was refused, or not written yet"),
+            (
+                write.is_some_and(|it| *version <= newest_before(it.0)),
+                "is not newer than what was there before its write",
+            ),
+            (
+                write.and_then(|it| it.1).is_some_and(|it| it + 1 != *version),
+                "follows another than it was made for",
+            ),
+            (parts.iter().any(|part| part != mark), "is half in force"),
+            (acting.iter().any(|it| it < version), "was answered before it was in force"),
+        ];
+        let found = faults.iter().filter(|fault| fault.0);
+        findings.extend(
+            found.map(|it| Finding::new(format!("version {version} {}", it.1), &[invoke, end])),
+        );
+    }
+    let whole = done.iter().filter(|it| !it.2.parts.is_empty()).count();
+    let acting: usize = done.iter().map(|it| it.2.acting.len()).sum();
+    if findings.is_empty() && (whole == 0 || acting == 0) {
+        return Opinion::idle(CHECKER.name, "no version was seen in force");
+    }
+    let (operations, versions) = (all.len(), marks.len() - 1);
+    let summary =
+        format!("{operations} operations, {versions} versions, {whole} reads of all parts");
+    Opinion::of(CHECKER.name, summary, findings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::forge::Forge;
+    use super::*;
+
+    #[test]
+    fn each_anomaly_is_found() {
+        let of = |version, mark| ConfigFact { version, mark, ..ConfigFact::default() };
+        for (f, last, expected) in [
+            (READ, ConfigFact { parts: vec![20; 3], ..of(2, 20) }, ""),
+            (READ, of(3, 40), ""),
+            (READ, of(1, 10), "is older"),
+            (WRITE, of(2, 50), "two texts"),
+            (READ, of(3, 20), "twice"),
+            (READ, of(3, 30), "was refused"),
+            (WRITE, ConfigFact { expected: Some(1), ..of(3, 50) }, "follows another"),
+            (READ, ConfigFact { parts: vec![20, 10, 20], ..of(2, 20) }, "half in force"),
+            (WRITE, ConfigFact { acting: vec![3, 2], ..of(3, 50) }, "before it was in force"),
+        ] {
+            let ops = [
+                (WRITE, OpType::Ok, of(1, 10)),
+                (WRITE, OpType::Ok, of(2, 20)),
+                (WRITE, OpType::Fail, of(0, 30)),
+                (WRITE, OpType::Info, of(0, 40)),
+                (f, OpType::Ok, last),
+            ];
+            let forge =
+                ops.iter().zip(1..).fold(Forge::default(), |forge, ((f, ty, fact), process)| {
+                    forge.op(OpType::Invoke, process, f, fact).op(*ty, process, f, fact)
+                });
+            let found: String =
+                check(&forge.done()).findings.into_iter().map(|it| it.what).collect();
+            assert!(
+                found.contains(expected) && found.is_empty() == expected.is_empty(),
+                "{expected}: {found}"
+            );
+        }
+    }
+}
