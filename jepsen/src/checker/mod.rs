@@ -8,6 +8,7 @@
 mod acting;
 mod cdr_cursor;
 mod cdr_once;
+mod configuration;
 mod converge;
 mod duration;
 mod effect;
@@ -97,6 +98,7 @@ pub const ALL: [Checker; 19] = [
     resources::CHECKER,
     restored::CHECKER,
     window::CHECKER,
+    configuration::CHECKER,
 ];
 
 impl Checker {

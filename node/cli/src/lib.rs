@@ -139,6 +139,11 @@ pub enum CliError {
          holdline config rollback 0"
     )]
     NoEarlierVersion,
+    /// A node's file was taken for the cluster's configuration.
+    #[error(
+        "this is a node's file; its part for the cluster: holdline config import FILE > cluster.toml"
+    )]
+    NodeFile,
     /// The editor did not end well.
     #[error("{0} ended with an error; nothing was changed")]
     Editor(String),
@@ -233,12 +238,18 @@ impl CliError {
             | Self::Client(ClientError::Credentials(_))
             | Self::User { .. }
             | Self::Key(_)
+            | Self::NodeFile
             | Self::Password { .. }
             | Self::NotWatchable
             | Self::Line { .. } => USAGE,
             Self::Waited { .. } => WAITED,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
             Self::Client(error) if error.is_not_found() => NOT_FOUND,
+            Self::Client(ClientError::Refused(problem))
+                if problem.kind.ends_with(":config-fault") =>
+            {
+                USAGE
+            }
             Self::UnknownConfigVersion(_) => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => MISSED,
             Self::Snapshot(
