@@ -27,7 +27,9 @@ impl Fault for Drain {
         world: &mut World,
         target: FaultTarget,
     ) -> anyhow::Result<Evidence> {
-        Ok(super::slots_moved(world, target.node, super::kill::MOVE_LIMIT).await)
+        // A drain waits five seconds for calls that ring over connections.
+        let limit = super::kill::MOVE_LIMIT + std::time::Duration::from_secs(5);
+        Ok(super::slots_moved(world, target.node, limit).await)
     }
 
     async fn heal(&mut self, world: &mut World, target: FaultTarget) -> anyhow::Result<()> {
