@@ -158,6 +158,19 @@ async fn wait_format(cluster: &Cluster, format: u32) {
     }
 }
 
+/// The cluster answers what the program of that format did, which is returned.
+async fn assert_golden(cluster: &Cluster, format: u32) -> Value {
+    let expected = fs::read(golden(format, "json")).unwrap();
+    let expected: Value = serde_json::from_slice(&expected).unwrap();
+    let mut found = known(cluster).await;
+    // Calls that were up may have ended since: those records come after the ones that are compared.
+    let count = expected["cdrs"].as_array().unwrap().len();
+    found["cdrs"].as_array_mut().unwrap().truncate(count);
+    assert!(count > 0);
+    assert_eq!(found, expected, "format {format}: see the head of this file");
+    expected
+}
+
 /// Waits until a node's log has a text.
 async fn wait_log(cluster: &Cluster, id: u64, wanted: &str) {
     let log = cluster.folder().join(format!("node-{id}.log"));
@@ -175,14 +188,7 @@ async fn the_golden_folders_are_opened_and_served() {
         let folder = cluster.folder().to_str().unwrap().to_owned();
         run("tar", &["-C", &folder, "-xzf", golden(format, "tgz").to_str().unwrap()]);
         cluster.start_all().await.unwrap();
-        let expected = fs::read(golden(format, "json")).unwrap();
-        let expected: Value = serde_json::from_slice(&expected).unwrap();
-        let mut found = known(&cluster).await;
-        // Calls that were up may have ended since: those records come after the ones that are compared.
-        let count = expected["cdrs"].as_array().unwrap().len();
-        found["cdrs"].as_array_mut().unwrap().truncate(count);
-        assert!(count > 0);
-        assert_eq!(found, expected, "format {format}: see the head of this file");
+        let expected = assert_golden(&cluster, format).await;
         done(&mut cluster.operator(&["trunk", "enable", "backup"]));
         wait_format(&cluster, FORMAT).await;
         // Its first configuration takes over its limits and its retention.
@@ -198,6 +204,22 @@ async fn the_golden_folders_are_opened_and_served() {
         );
         cluster.pass().unwrap();
     }
+}
+
+/// `golden/format-3.hlb` is a backup of `golden/format-3.tgz`, saved by the program of commit 9d3b76b.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_an_older_program_saved_is_restored() {
+    let mut cluster = Cluster::prepare(&options()).unwrap();
+    let key = cluster.folder().join("backup.key");
+    fs::write(&key, "07".repeat(32)).unwrap();
+    run("chmod", &["600", key.to_str().unwrap()]);
+    let mut restore = cluster.command();
+    restore.args(["snapshot", "restore"]).arg(golden(3, "hlb")).arg("--key-file").arg(key);
+    done(restore.arg("--config").arg(&cluster.node(1).unwrap().config));
+    cluster.start_all().await.unwrap();
+    wait_format(&cluster, FORMAT).await;
+    assert_golden(&cluster, 3).await;
+    cluster.pass().unwrap();
 }
 
 /// What the cluster is before it is upgraded.
