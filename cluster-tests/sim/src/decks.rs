@@ -38,7 +38,8 @@ async fn put(api: Arc<dyn ClusterApi>, cents: usize) -> anyhow::Result<()> {
 
 /// What a node lacks of the rates that its configuration names.
 pub(crate) fn missing(host: &Host) -> Option<String> {
-    let state = host.started()?.raft.state().clone();
+    let started = host.started()?;
+    let state = started.raft.state();
     let id = RatesId::named_in(&state.config()?.text).next()?;
     let is_stored =
         state.keyed::<StoredRates>(&id.0).ok().flatten().is_some_and(|it| it.is_whole());

@@ -23,6 +23,9 @@ pub(crate) struct RecordsArgs {
     /// How many.
     #[arg(long)]
     count: u64,
+    /// Leave them out of the search index, which costs each node a minute and a half for a million.
+    #[arg(long)]
+    unindexed: bool,
     /// The nodes' data folders.
     folders: Vec<PathBuf>,
 }
@@ -36,13 +39,14 @@ pub(crate) fn put(args: &RecordsArgs) -> Result<()> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
     let now = Millis(u64::try_from(now.as_millis())?);
     for folder in &args.folders {
-        fill(folder, args.count, now).with_context(|| folder.display().to_string())?;
+        fill(folder, args, now).with_context(|| folder.display().to_string())?;
     }
     say("put");
     Ok(())
 }
 
-fn fill(folder: &Path, count: u64, now: Millis) -> Result<()> {
+fn fill(folder: &Path, args: &RecordsArgs, now: Millis) -> Result<()> {
+    let count = args.count;
     let engine = Arc::new(RocksEngine::open(&folder.join("db"), &RocksOptions::default())?);
     let snapshots = SnapshotStore::open(&folder.join("snapshots"))?;
     let store = StateStore::open(engine, GROUP, &snapshots)?;
@@ -50,6 +54,13 @@ fn fill(folder: &Path, count: u64, now: Millis) -> Result<()> {
     let entries = count.div_ceil(PER_ENTRY);
     let applied = applied_index(&mark)?;
     ensure!(entries < applied, "only {applied} entries were applied");
+    if args.unindexed {
+        // The index never looks back from the last record that it has.
+        let mut batch = store.batch();
+        batch.put_cdr(&record(count - 1, count, now))?;
+        batch.commit(&mark)?;
+        store.reader().index_cdrs(LOT)?;
+    }
     for first in (0..count).step_by(LOT) {
         let mut batch = store.batch();
         for n in first..count.min(first + LOT as u64) {

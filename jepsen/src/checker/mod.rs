@@ -78,7 +78,7 @@ pub struct Checker {
 }
 
 /// All checkers.
-pub const ALL: [Checker; 19] = [
+pub const ALL: [Checker; 20] = [
     effect::CHECKER,
     ledgers::CHECKER,
     known::CHECKER,

@@ -6,6 +6,7 @@ mod access;
 mod cdrs;
 mod config;
 mod deck;
+mod local;
 mod protection;
 mod routes;
 
@@ -30,6 +31,7 @@ use holdline_storage::CdrQuery;
 
 use holdline_transport::CertificateFacts;
 
+pub use local::local_facts;
 pub use protection::{FakeTokens, TRUSTED};
 
 use super::cluster_api::{
@@ -357,31 +359,6 @@ fn trunk(name: &str) -> TrunkFacts {
 
 /// Where in the log every write of the fake is.
 pub const LOG_INDEX: u64 = 4711;
-
-/// A node that is well.
-pub fn local_facts() -> LocalFacts {
-    LocalFacts {
-        node: NodeId(1),
-        leader: Some(NodeId(1)),
-        term: 3,
-        formed: true,
-        takes_part: true,
-        votes: true,
-        safe: true,
-        lease_held: true,
-        apply_lag: 0,
-        disk_free_bytes: Some(10 << 30),
-        disk_min_free_bytes: 1 << 30,
-        disk_protected: false,
-        log_writable: true,
-        slots_owned: 2,
-        slots_recovering: 0,
-        addresses_missing: 0,
-        addresses_elsewhere: 0,
-        draining: false,
-        stopping: false,
-    }
-}
 
 /// A cluster of three that is well.
 pub fn cluster_facts() -> ClusterFacts {

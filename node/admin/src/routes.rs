@@ -1,5 +1,7 @@
 //! The endpoints of [`super::handler`] as one service, and the layers around them.
 
+use std::sync::LazyLock;
+
 use axum::extract::{DefaultBodyLimit, Request};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::response::Response;
@@ -14,13 +16,17 @@ use super::{
 
 /// The whole API as a service.
 pub fn router(options: AdminOptions) -> Router {
+    // Each endpoint comes with its part of the document, which takes long to make.
+    static ENDPOINTS: LazyLock<[Router<AdminOptions>; 2]> =
+        LazyLock::new(|| [handler::of_any_node().into(), handler::of_the_cluster().into()]);
+    let [of_any_node, of_the_cluster] = ENDPOINTS.clone();
     let guard = AdminGuard::new(options.limits);
     let largest = DefaultBodyLimit::max(options.limits.config_bytes);
     let exports = handler::cdr_export::Exports::new(options.limits);
-    let of_the_cluster = Router::from(handler::of_the_cluster())
-        .route_layer(from_fn_with_state(options.clone(), consistency::check));
+    let of_the_cluster =
+        of_the_cluster.route_layer(from_fn_with_state(options.clone(), consistency::check));
     // Probes are answered from memory and must not wait behind a slow listing.
-    Router::from(handler::of_any_node())
+    of_any_node
         .route_layer(from_fn(consistency::ignore))
         .merge(of_the_cluster)
         .route_layer(from_fn_with_state(options.clone(), idempotency::check))

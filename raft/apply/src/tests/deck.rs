@@ -25,7 +25,7 @@ impl Cluster {
     fn switch_to(&mut self, rates: u8) {
         let text = format!("rates = \"{}\"", id(rates));
         let next = config::version(self.state.configs.len() as u64 + 1);
-        self.run(&Command::SetConfig(Box::new(ConfigVersion { text, ..next })));
+        self.run(&Command::SetConfig(Box::new(config::command(ConfigVersion { text, ..next }))));
     }
 
     fn garbage(&self, now: u64) -> Vec<DeckCommand> {

@@ -78,7 +78,7 @@ pub(crate) async fn measure(
 async fn one(much: Much, options: &ClusterOptions, plan: &Plan) -> Result<Join> {
     let max_calls = Some(u64::from(much.calls) * 2 + 50_000);
     let options = ClusterOptions { max_calls, ..options.clone() };
-    let cluster = with_records(&options, much.records).await?;
+    let cluster = with_records(&options, much.records, &[]).await?;
     let system = System::holdline(cluster, Ingress::Follower).await?;
     let mut stand = Stand::beside(Kind::Holdline3, system)?;
     stand.warm_up(plan).await?;
@@ -117,8 +117,12 @@ async fn one(much: Much, options: &ClusterOptions, plan: &Plan) -> Result<Join> 
     })
 }
 
-/// A cluster, not started, whose nodes have so many call detail records.
-pub(crate) async fn with_records(options: &ClusterOptions, records: u64) -> Result<Cluster> {
+/// A cluster, not started, whose nodes have so many call detail records. `flags`: of `bench-store records`.
+pub(crate) async fn with_records(
+    options: &ClusterOptions,
+    records: u64,
+    flags: &[&str],
+) -> Result<Cluster> {
     let mut cluster = Cluster::start(options).await?;
     let folder = cluster.folder().to_owned();
     let (backup, key) = (folder.join("backup"), folder.join("backup.key"));
@@ -146,7 +150,7 @@ pub(crate) async fn with_records(options: &ClusterOptions, records: u64) -> Resu
     }
     let began = Instant::now();
     let mut fill = Command::new(store_bench()?);
-    fill.args(["records", "--count", &records.to_string()]).args(&folders);
+    fill.args(["records", "--count", &records.to_string()]).args(flags).args(&folders);
     done(fill)?;
     let took = short(began.elapsed().as_secs_f64());
     say(&format!("join: {records} records are in each node's folder after {took} s"));
@@ -170,7 +174,7 @@ pub(crate) async fn join(cluster: &mut Cluster) -> Result<f64> {
 }
 
 /// Waits until each node has found out where its records are, which it does beside everything else.
-pub(crate) async fn wait_indexed(cluster: &Cluster, records: u64) -> Result<()> {
+async fn wait_indexed(cluster: &Cluster, records: u64) -> Result<()> {
     let began = Instant::now();
     loop {
         let nodes = others(cluster).await?;
@@ -180,8 +184,7 @@ pub(crate) async fn wait_indexed(cluster: &Cluster, records: u64) -> Result<()> 
             say(&format!("join: every node has indexed them after {took} s"));
             return Ok(());
         }
-        let limit = LIMIT * u32::try_from(records.div_ceil(1_000_000))?;
-        ensure!(began.elapsed() < limit, "the records are not indexed after {limit:?}");
+        ensure!(began.elapsed() < LIMIT, "the records are not indexed after {LIMIT:?}");
         tokio::time::sleep(LOOK).await;
     }
 }

@@ -89,12 +89,11 @@ pub(crate) async fn measure(
 
 impl Twins {
     async fn start(records: u64, options: &ClusterOptions) -> Result<Self> {
-        let cluster = join::with_records(options, records).await?;
+        let cluster = join::with_records(options, records, &["--unindexed"]).await?;
         let system = System::holdline(cluster, Ingress::Leader).await?;
         let kind = Kind::Holdline3Leader;
         let stands = [Stand::beside(kind, system)?, Stand::open(kind, options).await?];
         let mut twins = Self { stands, leaders: [0; 2] };
-        join::wait_indexed(twins.cluster(0)?, records).await?;
         for which in 0..2 {
             twins.stands[which].system.call(Ingress::Leader).await?;
             twins.leaders[which] = twins.cluster(which)?.leader().await?;

@@ -109,11 +109,7 @@ fn export(
             return Ok(());
         }
         if page.next.is_none() {
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "the command line has a thread for itself"
-            )]
-            std::thread::sleep(Duration::from_secs(1));
+            crate::repeat::pause(Duration::from_secs(1));
         }
     }
 }

@@ -1,0 +1,30 @@
+//! What the node that answers knows of itself.
+
+use holdline_model::NodeId;
+
+use crate::cluster_api::LocalFacts;
+
+/// A node that is well.
+pub fn local_facts() -> LocalFacts {
+    LocalFacts {
+        node: NodeId(1),
+        leader: Some(NodeId(1)),
+        term: 3,
+        formed: true,
+        takes_part: true,
+        votes: true,
+        safe: true,
+        lease_held: true,
+        apply_lag: 0,
+        disk_free_bytes: Some(10 << 30),
+        disk_min_free_bytes: 1 << 30,
+        disk_protected: false,
+        log_writable: true,
+        slots_owned: 2,
+        slots_recovering: 0,
+        addresses_missing: 0,
+        addresses_elsewhere: 0,
+        draining: false,
+        stopping: false,
+    }
+}
