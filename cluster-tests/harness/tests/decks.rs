@@ -40,7 +40,7 @@ fn deck_of(prefixes: usize) -> String {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (seed >> 24) % below
     };
-    let mut codes = BTreeSet::from([String::new()]);
+    let mut codes = BTreeSet::from(["*".to_owned()]);
     while codes.len() < prefixes {
         let below = 10_u64.pow(4 + dice(4) as u32);
         codes.insert(format!("{}{}", 30 + dice(20), dice(below)));

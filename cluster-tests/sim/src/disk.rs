@@ -193,7 +193,7 @@ impl Engine for Disk {
                 let mut one = EngineBatch::new();
                 match op {
                     Op::Put(table, key, value) => {
-                        if table == Table::Meta && key.last() == Some(&APPLIED_MARK) {
+                        if table == Table::Meta && key[..] == APPLIED_MARK {
                             mark = Some(value.clone());
                         }
                         one.put(table, key, value);
@@ -268,8 +268,8 @@ const EVERYTHING: KeyRange<'_> = KeyRange { from: &[], to: &[0xff; 32] };
 /// See `storage/store/src/tables/cdr_gaps`: of the first group.
 const CDR_GAPS: [u8; 4] = [0, 0, 0, 1];
 
-/// See `storage/store/src/tables/meta.rs`.
-const APPLIED_MARK: u8 = 0;
+/// See `storage/store/src/tables/meta.rs`: of the first group.
+const APPLIED_MARK: [u8; 3] = [0; 3];
 
 /// See `storage/store/src/log/keys.rs`.
 const PURGE_MARK: u8 = 2;

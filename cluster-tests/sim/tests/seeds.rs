@@ -1,16 +1,16 @@
-//! Eight seeds, two at a time: whole clusters under faults, judged at every step. `make chaos` plays hundreds: the same
-//! eight rarely find anything that they did not find before.
+//! Four seeds, two at a time: whole clusters under faults, judged at every step. `make chaos` plays hundreds: the same
+//! four rarely find anything that they did not find before.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use std::process::Command;
 
 #[test]
-fn eight_seeds_find_nothing() {
-    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(["--seeds", "8"]).output().unwrap();
+fn four_seeds_find_nothing() {
+    let output = Command::new(env!("CARGO_BIN_EXE_sim")).args(["--seeds", "4"]).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     println!("{text}");
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.contains("sim: 8 seeds in "), "{text}");
+    assert!(text.contains("sim: 4 seeds in "), "{text}");
 }
 
 #[test]

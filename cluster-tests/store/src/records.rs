@@ -59,6 +59,7 @@ fn fill(folder: &Path, args: &RecordsArgs, now: Millis) -> Result<()> {
         let mut batch = store.batch();
         batch.put_cdr(&record(count - 1, count, now))?;
         batch.commit(&mark)?;
+        store.flush()?;
         store.reader().index_cdrs(LOT)?;
     }
     for first in (0..count).step_by(LOT) {
