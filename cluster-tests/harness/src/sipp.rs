@@ -182,6 +182,8 @@ impl SippPlan {
             ("-rtt_freq", "1".into()),
             // By default it has room for about a hundred messages, and drops the rest of a burst.
             ("-buff_size", "4194304".into()),
+            // A new owner may repeat a BYE up to 64 s later. After the usual 33 SIPp takes that for a call that fails.
+            ("-deadcall_wait", "90000".into()),
         ] {
             command.args([key.to_owned(), value]);
         }

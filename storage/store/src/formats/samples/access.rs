@@ -53,7 +53,7 @@ pub(super) fn commands() -> [(&'static str, Command); 5] {
         ("revoke_token", AccessCommand::RevokeToken([8; 32])),
         ("audit", AccessCommand::Audit { node: NodeId(3), events, at: Millis(9) }),
         ("retain_audit", AccessCommand::RetainAudit(audit_log().retention)),
-        ("attempt", AccessCommand::Attempt { key: [8; 32], record }),
+        ("idempotency_key", AccessCommand::Attempt { key: [8; 32], record }),
     ]
     .map(|(name, command)| (name, Command::Access(Box::new(command))))
 }
