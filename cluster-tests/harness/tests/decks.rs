@@ -205,7 +205,7 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
         cluster.nodes().map(|it| it.usage().rss_bytes >> 20).collect::<Vec<_>>()
     };
     sleep(Duration::from_secs(5)).await;
-    let warm = commits(&cluster).await;
+    let (warm, early) = (commits(&cluster).await, resident(&cluster));
     sleep(Duration::from_secs(15)).await;
     let (before, small, began) = (commits(&cluster).await, resident(&cluster), Instant::now());
     // Not where the calls are, whose memory still grows.
@@ -215,10 +215,16 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
     let (usual, beside) = (p99(&warm, &before), p99(&before, &after));
     sleep(Duration::from_secs(3)).await;
     let large = resident(&cluster);
+    // Calls go on taking memory, at the pace of the 15 s before.
+    let of_calls =
+        |node: usize| small[node].saturating_sub(early[node]) * began.elapsed().as_secs() / 15;
+    let of_deck = [0, 1, 2].map(|node| large[node].saturating_sub(small[node] + of_calls(node)));
     println!(
         "{prefixes} prefixes beside {rate} calls/s: applied in {applied:.1?}; p99 of commits {usual:.2} ms, then {beside:.2} ms"
     );
-    println!("resident MiB of each node, calls included: {small:?}, then {large:?}");
+    println!(
+        "resident MiB of each node, calls included: {small:?}, then {large:?}; the deck: {of_deck:?}"
+    );
     let report = caller.wait(LIMIT).await.unwrap();
     assert_eq!((report.failed, report.successful), (0, u64::from(55 * rate)), "{}", report.errors);
     callee.end().await.unwrap();
@@ -231,6 +237,6 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
     println!("a restored cluster has them, and a joining node by snapshot");
     assert!(applied < Duration::from_secs(35), "the calls have ended before it");
     assert!(beside <= 2.0 * usual && restart < Duration::from_secs(5));
-    assert!(small.iter().zip(large).all(|(small, large)| large < small + 100));
+    assert!(of_deck.iter().all(|mib| *mib < 100));
     cluster.pass().unwrap();
 }
