@@ -9,30 +9,31 @@ use std::collections::BTreeMap;
 use holdline_cluster::forward::{ForwardPeer, Forwarder};
 use holdline_cluster::gossip::{ClusterView, GossipMember};
 use holdline_model::{NodeId, NodeRecord};
-use holdline_raft::Leadership;
-use holdline_storage::StateReader;
+use holdline_raft::{Leadership, RaftHandle};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::trust::Revocations;
 
 /// Follows the membership and the view until `stop` is cancelled. `upgrades`: where to note which members do
-/// not encrypt, and the state by which that is judged.
+/// not encrypt, and the node by whose state that is judged.
 pub(super) async fn follow(
     forwarder: Forwarder,
     mut leadership: watch::Receiver<Leadership>,
     mut view: watch::Receiver<ClusterView>,
-    upgrades: Option<(Revocations, StateReader)>,
+    upgrades: Option<(Revocations, RaftHandle)>,
     stop: CancellationToken,
 ) {
     loop {
         let members = leadership.borrow_and_update().members.clone();
         let live = view.borrow_and_update().live.clone();
-        if let Some((book, state)) = &upgrades {
+        if let Some((book, raft)) = &upgrades {
+            // Those of its log: `leadership` names none before this node takes part, for which it has to ask them.
+            let (members, state) = (raft.status().members, raft.state());
             let clear = members.iter().filter(|(node, _)| {
                 live.get(node).is_some_and(|said| is_clear(said, state.node(**node).as_ref()))
             });
-            book.set_clear(clear.map(|(_, rpc)| *rpc).collect());
+            book.set_clear(clear.map(|(_, member)| member.rpc).collect());
         }
         let peer = |(node, rpc)| (node, ForwardPeer { rpc, alive: live.contains_key(&node) });
         let peers: BTreeMap<NodeId, ForwardPeer> = members.into_iter().map(peer).collect();

@@ -299,7 +299,7 @@ impl NodeShared<'_> {
         let (forwarder, leadership) = (self.forwarder.clone(), self.raft.leadership());
         // With an operator's certificates nobody was ever spoken to in clear.
         let upgrades = self.config().cluster.tls.is_none();
-        let upgrades = upgrades.then(|| (self.keys.book.clone(), self.raft.state()));
+        let upgrades = upgrades.then(|| (self.keys.book.clone(), self.raft.clone()));
         let follow = peers::follow(forwarder, leadership, view, upgrades, self.halt.clone());
         self.context.tasks.spawn(follow);
     }
