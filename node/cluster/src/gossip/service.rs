@@ -215,7 +215,8 @@ async fn run(
 fn heard(chitchat: &Chitchat) -> NodeTexts {
     let me = &chitchat.self_chitchat_id().node_id;
     let mut ids: Vec<_> = chitchat.node_states().keys().filter(|id| id.node_id != *me).collect();
-    ids.sort_unstable_by_key(|id| id.generation_id);
+    // The run that lives is the latest, though an earlier one began by a clock that was ahead.
+    ids.sort_by_cached_key(|id| (chitchat.live_nodes().any(|live| live == *id), id.generation_id));
     let mut heard = NodeTexts::new();
     for id in ids {
         let (Ok(node), Some(state)) = (id.node_id.parse(), chitchat.node_state(id)) else {

@@ -103,6 +103,22 @@ async fn three_nodes_find_each_other_from_one_seed() {
 }
 
 #[tokio::test]
+async fn a_node_is_heard_although_its_last_run_began_by_a_clock_that_was_ahead() {
+    let seed = free();
+    let listener = start(options(1, seed, seed)).await;
+    let mut heard = listener.gossip.broadcast().heard();
+    for (generation, text) in [(7_200_000, "old"), (2, "new")] {
+        let run = start(GossipOptions { generation, ..options(2, free(), seed) }).await;
+        assert!(run.gossip.broadcast().say("bans", text.to_owned()));
+        let told =
+            heard.wait_for(|heard| heard.get(&NodeId(2)).is_some_and(|it| it["bans"] == text));
+        tokio::time::timeout(Duration::from_secs(40), told).await.expect(text).unwrap();
+        run.stop().await;
+    }
+    listener.stop().await;
+}
+
+#[tokio::test]
 async fn what_is_broadcast_is_heard_and_survives_its_author() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
