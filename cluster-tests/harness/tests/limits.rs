@@ -151,18 +151,19 @@ async fn calls_of_the_good(stage: &mut Stage, count: usize, apart: Duration) -> 
 /// One tenant calls at ten times its share, the other within its own.
 async fn noisy_neighbour(count: usize) {
     let limits = "
-        [[class]]\nname = \"all\"\nassured = \"20/s\"\nburst = 40
-        [[class]]\nname = \"good\"\nparent = \"all\"\nmatch = { tenant = [\"caller\"] }\nassured = \"50%\"\nburst = 10
-        [[class]]\nname = \"bad\"\nparent = \"all\"\nmatch = { tenant = [\"sipp-caller\"] }\nassured = \"50%\"\nburst = 10";
+        [[class]]\nname = \"all\"\nassured = \"6/s\"\nburst = 12
+        [[class]]\nname = \"good\"\nparent = \"all\"\nmatch = { tenant = [\"caller\"] }\nassured = \"50%\"\nburst = 3
+        [[class]]\nname = \"bad\"\nparent = \"all\"\nmatch = { tenant = [\"sipp-caller\"] }\nassured = \"50%\"\nburst = 3";
     let mut stage = Stage::open(&ClusterOptions::default(), 7).await.unwrap();
     set_limits(&stage.cluster, limits);
-    let apart = Duration::from_millis(125);
+    let apart = Duration::from_millis(400);
     let alone = calls_of_the_good(&mut stage, count, apart).await;
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), stage.cluster.site().sipp_callee());
     let callee = callee.start(stage.cluster.folder(), "callee").unwrap();
-    let seconds = u32::try_from(count / 8 + 3).unwrap();
-    // 34 a second at each node: ten times the ten that are its share.
-    let storm = storm(&stage.cluster, 34, seconds);
+    let seconds = u32::try_from(count * 2 / 5 + 3).unwrap();
+    // Ten a second at each node: ten times its share. With a hundred, unoptimised nodes wait for the machine's two
+    // cores, and that would be measured.
+    let storm = storm(&stage.cluster, 10, seconds);
     tokio::time::sleep(Duration::from_secs(1)).await;
     let beside = calls_of_the_good(&mut stage, count, apart).await;
     let (mut answered, mut refused) = (0, 0);
@@ -185,11 +186,11 @@ async fn noisy_neighbour(count: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_does_not_feel_another_at_ten_times_its_share() {
-    noisy_neighbour(48).await;
+    noisy_neighbour(20).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes; .ci/chaos runs it"]
 async fn the_same_neighbour_for_minutes() {
-    noisy_neighbour(480).await;
+    noisy_neighbour(200).await;
 }

@@ -234,13 +234,8 @@ async fn run(args: &Args) -> Result<bool> {
         report.takeovers = takeovers(args, &mut broken).await?;
     }
     if wanted(Part::Join) {
-        let much = join::Much {
-            records: args.pick(args.records, 1_000_000, 20_000).into(),
-            calls: args.pick(args.join_calls, 100_000, 1_000),
-            rate: args.join_rate,
-        };
         let runs = args.pick(args.runs.filter(|_| !args.only.is_empty()), 1, 1);
-        report.joins = join::measure(runs, much, &options, &short, &mut broken).await;
+        report.joins = join::measure(runs, args.much(), &options, &short, &mut broken).await;
     }
     if args.only.contains(&Part::Outage) {
         let records = args.pick(args.records, 10_000_000, 20_000).into();
@@ -286,6 +281,14 @@ impl Args {
             [] if self.quick => quick,
             [] => usual,
             asked => asked,
+        }
+    }
+
+    fn much(&self) -> join::Much {
+        join::Much {
+            records: self.pick(self.records, 1_000_000, 20_000).into(),
+            calls: self.pick(self.join_calls, 100_000, 1_000),
+            rate: self.join_rate,
         }
     }
 
