@@ -1,7 +1,5 @@
 //! Who may, and who did: HTTPS, tokens, client certificates and the audit log, while nodes die.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;

@@ -1,7 +1,5 @@
 //! The user agents on real sockets: thousands of calls at a time, orders and waits.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::Site;

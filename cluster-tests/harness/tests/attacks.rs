@@ -2,18 +2,15 @@
 //! calls that must notice nothing. What each of them cannot do is tested one by one in `strangers`, `protection`,
 //! `registrations` and `web_sockets`.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and ends its tasks")]
-
-mod manual;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::manual::{ManualDialog, Phone, SDP, field};
 use holdline_cluster_tests::cluster::{ADMIN_PORT, ClusterOptions, RPC_PORT, SIP_PORT, Site};
 use holdline_cluster_tests::phone::Phone as Registering;
 use holdline_cluster_tests::stage::Stage;
-use manual::{ManualDialog, Phone, SDP, field};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 

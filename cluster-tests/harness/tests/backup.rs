@@ -1,7 +1,5 @@
 //! A restore drill: a cluster is backed up while calls go on, lost with all its disks, and made anew.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,6 @@
 //! A bit flips in a write-ahead log, in a table file, in a snapshot, or a whole machine is set back: it is found, named,
 //! and what was lost comes back from the others.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

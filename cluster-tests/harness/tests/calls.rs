@@ -1,7 +1,5 @@
 //! Calls through a cluster in which nothing fails.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{CdrView, ClusterOptions, Site};

@@ -1,7 +1,5 @@
 //! Calls between peers on different transports, through every node.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::DOMAIN;

@@ -1,9 +1,7 @@
 //! Kamailio as a carrier in front of the switch and behind it, linphone as a registered phone, and what
 //! tshark thinks of the packets.
 //! Part of `make chaos`, for its programs are large; run one by hand with
-//! `cargo nextest run -p holdline-cluster-tests --run-ignored ignored-only -E 'binary(carriers)'`.
-
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+//! `cargo nextest run -p holdline-cluster-tests --run-ignored ignored-only carriers::`.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;

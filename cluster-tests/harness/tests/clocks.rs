@@ -1,8 +1,6 @@
 //! Machines whose clocks are wrong, or have stood still: what two nodes stamp comes from one clock, and nobody acts by a
 //! lease of before.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, FakeClocks, Site};

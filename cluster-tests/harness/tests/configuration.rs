@@ -1,7 +1,5 @@
 //! The configuration that all nodes share: taken over from a node's file, then changed while calls go on and leaders die.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! Ten thousand connections and ten thousand calls on three nodes, and what they cost in memory.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SIP_PORT, SipTransport, Site};

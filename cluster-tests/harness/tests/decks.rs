@@ -1,7 +1,5 @@
 //! Rate decks: calls go to the cheapest carrier, and the rates outlive rollbacks, restarts, snapshots and backups.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::fs;

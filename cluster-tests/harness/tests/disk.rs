@@ -2,8 +2,6 @@
 //! new ones, all are billed, and all is well again when there is room. All full: nobody takes new calls. One that cannot
 //! sync: the node stops, and does not try again.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;

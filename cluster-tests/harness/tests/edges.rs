@@ -1,7 +1,6 @@
 //! Strangers at the edges of a cluster, beside calls that must not notice: datagrams in another's name, and
 //! connections that say nothing.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and ends its tasks")]
 
 use std::collections::VecDeque;

@@ -1,7 +1,5 @@
 //! A stolen disk: nothing in a sealed data folder tells whose calls there were.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;

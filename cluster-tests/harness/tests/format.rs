@@ -6,9 +6,7 @@
 //! answered before. If the test fails, a stored encoding has changed: raise `holdline_model::Format::NEWEST`,
 //! write the upgrade, and keep the old folders. They are not to be written anew, but for a format that has
 //! none yet:
-//! `HOLDLINE_WRITE_GOLDEN=5 cargo nextest run --workspace --test format --run-ignored all -E 'test(writes)'`.
-
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+//! `HOLDLINE_WRITE_GOLDEN=5 cargo nextest run --workspace --test cluster --run-ignored all format::writes`.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,8 +1,6 @@
 //! Software by other people against the switch: a pinger and two real phones. The carriers' proxies
 //! are in `carriers.rs`.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};

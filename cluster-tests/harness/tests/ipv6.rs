@@ -1,7 +1,5 @@
 //! Calls over IPv6, through a real cluster: over UDP and TCP, and with the owner killed.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::{Ipv6Addr, SocketAddr};
 use std::time::Duration;
 

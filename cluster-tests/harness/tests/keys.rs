@@ -1,6 +1,5 @@
 //! What the cluster's key protects, attacked: by somebody between the nodes, and by a node that was removed.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and its end is theirs")]
 
 use std::collections::BTreeMap;

@@ -1,7 +1,5 @@
 //! The owner of calls is killed in every phase of a call, as leader and as follower.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::ClusterOptions;

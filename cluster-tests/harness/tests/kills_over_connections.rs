@@ -1,8 +1,6 @@
 //! The owner of calls is killed in every phase of a call, over TCP and TLS: its connections die, the
 //! peers come back over new ones to whichever node has the address, and find their calls.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,7 +1,6 @@
 //! Leased tokens on real processes: what rides on no admission is spent by each node from what it has leased,
 //! and never more than rate × time + burst over any window, though a node dies with its slice.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(clippy::disallowed_methods, reason = "a test has no supervisor, and waits for its tasks")]
 
 use std::net::SocketAddr;

@@ -1,8 +1,6 @@
 //! Limits on real processes: whatever comes, from wherever, and whoever dies meanwhile, no more is admitted
 //! than rate × time + burst over any window, and hardly less; and a neighbour's storm is not felt.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{CdrView, Cluster, ClusterOptions};

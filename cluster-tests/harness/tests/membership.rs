@@ -1,7 +1,5 @@
 //! Members come and go while calls go on; who contradicts the cluster is turned away at the door.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{

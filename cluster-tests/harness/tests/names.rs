@@ -1,7 +1,5 @@
 //! Trunks by name on real processes: a name server of the test's own says where they lead.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

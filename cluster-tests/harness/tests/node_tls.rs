@@ -1,7 +1,5 @@
 //! Nodes show certificates to one another; strangers and removed nodes are refused, and named.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;

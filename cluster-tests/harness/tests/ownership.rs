@@ -1,7 +1,5 @@
 //! Slots move: drained, handed back, taken from a node that only slept, denied to a minority.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Health, SipTransport};

@@ -2,8 +2,6 @@
 //! it should be, and the matrix of round trips is there. And sites that are farther from each other than
 //! the default times fit.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Nothing that was acknowledged is lost: neither by SIGKILL of all nodes, nor by a power cut of all.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Volume};

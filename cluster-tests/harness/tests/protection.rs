@@ -1,8 +1,6 @@
 //! What nodes do by themselves, on real processes: bans that all know and that outlive a node, and a
 //! flood that no call feels.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::net::UdpSocket;
 use std::path::Path;

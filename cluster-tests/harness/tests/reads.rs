@@ -1,7 +1,5 @@
 //! What a node answers when it has no majority: nothing that pretends to be current.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};

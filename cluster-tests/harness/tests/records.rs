@@ -1,8 +1,6 @@
 //! Many call detail records, put into the nodes' tables as if calls had left them: neither a node that is away for
 //! long nor one that comes with an empty disk costs the others a commit.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! What a node refuses at start, in words that name the thing, the cause and the next step.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::fs;
 use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;

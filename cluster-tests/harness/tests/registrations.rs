@@ -1,7 +1,5 @@
 //! Phones that register, are called and go on when nodes die.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::SocketAddr;
 use std::process::Output;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Call detail records grow old: they go at the same place on every node, and what is younger stays.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::ClusterOptions;

@@ -1,7 +1,5 @@
 //! Rules and barrings through real nodes, and what the command line says of them before and after a call.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};

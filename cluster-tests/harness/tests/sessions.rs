@@ -3,8 +3,6 @@
 //! are at every step. Registration with a password is in `registrations`: SIPp 3.6 knows MD5 only, and cannot
 //! choose among several challenges.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Health};

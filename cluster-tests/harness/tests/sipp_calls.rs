@@ -1,7 +1,5 @@
 //! SIPp as caller and callee: another implementation, by other people.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};

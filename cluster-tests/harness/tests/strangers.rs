@@ -2,16 +2,12 @@
 //! and to speak for a carrier. He has seen what a stranger and a caller get to see: challenges, and the tokens of
 //! his own call; in the worst case all of the victim's. Nothing that he says is heard.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod manual;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use crate::manual::{LIMIT, ManualDialog, Phone, SDP, call, field, fields};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::limited::set_limits;
-use manual::{LIMIT, ManualDialog, Phone, SDP, call, field, fields};
 use tokio::time::{Instant, timeout};
 
 /// What somebody says who wants to be taken for the callee.

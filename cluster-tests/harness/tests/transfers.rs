@@ -1,14 +1,10 @@
 //! Transfers between three phones, through nodes that own one call each: what a phone knows of its own dialog
 //! leads to the other side of the call, at whichever node.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
-mod manual;
-
 use std::time::Duration;
 
+use crate::manual::{ManualDialog, Phone, call, field};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
-use manual::{ManualDialog, Phone, call, field};
 use tokio::time::timeout;
 
 /// A dialog as the value of a Replaces field in a URI.

@@ -1,7 +1,5 @@
 //! What a user, a hostile far end and another tenant's trunk get out of the switch that others trust: nothing.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! What nobody wants: strangers, noise, half a message.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::UdpSocket;
 use std::time::Duration;
 

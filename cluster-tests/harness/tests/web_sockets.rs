@@ -1,8 +1,6 @@
 //! A client behind a WebSocket (RFC 7118), as a browser would be: it registers, is called, calls, and
 //! comes back when its node dies.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
-
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
