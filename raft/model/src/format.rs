@@ -7,6 +7,7 @@
 //! | 4 | 0.1.0 | [`SetTokenKey`](crate::SetTokenKey); the [`Seal`](crate::Seal) of a call, in its admission and in its record |
 //! | 5 | 0.1.0 | snapshots without call detail records; nodes fetch from each other those that they lack |
 //! | 6 | 0.1.0 | an answer that nobody confirmed is billed without a duration; [`CallAdditions::otherwise`](crate::CallAdditions::otherwise); [`SetConfig`](crate::Command::SetConfig); [`Keyed`](crate::Keyed) records |
+//! | 7 | 0.1.0 | alarms; what figures need of a call; what is traced, and who hears of alarms, in the configuration |
 //!
 //! The format is part of the replicated state: every node changes it at the same entry. What a format adds
 //! may be written from that entry on, and not before.
@@ -23,7 +24,7 @@ impl Format {
     /// The oldest that this program reads, and that of a cluster that has said nothing else.
     pub const OLDEST: Self = Self(2);
     /// The newest that this program reads.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
     /// Former contacts of devices are kept.
     pub const FORMER_CONTACTS: Self = Self(3);
     /// Calls have seals.
@@ -40,6 +41,12 @@ impl Format {
     pub const CALL_TERMS: Self = Self(6);
     /// A redirected call keeps the contacts that are left.
     pub const CONTACTS_LEFT: Self = Self(6);
+    /// The configuration says which calls are traced.
+    pub const TRACES: Self = Self(7);
+    /// A call and its record keep what figures need.
+    pub const FIGURES: Self = Self(7);
+    /// Alarms are replicated.
+    pub const ALARMS: Self = Self(7);
 
     /// The format of that number, if this program reads it.
     #[must_use]

@@ -1,0 +1,1 @@
+//! Traces of calls: what each node saw and decided.
