@@ -59,7 +59,7 @@ pub struct CallEngine {
     /// Trunks' messages that could not be read, and were told of.
     unreadable: Meter,
     /// While nothing may be said.
-    silence: Option<EngineSilence>,
+    pub(crate) silence: Option<EngineSilence>,
     pub(crate) out: VecDeque<Output>,
 }
 
@@ -68,7 +68,7 @@ const UNREADABLE: MeterRate = MeterRate::new(1, 10);
 
 /// What is to be seen to when the engine may speak again.
 #[derive(Debug)]
-struct EngineSilence {
+pub(crate) struct EngineSilence {
     since: Millis,
     /// What was decided meanwhile.
     missed: Vec<(CallId, Step, Result<Reply, Undecided>)>,

@@ -20,6 +20,7 @@ mod outbound;
 mod policy;
 mod route;
 mod select;
+mod test_call;
 mod trunk;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

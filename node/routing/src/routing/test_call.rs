@@ -1,0 +1,38 @@
+//! The routing of a test call: through one trunk group, whatever the number, and never for long.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdline_model::Name;
+
+use super::{ResolvedRoute, Route, Routing};
+
+impl Routing {
+    /// The trunk groups that routes lead to.
+    #[must_use]
+    pub fn routed_groups(&self) -> BTreeSet<&Name> {
+        self.routes.iter().filter_map(|it| it.route.group.as_ref()).collect()
+    }
+
+    /// The same, but every number goes to this group: by the group's own routes, with their rules, where one fits.
+    /// `None` if no route leads there.
+    #[must_use]
+    pub fn only_through(mut self, name: &Name) -> Option<Self> {
+        let leads_there = |it: &ResolvedRoute| it.route.group.as_ref() == Some(name);
+        let group = self.routes.iter().find(|it| leads_there(it))?.group;
+        for places in self.by_prefix.values_mut() {
+            places.retain(|place| self.routes.get(*place).is_some_and(leads_there));
+        }
+        self.by_prefix.entry(String::new()).or_default().push(self.routes.len());
+        let route = Route { group: Some(name.clone()), ..Route::default() };
+        self.routes.push(ResolvedRoute { route, group });
+        Some(self)
+    }
+
+    /// The same, but calls of this tenant's users are ended after so long.
+    #[must_use]
+    pub fn with_max_duration(mut self, tenant: Name, longest: Duration) -> Self {
+        self.user_rules.entry(tenant).or_default().max_duration = Some(longest);
+        self
+    }
+}
