@@ -66,7 +66,7 @@ impl AdminServer {
         let (limits, tls) = (options.limits, options.tls.clone());
         let router = router(options);
         tasks.spawn(accept(listener, router, tls, limits, tasks.clone(), stop));
-        tracing::info!(%address, "the admin API listens");
+        tracing::info!(event = "admin.listening", %address, "the admin API listens");
         Ok(Self { address })
     }
 

@@ -68,7 +68,7 @@ fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError>
     panic_hook::install();
     let metrics = telemetry::install_metrics()?;
     for warning in &config.warnings {
-        tracing::warn!("{warning}");
+        tracing::warn!(event = "config.warning", "{warning}");
     }
     open_files::make_room(&mut config)?;
     let runtime = Builder::new_multi_thread()
@@ -95,7 +95,11 @@ fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError>
         ended.cancel();
         all.close();
         if tokio::time::timeout(END, all.wait()).await.is_err() {
-            tracing::warn!(tasks = all.len(), "tasks that did not end in time are abandoned");
+            tracing::warn!(
+                event = "node.tasks_abandoned",
+                tasks = all.len(),
+                "tasks that did not end in time are abandoned"
+            );
         }
         ran.map_err(|error| RunError::Failed { id, cause: chain(error.as_ref()) })
     })
@@ -117,14 +121,20 @@ async fn stop_on_signal(
         _ = int.recv() => {}
         () = ended.cancelled() => return,
     }
-    tracing::info!("asked to stop; a second signal ends the process at once");
+    tracing::info!(
+        event = "node.stopping",
+        "asked to stop; a second signal ends the process at once"
+    );
     stop.cancel();
     tokio::select! {
         _ = term.recv() => {}
         _ = int.recv() => {}
         () = ended.cancelled() => return,
     }
-    tracing::warn!("asked to stop twice: the process ends at once; its slots move to others");
+    tracing::warn!(
+        event = "node.aborted",
+        "asked to stop twice: the process ends at once; its slots move to others"
+    );
     std::process::abort();
 }
 
@@ -133,6 +143,7 @@ async fn live_on(mut hangup: Signal, ended: CancellationToken) {
     loop {
         tokio::select! {
             _ = hangup.recv() => tracing::info!(
+                event = "node.sighup_ignored",
                 "SIGHUP changes nothing: certificates are read again by themselves, the configuration at a restart"
             ),
             () = ended.cancelled() => return,

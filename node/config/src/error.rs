@@ -389,6 +389,9 @@ pub enum ConfigFault {
         /// The value.
         found: String,
     },
+    /// A collector of logs is not named by a URL. That may hold a password, and is not repeated.
+    #[error("it is not an HTTP URL")]
+    NotACollector,
     /// A source is not an address or a block of addresses.
     #[error(transparent)]
     NotASource(#[from] InvalidCidr),
@@ -527,6 +530,7 @@ Self::Deck(fault) => fault.next_step(),
                     .to_owned()
             }
             Self::NotAnInterface { .. } => "see `ip link` for the names".to_owned(),
+            Self::NotACollector => "write it as http://127.0.0.1:4318".to_owned(),
             Self::NotAbsolute { .. } => "write the whole path".to_owned(),
             Self::BadLevel { .. } => {
                 "write error, warn, info, debug or trace, or a filter such as info,holdline=debug".to_owned()

@@ -14,6 +14,8 @@ pub struct LogConfig {
     pub format: LogFormat,
     /// A level, or a filter such as `info,holdline_raft=debug`; it was read once, so it is valid.
     pub level: String,
+    /// Where lines are also posted, as OTLP over HTTP: the whole URL, with `/v1/logs`.
+    pub otlp: Option<String>,
 }
 
 /// The form of a log line.
@@ -29,7 +31,7 @@ pub enum LogFormat {
 
 impl Default for LogConfig {
     fn default() -> Self {
-        Self { format: LogFormat::Text, level: "info".to_owned() }
+        Self { format: LogFormat::Text, level: "info".to_owned(), otlp: None }
     }
 }
 
@@ -38,6 +40,7 @@ impl Default for LogConfig {
 pub(super) struct RawLog {
     format: Option<LogFormat>,
     level: Option<Spanned<String>>,
+    otlp: Option<Spanned<String>>,
 }
 
 impl RawLog {
@@ -49,8 +52,21 @@ impl RawLog {
         LogConfig {
             format: self.format.unwrap_or(default.format),
             level: self.level.map_or(default.level, Spanned::into_inner),
+            otlp: self.otlp.map(|url| collector(check, &url)),
         }
     }
+}
+
+/// A collector's URL; without a path it gets the one that OTLP has for logs.
+fn collector(check: &mut ConfigChecker<'_>, url: &Spanned<String>) -> String {
+    let text = url.get_ref().trim_end_matches('/');
+    let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
+    match rest.filter(|rest| rest.bytes().all(|byte| byte.is_ascii_graphic())) {
+        Some(rest) if !rest.contains('/') => return format!("{text}/v1/logs"),
+        Some(_) => {}
+        None => check.fault("log.otlp", url.span(), ConfigFault::NotACollector),
+    }
+    text.to_owned()
 }
 
 /// A bare word that is no level would be taken for the name of a module and switch everything off.

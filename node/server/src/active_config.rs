@@ -174,7 +174,10 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
             Ok(Ok(config)) => follower.put_in_force(config, &stop),
             Ok(Err(cause)) => {
                 let kept = follower.active.borrow().version;
-                error!(%cause, version = seen, kept, "this node acts by an old configuration: start a newer program");
+                error!(
+                    event = "config.unreadable", %cause, version = seen, kept,
+                    "this node acts by an old configuration: start a newer program"
+                );
             }
             // The node is stopping.
             Err(_) => return,
@@ -190,10 +193,17 @@ impl ConfigFollower {
         let tls = self.config.sip.tls.as_ref();
         let (peers, faults) = trunk_certificates(trunks, tls, &self.tasks, stop);
         for cause in faults {
-            error!(%cause, "a trunk is not shown the certificate that the configuration names");
+            error!(
+                event = "trunk.certificate_missing", %cause,
+                "a trunk is not shown the certificate that the configuration names"
+            );
         }
         self.tls_peers.replace(peers);
-        info!(version = config.version, "the cluster's configuration is in force");
+        info!(
+            event = "config.in_force",
+            version = config.version,
+            "the cluster's configuration is in force"
+        );
         self.tell(&config);
         config.rates.release(config.version, &config.shared.decks);
         self.active.send_replace(Arc::new(config));

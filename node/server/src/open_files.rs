@@ -36,6 +36,7 @@ pub fn make_room(config: &mut Config) -> Result<(), TooFewFiles> {
     if connections.max_connections > room {
         let wanted = connections.max_connections;
         tracing::info!(
+            event = "connections.limited",
             wanted,
             room,
             "the limit on open files leaves room for fewer SIP connections"

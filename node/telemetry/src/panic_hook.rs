@@ -19,6 +19,7 @@ fn report(info: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let thread = thread.name().unwrap_or("unnamed");
     tracing::error!(
+        event = "node.panicked",
         message = info.payload_as_str().unwrap_or("a payload that is no text"),
         location,
         thread,

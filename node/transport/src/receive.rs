@@ -128,7 +128,7 @@ impl Receiver {
             return;
         }
         self.counters.receive_failed.increment(1);
-        warn!(local = %self.local, %error, "cannot receive; trying again");
+        warn!(event = "socket.receive_failed", local = %self.local, %error, "cannot receive; trying again");
         tokio::select! {
             () = self.stop.cancelled() => {}
             () = tokio::time::sleep(PAUSE_AFTER_ERROR) => {}

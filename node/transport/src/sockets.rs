@@ -195,7 +195,7 @@ impl Sockets {
         let mut table = HashMap::clone(&table);
         table.insert(local, BoundAddress { port, stop });
         self.publish(table);
-        info!(%local, "bound");
+        info!(event = "socket.bound", %local, "bound");
         Ok(local)
     }
 
@@ -235,7 +235,7 @@ impl Sockets {
         if let BoundPort::Wire(wire) = &bound.port {
             wire.unbind(addr);
         }
-        info!(local = %addr, "unbound");
+        info!(event = "socket.unbound", local = %addr, "unbound");
         true
     }
 
@@ -408,6 +408,7 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
     }
     if let Err(error) = ask_for_stamps(&socket) {
         warn!(
+            event = "socket.no_timestamps",
             local = %addr,
             %error,
             "the kernel does not tell how long datagrams wait; overload is noticed by other delays only"
@@ -420,6 +421,7 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
     let granted_bytes = socket.recv_buffer_size()? / 2;
     if granted_bytes < options.receive_buffer_bytes {
         warn!(
+            event = "socket.small_buffer",
             local = %addr,
             asked_bytes = options.receive_buffer_bytes,
             granted_bytes,

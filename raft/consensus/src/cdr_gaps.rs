@@ -42,14 +42,14 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
         let gaps = filler.state.cdr_gaps();
         let Some(gap) = gaps.first().copied() else {
             if std::mem::take(&mut was_lacking) {
-                tracing::info!("all call detail records are here again");
+                tracing::info!(event = "cdr.complete", "all call detail records are here again");
                 metrics::gauge!("holdline_cdr_gaps").set(0.0);
             }
             pause = LOOK_EVERY;
             continue;
         };
         if !std::mem::replace(&mut was_lacking, true) {
-            tracing::info!(%gap, "call detail records are fetched from other nodes");
+            tracing::info!(event = "cdr.fetching", %gap, "call detail records are fetched from other nodes");
             metrics::gauge!("holdline_cdr_gaps").set(1.0);
         }
         let began = clock::now();
@@ -88,10 +88,16 @@ impl GapFiller {
                     return Some(bytes);
                 }
                 Ok(Err(error @ LotError::Damaged(_))) => {
-                    tracing::warn!(%node, %error, "call detail records are fetched from another node");
+                    tracing::warn!(
+                        event = "cdr.fetch_moved", %node, %error,
+                        "call detail records are fetched from another node"
+                    );
                 }
                 Ok(Err(LotError::State(error))) => {
-                    tracing::error!(%error, "fetched call detail records cannot be written");
+                    tracing::error!(
+                        event = "cdr.write_failed", %error,
+                        "fetched call detail records cannot be written"
+                    );
                     return None;
                 }
                 // The node is stopping.
@@ -99,7 +105,10 @@ impl GapFiller {
             }
         }
         if source.take().is_some() {
-            tracing::warn!(%gap, "no node that is up has the call detail records that are missing here");
+            tracing::warn!(
+                event = "cdr.missing", %gap,
+                "no node that is up has the call detail records that are missing here"
+            );
         }
         None
     }

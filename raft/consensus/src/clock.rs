@@ -72,6 +72,7 @@ impl AwakeSince {
         if ahead.shows_a_gap_since(known.0) {
             known.1 = now();
             tracing::warn!(
+                event = "clock.jumped",
                 "this machine stood still, or its clock was set: its lease counts no more"
             );
         }

@@ -290,10 +290,13 @@ impl RaftHandle {
             .min_by_key(|(_, lag)| **lag)
             && let Err(error) = self.transfer_leader(*next).await
         {
-            tracing::warn!(%error, "leadership was not handed over before stopping");
+            tracing::warn!(
+                event = "leader.transfer_failed", %error,
+                "leadership was not handed over before stopping"
+            );
         }
         if let Err(error) = self.shared.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not stop in order");
+            tracing::warn!(event = "raft.stop_failed", %error, "Raft did not stop in order");
         }
     }
 }

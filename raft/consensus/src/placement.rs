@@ -140,11 +140,17 @@ pub(crate) async fn follow_calls(
         others.retain(|node, _| seen.voters.contains(node));
         let placement = placement.get_or_insert_with(|| LeaderPlacement::new(far.above));
         let Some(node) = placement.tick(proposed.take(), &others) else { continue };
-        tracing::info!(%node, "most commands come from there: handing leadership over");
+        tracing::info!(
+            event = "leader.transferring", %node,
+            "most commands come from there: handing leadership over"
+        );
         let outcome = match handle.transfer_leader(node).await {
             Ok(()) => "moved",
             Err(error) => {
-                tracing::warn!(%node, %error, "leadership did not follow the calls");
+                tracing::warn!(
+                    event = "leader.transfer_failed", %node, %error,
+                    "leadership did not follow the calls"
+                );
                 "failed"
             }
         };

@@ -57,6 +57,6 @@ pub(crate) async fn hang_up(
     }
     options.api.hang_up(call).await?;
     caller.did([format!("call {call} is hung up")]);
-    tracing::info!(%call, "an administrator hangs up a call");
+    tracing::info!(event = "call.hung_up", %call, "an administrator hangs up a call");
     Ok(StatusCode::ACCEPTED)
 }

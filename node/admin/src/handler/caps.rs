@@ -88,7 +88,7 @@ pub(crate) async fn put(
         true
     })
     .await?;
-    tracing::info!(cap = %name, calls, "an administrator sets a cap");
+    tracing::info!(event = "cap.set", cap = %name, calls, "an administrator sets a cap");
     list(State(options)).await
 }
 
@@ -118,7 +118,7 @@ pub(crate) async fn remove(
             "GET /v1/caps lists the caps",
         ));
     }
-    tracing::info!(cap = %name, "an administrator removes a cap");
+    tracing::info!(event = "cap.removed", cap = %name, "an administrator removes a cap");
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -216,7 +216,10 @@ impl CdrExport {
                 Ok(page) => return Some(Ok(page.into())),
                 Err(error) => {
                     // The body breaks off: all that can be said after a status of 200.
-                    tracing::warn!(%error, "an export of call detail records broke off");
+                    tracing::warn!(
+                        event = "cdr.export_broken", %error,
+                        "an export of call detail records broke off"
+                    );
                     self.ended = true;
                     return Some(Err(error));
                 }

@@ -59,7 +59,11 @@ pub(crate) async fn retain(
     let before = options.api.cdr_keeping().await?.keep_ms;
     options.api.retain_cdrs(query.version, keep_ms, &caller.name).await.map_err(refused)?;
     caller.changed("retention.keep_ms", &before, &keep_ms);
-    tracing::info!(keep_s = query.keep_s, "an administrator changes the retention of CDRs");
+    tracing::info!(
+        event = "cdr.retention_set",
+        keep_s = query.keep_s,
+        "an administrator changes the retention of CDRs"
+    );
     show(State(options)).await
 }
 
@@ -97,7 +101,12 @@ pub(crate) async fn purge(
     }
     let purged = options.api.purge_cdrs(before, query.force).await.map_err(refused)?;
     caller.did([format!("call detail records purged: {purged}")]);
-    tracing::info!(purged, forced = query.force, "an administrator purges CDRs");
+    tracing::info!(
+        event = "cdr.purge_requested",
+        purged,
+        forced = query.force,
+        "an administrator purges CDRs"
+    );
     Ok(Json(PurgedView { purged }))
 }
 
@@ -163,7 +172,10 @@ pub(crate) async fn remove(
     let before = keeping.sink(&name).ok_or_else(|| unknown(&name))?;
     options.api.set_cdr_cursor(sink_name(&name)?, None).await.map_err(refused)?;
     caller.changed("sink", &CdrSinkView::from(before), &());
-    tracing::info!(sink = %params::shortened(&name), "an administrator removes a sink of CDRs");
+    tracing::info!(
+        event = "cdr.sink_removed", sink = %params::shortened(&name),
+        "an administrator removes a sink of CDRs"
+    );
     Ok(StatusCode::NO_CONTENT)
 }
 

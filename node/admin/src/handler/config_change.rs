@@ -124,7 +124,12 @@ impl ChangeRequest {
         let ConfigOutcome { version, changes, warnings, confirm_by, index, nodes_behind, rerouted } =
             outcome;
         if let Some(index) = index {
-            tracing::info!(version, index, "an administrator changes the configuration");
+            tracing::info!(
+                event = "config.change_requested",
+                version,
+                index,
+                "an administrator changes the configuration"
+            );
         }
         if !is_trial {
             caller.did([format!("version {version}")]);

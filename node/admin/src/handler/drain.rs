@@ -69,7 +69,7 @@ async fn set(
     }
     let index = options.api.set_draining(node, draining).await?;
     caller.changed("node.draining", &before.draining, &draining);
-    tracing::info!(%node, draining, "an administrator changes a drain");
+    tracing::info!(event = "node.drain_set", %node, draining, "an administrator changes a drain");
     let facts = options.api.cluster().await?;
     let view = view(&facts, node).ok_or(ClusterApiError::UnknownNode(node))?;
     Ok((StatusCode::ACCEPTED, [(LOG_INDEX, index.to_string())], Json(view)))

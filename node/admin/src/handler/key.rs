@@ -31,7 +31,10 @@ pub(crate) async fn exchange(
     State(options): State<AdminOptions>,
     caller: Caller,
 ) -> Result<(StatusCode, Json<KeyView>), Problem> {
-    tracing::info!("an administrator exchanges the cluster's key");
+    tracing::info!(
+        event = "key.exchange_requested",
+        "an administrator exchanges the cluster's key"
+    );
     let before = options.api.cluster_key().taken;
     options.api.exchange_key().await?;
     caller.changed("keys", &before, &options.api.cluster_key().taken);

@@ -60,7 +60,11 @@ pub(crate) async fn replace(
     let expected = query.version.unwrap_or(before.version);
     options.api.set_limits(expected, config.clone(), &caller.name).await.map_err(refused)?;
     caller.changed("limits", &before.config, &config);
-    tracing::info!(replaced = expected, "an administrator changes the limits");
+    tracing::info!(
+        event = "limits.set",
+        replaced = expected,
+        "an administrator changes the limits"
+    );
     show(State(options)).await
 }
 
@@ -85,7 +89,7 @@ pub(crate) async fn reset(
     let class = query.class.as_deref().map(Name::from);
     options.api.reset_limits(class).await.map_err(refused)?;
     caller.did(["the buckets are full".to_owned()]);
-    tracing::info!("an administrator fills the buckets of the limits");
+    tracing::info!(event = "limits.reset", "an administrator fills the buckets of the limits");
     show(State(options)).await
 }
 

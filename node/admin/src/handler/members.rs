@@ -213,7 +213,11 @@ async fn change_members(
     caller: &Caller,
     change: MemberChange,
 ) -> MembersChanged {
-    tracing::info!(?change, "an administrator changes the members");
+    tracing::info!(
+        event = "members.change_requested",
+        ?change,
+        "an administrator changes the members"
+    );
     let what = if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "is changed" };
     let changed = ChangedView::from(options.api.change_members(change).await?);
     caller.did([format!("node {} {what}", changed.node)]);

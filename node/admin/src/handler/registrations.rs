@@ -85,7 +85,7 @@ pub(crate) async fn remove(
     let aor = users::find(&options, &caller, path.aor()?).await?.aor;
     let removed = options.api.remove_bindings(aor, query.key).await?;
     caller.did([format!("bindings ended: {removed}")]);
-    tracing::info!(removed, "an administrator ends bindings");
+    tracing::info!(event = "bindings.removed", removed, "an administrator ends bindings");
     if removed == 0 {
         return Err(ClusterApiError::NoSuchBinding.into());
     }

@@ -61,7 +61,7 @@ pub(crate) async fn back_up(
     let mut chunks = options.api.back_up().await?;
     // The first chunk comes before the status, so that what goes wrong at once is a problem.
     let first = chunks.recv().await.unwrap_or_else(|| Ok(axum::body::Bytes::new()))?;
-    tracing::info!("a backup is taken");
+    tracing::info!(event = "backup.requested", "a backup is taken");
     let rest =
         stream::unfold((chunks, permit, Instant::now()), |(mut chunks, permit, at)| async move {
             tokio::time::sleep_until(at).await;
@@ -69,7 +69,7 @@ pub(crate) async fn back_up(
             let bytes = chunk.as_ref().map_or(0, |bytes| bytes.len() as u64);
             if let Err(error) = &chunk {
                 // The body breaks off: all that can be said after a status of 200.
-                tracing::warn!(%error, "a backup broke off");
+                tracing::warn!(event = "backup.broken", %error, "a backup broke off");
             }
             metrics::counter!("holdline_backup_bytes_total").increment(bytes);
             let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_S);

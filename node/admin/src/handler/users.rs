@@ -128,7 +128,7 @@ pub(crate) async fn put(
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());
     let record = written.record(aor, &caller)?;
     let index = options.api.put_user(record.clone(), replace).await?;
-    tracing::info!(index, replace, "an administrator writes a user");
+    tracing::info!(event = "user.written", index, replace, "an administrator writes a user");
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
     let view = Json(UserView::from(&written));
     caller.changed("user", &before.as_ref().map(UserView::from), &view.0);
@@ -155,7 +155,7 @@ pub(crate) async fn remove(
     let user = find(&options, &caller, path.aor()?).await?;
     let index = options.api.remove_user(user.aor.clone()).await?;
     caller.changed("user", &UserView::from(&user), &());
-    tracing::info!(index, "an administrator removes a user");
+    tracing::info!(event = "user.removed", index, "an administrator removes a user");
     Ok((StatusCode::NO_CONTENT, [(LOG_INDEX, index.to_string())], ()))
 }
 

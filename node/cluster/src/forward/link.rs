@@ -176,7 +176,7 @@ impl PeerStream {
                 return StreamEnd::Broken(Status::deadline_exceeded("the peer says no hello"));
             }
         }
-        info!(node = %self.route.to, %rpc, "forwarding stream open");
+        info!(event = "forward.opened", node = %self.route.to, %rpc, "forwarding stream open");
         counter!(STREAMS, "outcome" => "opened").increment(1);
         self.failures = 0;
         self.pump(rpc, &batches, &mut incoming).await
@@ -206,7 +206,10 @@ impl PeerStream {
         let pause = pause.min(self.options.retry_pause_max);
         // One line for the first failure; the repetitions are only counted.
         if self.failures == 0 {
-            warn!(node = %self.route.to, reason = %status.message(), "forwarding stream broken");
+            warn!(
+                event = "forward.broken", node = %self.route.to, reason = %status.message(),
+                "forwarding stream broken"
+            );
         } else {
             debug!(node = %self.route.to, reason = %status.message(), ?pause, "no stream");
         }

@@ -109,7 +109,10 @@ impl Inbox {
     fn check(&self, shown: Option<Certified>, route: SenderAndReceiver) -> Result<(), Status> {
         if let Some(node) = Certified::other_than(shown, route.from) {
             counter!(REFUSED, "reason" => "impostor").increment(1);
-            warn!(%node, from = %route.from, "a node is refused: it speaks as another than its certificate");
+            warn!(
+                event = "peer.refused", %node, from = %route.from,
+                "a node is refused: it speaks as another than its certificate"
+            );
             let text = format!(
                 "this is said to be from node {}, its certificate is node {node}'s",
                 route.from

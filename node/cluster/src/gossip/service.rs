@@ -67,7 +67,7 @@ impl Gossip {
         let (load, load_said) = watch::channel(facts.load);
         let (trunks, trunks_said) = watch::channel(BTreeMap::new());
         let (publish, view) = watch::channel(ClusterView::default());
-        info!(%listen, seeds = ?options.seeds, "gossip started");
+        info!(event = "gossip.started", %listen, seeds = ?options.seeds, "gossip started");
         let (broadcast, board) = broadcast::channel();
         let said = GossipSaid { load: load_said, board, trunks: trunks_said };
         tasks.spawn(run(chitchat, interval, publish, said, stop));
@@ -158,7 +158,10 @@ async fn run(
             () = stop.cancelled() => break,
             result = &mut ended => {
                 // It only ends by itself if its socket is broken beyond repair, which ours never is.
-                error!(?result, "gossip ended by itself; this node no longer sees others");
+                error!(
+                    event = "gossip.ended", ?result,
+                    "gossip ended by itself; this node no longer sees others"
+                );
                 return;
             }
             changed = load.changed(), if load_open => {
@@ -207,7 +210,7 @@ async fn run(
         }
     }
     if let Err(error) = chitchat.shutdown().await {
-        error!(%error, "gossip did not stop in order");
+        error!(event = "gossip.stop_failed", %error, "gossip did not stop in order");
     }
 }
 

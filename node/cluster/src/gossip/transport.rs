@@ -68,7 +68,7 @@ impl Socket for SealedSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let Some(datagram) = self.seal.seal(&message.serialize_to_vec()) else {
             self.too_long.increment(1);
-            warn!(%to, "a gossip message is too long for UDP and was not sent");
+            warn!(event = "gossip.too_long", %to, "a gossip message is too long for UDP and was not sent");
             return Ok(());
         };
         match self.socket.send_to(&datagram, to).await {
@@ -144,6 +144,7 @@ impl ForeignReport {
         let unreported = std::mem::take(&mut self.unreported);
         self.last = Some(Instant::now());
         warn!(
+            event = "gossip.foreign",
             source = %from,
             unreported,
             "dropped a gossip datagram that is not sealed with this cluster's key and id; \

@@ -35,7 +35,7 @@ impl BackupApi for NodeApi {
             let outcome = holdline_raft::offload(&tasks, work).await;
             let error = match outcome {
                 Ok(Ok(records)) => {
-                    tracing::info!(records, "a backup is streamed");
+                    tracing::info!(event = "backup.started", records, "a backup is streamed");
                     return;
                 }
                 Ok(Err(BackupError::Lacking(gap))) => CdrReadError::Lacking(gap).into(),

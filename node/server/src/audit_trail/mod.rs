@@ -146,7 +146,7 @@ impl AuditTrail {
         let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
         if let Reply::Rejected(rejection) = reply {
             // Sent again they would hold up all others, and with them every change.
-            tracing::error!(%rejection, count, "audit events are lost");
+            tracing::error!(event = "audit.lost", %rejection, count, "audit events are lost");
         }
         let popped = self.on_disk(move |this| Ok(this.lock().0.pop(count)?)).await;
         self.progress.send_modify(|progress| progress.committed += count);

@@ -64,7 +64,10 @@ fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
             Ok(())
         };
         if let Err(error) = renew() {
-            tracing::error!(%error, path = %path.display(), "the admin port's certificate is not renewed");
+            tracing::error!(
+                event = "admin.certificate_failed", %error, path = %path.display(),
+                "the admin port's certificate is not renewed"
+            );
         }
     });
 }

@@ -118,7 +118,10 @@ impl KeyExchange {
                 self.raft.close_to_new(true);
                 while self.keyring.ring().is_changing() || !self.waits_for.borrow().is_empty() {
                     if let Err(error) = self.go_on().await {
-                        warn!(%error, "the cluster's keys cannot be kept: trying again");
+                        warn!(
+                            event = "key.write_failed", %error,
+                            "the cluster's keys cannot be kept: trying again"
+                        );
                     }
                     tokio::time::sleep(EVERY).await;
                 }

@@ -42,7 +42,10 @@ impl PeerLinks {
             let (renewed, node) = (trust.clone(), config.node.id);
             keyring.tell(move |ring| {
                 if let Err(error) = renewed.renew(ring, cluster, node) {
-                    error!(%error, "no certificate can be made of the cluster's key");
+                    error!(
+                        event = "key.certificate_failed", %error,
+                        "no certificate can be made of the cluster's key"
+                    );
                 }
             });
             return Ok(Self { keyring, connect: trust.connect(), trust: Some((trust, None)) });

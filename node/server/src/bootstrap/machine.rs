@@ -163,19 +163,26 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
         while !at.done {
             let Some(engine) = engine.upgrade() else { return };
             if let Err(error) = engine.seal_anew(&mut at, ANEW_LOT) {
-                tracing::error!(%error, "what older keys have sealed cannot be sealed anew");
+                tracing::error!(
+                    event = "storage.reseal_failed", %error,
+                    "what older keys have sealed cannot be sealed anew"
+                );
                 return;
             }
             drop(engine);
             pause(ANEW_PAUSE);
         }
         tracing::info!(
+            event = "storage.resealed",
             values = at.sealed,
             "nothing is sealed with older keys any more: they may be taken out of the configuration"
         );
     };
     if let Err(error) = std::thread::Builder::new().name("seal-anew".to_owned()).spawn(work) {
-        tracing::error!(%error, "what older keys have sealed is not sealed anew");
+        tracing::error!(
+            event = "storage.reseal_failed", %error,
+            "what older keys have sealed is not sealed anew"
+        );
     }
 }
 

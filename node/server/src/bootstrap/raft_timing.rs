@@ -71,6 +71,7 @@ impl RaftTiming {
         if in_force > configured {
             let RaftTuning { election_min, election_max, lease, .. } = raft;
             info!(
+                event = "timing.fitted",
                 round_trip_ms = ms,
                 ?election_min,
                 ?election_max,
@@ -102,7 +103,10 @@ impl RaftTiming {
         match adapts.kept.write(needed) {
             Ok(()) => adapts.ms = Some(needed),
             Err(error) => {
-                warn!(%error, "the round trip to the farthest voter cannot be kept for the next start");
+                warn!(
+                    event = "timing.write_failed", %error,
+                    "the round trip to the farthest voter cannot be kept for the next start"
+                );
             }
         }
     }

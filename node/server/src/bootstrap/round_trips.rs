@@ -63,7 +63,10 @@ fn warn_of(fit: &RaftTiming, farthest: RoundTrip) -> bool {
     let Some(apart_ms) = times.are_short_of(farthest) else { return false };
     let RoundTrip { from, to, .. } = farthest;
     let (fit_ms, remedy) = (times.fit.as_millis(), times.remedy(apart_ms, "this node"));
-    warn!(%from, %to, apart_ms, fit_ms, "these voters are farther from each other than the times of elections and leases fit, which costs elections: {remedy}");
+    warn!(
+        event = "timing.too_short", %from, %to, apart_ms, fit_ms,
+        "these voters are farther from each other than the times of elections and leases fit, which costs elections: {remedy}"
+    );
     true
 }
 

@@ -77,7 +77,7 @@ pub(super) fn serve<C>(
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
     tasks.spawn(async move {
         if let Err(error) = server.await {
-            error!(%error, "the server for other nodes has ended");
+            error!(event = "rpc.ended", %error, "the server for other nodes has ended");
         }
     });
 }

@@ -84,9 +84,12 @@ impl RunningNode {
         if !others || self.progress.borrow().slots == 0 {
             return;
         }
-        info!("handing the slots away before stopping");
+        info!(event = "node.draining", "handing the slots away before stopping");
         if tokio::time::timeout(LEAVE_WITHIN, self.hand_away(self.me)).await.is_err() {
-            warn!("the slots could not be handed away in time; the others will take them over");
+            warn!(
+                event = "node.drain_timed_out",
+                "the slots could not be handed away in time; the others will take them over"
+            );
         }
         let answered = async {
             while !self.unanswered.is_empty() {
@@ -101,7 +104,7 @@ impl RunningNode {
         let at = self.clock.now();
         let drain = Command::SetDraining(SetDraining { node: me, draining: true, at });
         if let Err(error) = self.raft.propose(&drain).await {
-            warn!(%error, "the drain could not be announced");
+            warn!(event = "node.drain_failed", %error, "the drain could not be announced");
             return;
         }
         let mut progress = self.progress.clone();

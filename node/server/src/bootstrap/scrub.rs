@@ -21,14 +21,14 @@ pub(super) fn start(engine: &Arc<dyn Engine>, group: GroupId, every: Duration) {
                 // The node ends.
                 Ok(None) => return,
                 Err(error) => {
-                    error!(%error, "what is stored cannot be read");
+                    error!(event = "storage.unreadable", %error, "what is stored cannot be read");
                     return;
                 }
             }
         }
     };
     if let Err(error) = std::thread::Builder::new().name("scrub".to_owned()).spawn(work) {
-        error!(%error, "what is stored is not checked");
+        error!(event = "storage.scrub_failed", %error, "what is stored is not checked");
     }
 }
 

@@ -91,6 +91,7 @@ fn set_aside(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Node
     }
     let aside = data_dir.set_aside()?;
     error!(
+        event = "storage.set_aside",
         damage = what,
         aside = %aside.display(),
         "the store is damaged and was set aside: this node comes back as a learner and gets everything from the others; check the disk, then remove the folder"
@@ -103,11 +104,15 @@ pub(super) fn teller(folder: &Path) -> OnDamage {
     let folder = folder.to_owned();
     Box::new(move |what| {
         error!(
+            event = "storage.damaged",
             damage = what,
             "the store is damaged: nothing is written any more, and this node will stop"
         );
         if let Err(error) = note(&folder, what) {
-            warn!(%error, "the damage is not noted: it will be found again");
+            warn!(
+                event = "storage.damage_not_noted", %error,
+                "the damage is not noted: it will be found again"
+            );
         }
     })
 }

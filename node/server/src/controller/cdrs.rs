@@ -79,7 +79,7 @@ impl CdrKeeper {
                 Ok(PurgedLot { records, .. }) if records < LOT => return,
                 Ok(_) => {}
                 Err(error) => {
-                    warn!(%error, "old CDRs could not be purged; trying again");
+                    warn!(event = "cdr.purge_failed", %error, "old CDRs could not be purged; trying again");
                     return;
                 }
             }
@@ -87,7 +87,7 @@ impl CdrKeeper {
     }
 
     async fn compact(&self) {
-        info!("giving back the room of purged CDRs");
+        info!(event = "cdr.compaction_failed", "giving back the room of purged CDRs");
         self.read(StateReader::compact_cdrs).await;
     }
 
@@ -99,7 +99,7 @@ impl CdrKeeper {
         match aside(&self.tasks, move || read(&state)).await {
             Ok(Ok(value)) => Some(value),
             Ok(Err(error)) => {
-                error!(%error, "the index of CDRs cannot be written");
+                error!(event = "cdr.index_failed", %error, "the index of CDRs cannot be written");
                 None
             }
             Err(_) => None,
@@ -160,7 +160,7 @@ pub(crate) async fn purge(
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
     let index = reply.entry().ok_or(PurgeError::Unknown)?.map_err(PurgeError::Rejected)?;
     counter!("holdline_cdrs_purged_total").increment(u64::from(records));
-    info!(records, %before, forced, "old CDRs are purged");
+    info!(event = "cdr.purged", records, %before, forced, "old CDRs are purged");
     wait_for_floor(state, before).await;
     Ok(PurgedLot { records: records as usize, index: Some(index) })
 }

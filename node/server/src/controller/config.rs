@@ -24,7 +24,10 @@ impl LeaderLoop {
         let Some(newest) = self.state.config() else { return };
         if newest.confirm_by.is_some_and(|until| self.clock.now() >= until) {
             let version = newest.version;
-            warn!(version, "nobody has confirmed the configuration: the one before comes back");
+            warn!(
+                event = "config.rolled_back",
+                version, "nobody has confirmed the configuration: the one before comes back"
+            );
             let back = |it: &ConfigHistory| Ok(NewConfig::Version(it.last_confirmed()));
             self.set_config(version, back, format!("version {version} was not confirmed")).await;
         }
@@ -49,7 +52,10 @@ impl LeaderLoop {
                 set.if_unconfirmed = after > 0;
                 self.propose(Command::SetConfig(set), "set the configuration").await;
             }
-            Ok(Err(cause)) => error!(%cause, "the configuration cannot be set: apply one by hand"),
+            Ok(Err(cause)) => error!(
+                event = "config.set_failed", %cause,
+                "the configuration cannot be set: apply one by hand"
+            ),
             // Somebody was faster, or the node is stopping.
             Ok(Ok(_)) | Err(_) => {}
         }

@@ -18,7 +18,10 @@ impl LeaderLoop {
             Ok(Ok(Some(drop))) => {
                 self.propose(Command::Deck(Box::new(drop)), "drop old rates").await;
             }
-            Ok(Err(error)) => warn!(%error, "the leader could not look for old rates"),
+            Ok(Err(error)) => warn!(
+                event = "deck.sweep_failed", %error,
+                "the leader could not look for old rates"
+            ),
             Ok(Ok(None)) | Err(_) => {}
         }
     }

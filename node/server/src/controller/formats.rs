@@ -49,7 +49,10 @@ impl LeaderLoop {
         let readers = readers(&members, &self.state, &self.view.borrow());
         let now = self.state.format();
         if let Some(format) = next(&readers, now) {
-            info!(%now, %format, "all members read a newer format: the cluster goes on in that");
+            info!(
+                event = "format.raised", %now, %format,
+                "all members read a newer format: the cluster goes on in that"
+            );
             let set = SetFormat { format, at: self.clock.now() };
             self.propose(Command::SetFormat(set), "raise the format").await;
         }
@@ -62,7 +65,10 @@ impl LeaderLoop {
         }
         let mut key = [0; 16];
         if let Err(error) = getrandom::fill(&mut key) {
-            error!(%error, "no randomness for the key of the tokens of calls; trying again");
+            error!(
+                event = "key.no_randomness", %error,
+                "no randomness for the key of the tokens of calls; trying again"
+            );
             return;
         }
         let set = SetTokenKey { key: TokenKey::new(key), at: self.clock.now() };
@@ -91,7 +97,10 @@ pub(crate) async fn follow(
             let why = format!(
                 "the cluster has format {format}, and this program reads up to {newest}: start a newer program"
             );
-            error!(%format, %why, "this node cannot go on in the cluster's format");
+            error!(
+                event = "format.unsupported", %format, %why,
+                "this node cannot go on in the cluster's format"
+            );
             // Full if something else has failed before.
             let _told = failed.try_send(why);
             return;
@@ -112,12 +121,18 @@ fn note(data_dir: &DataDir, format: Format, is_late: bool) -> bool {
     }
     match data_dir.raise_format(format) {
         Ok(()) => {
-            info!(%format, "the data folder has a newer format: older programs refuse it from now on");
+            info!(
+                event = "format.noted", %format,
+                "the data folder has a newer format: older programs refuse it from now on"
+            );
             true
         }
         Err(error) => {
             if !is_late {
-                warn!(%format, %error, "the data folder does not say its new format yet; trying again");
+                warn!(
+                    event = "format.write_failed", %format, %error,
+                    "the data folder does not say its new format yet; trying again"
+                );
             }
             false
         }

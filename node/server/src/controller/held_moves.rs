@@ -83,7 +83,10 @@ impl HeldMoves {
     /// `None` if the home has waited for as long as it may.
     fn wait(&mut self, home: NodeId, now: Instant, patience: Duration) -> Option<Held> {
         let (since, look_at) = self.0.entry(home).or_insert_with(|| {
-            info!(%home, "slots of this home move as soon as no call is being set up over a connection");
+            info!(
+                event = "slots.move_held", %home,
+                "slots of this home move as soon as no call is being set up over a connection"
+            );
             (now, now)
         });
         if now.saturating_duration_since(*since) >= patience {

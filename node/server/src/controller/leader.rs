@@ -128,7 +128,13 @@ impl LeaderLoop {
                 continue;
             }
             let to: Vec<_> = moves.iter().map(|step| step.to.0).collect();
-            info!(reason = reason.as_str(), slots = moves.len(), ?to, "moving slots");
+            info!(
+                event = "slots.moving",
+                reason = reason.as_str(),
+                slots = moves.len(),
+                ?to,
+                "moving slots"
+            );
             // Kept until the move is decided: neither a dead node that comes back meanwhile nor one that is alive
             // gets another lease before it knows which slots it has lost.
             let Some(_fences) = self.fence_owners(&slots, &moves, &nodes) else { continue };
@@ -216,11 +222,14 @@ impl LeaderLoop {
         match self.raft.propose(&command).await {
             Ok(holdline_model::Reply::Rejected(rejection)) => {
                 counter!("holdline_leader_rejected_total").increment(1);
-                warn!(%rejection, "the leader could not {what}");
+                warn!(event = "leader.duty_failed", %rejection, "the leader could not {what}");
                 return Some(rejection);
             }
             Ok(_) => {}
-            Err(error) => warn!(%error, "the leader could not {what}; trying again"),
+            Err(error) => warn!(
+                event = "leader.duty_failed", %error,
+                "the leader could not {what}; trying again"
+            ),
         }
         None
     }

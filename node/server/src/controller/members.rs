@@ -28,7 +28,10 @@ impl LeaderLoop {
     /// Has another node lead that is a better place for it.
     fn hand_over(&self, node: NodeId) {
         let raft = self.raft.clone();
-        info!(%node, "another node is a better place to lead from: leadership goes there");
+        info!(
+            event = "leader.transferring", %node,
+            "another node is a better place to lead from: leadership goes there"
+        );
         self.tasks.spawn(async move {
             let change = MemberChange::Transfer { to: Some(node) };
             if let Err(error) = raft.change_members_now(change).await {
@@ -49,7 +52,11 @@ impl LeaderLoop {
         if homes.is_empty() {
             return;
         }
-        info!(slots = homes.len(), "slots find other homes, so that every member has its share");
+        info!(
+            event = "slots.rebalanced",
+            slots = homes.len(),
+            "slots find other homes, so that every member has its share"
+        );
         let set = SetHomes { homes, at: self.clock.now() };
         self.propose(Command::SetHomes(set), "spread the slots").await;
     }
@@ -69,7 +76,10 @@ impl LeaderLoop {
         // Beside the other duties: it waits for two entries.
         self.tasks.spawn(async move {
             match raft.change_members_now(MemberChange::Promote { node }).await {
-                Ok(_) => info!(%node, "the node has caught up, and votes from now on"),
+                Ok(_) => info!(
+                    event = "member.promoted", %node,
+                    "the node has caught up, and votes from now on"
+                ),
                 Err(ChangeError::Busy | ChangeError::IsVoter { .. }) => {}
                 Err(error) => debug!(%node, %error, "the node gets no vote yet"),
             }

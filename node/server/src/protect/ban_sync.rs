@@ -127,7 +127,7 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
             let outcome = bans.remove(now, protection.me, block);
             let done = outcome.is_ok();
             if done {
-                tracing::info!(target: LOG_TARGET, %block, "a ban is lifted");
+                tracing::info!(target: LOG_TARGET, %block, event = "ban.lifted", "a ban is lifted");
             }
             let _told = reply.send(outcome);
             done
@@ -177,7 +177,7 @@ fn read(line: &str) -> Option<Ban> {
 pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
     let for_s = ban.until.since(now) / 1000;
     let (block, by, reason) = (ban.block, ban.by, ban.reason);
-    tracing::warn!(target: LOG_TARGET, %source, %reason, for_s, %block, %by, "banned");
+    tracing::warn!(target: LOG_TARGET, %source, %reason, for_s, %block, %by, event = "ban.added", "banned");
 }
 
 fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {

@@ -76,7 +76,9 @@ impl DiskGuard {
                     tell.send_if_modified(|told| std::mem::replace(told, now) != now);
                     fill = now;
                 }
-                Ok(Err(error)) => warn!(%error, "the room on the disk is not known"),
+                Ok(Err(error)) => {
+                    warn!(event = "disk.unknown", %error, "the room on the disk is not known")
+                }
                 // Only while the node ends.
                 Err(_) => return,
             }
@@ -98,7 +100,10 @@ impl DiskGuard {
             // It is tried again: somebody else may just have taken the room.
             if let Err(error) = self.space.take_reserve(self.marks.reserve_bytes) {
                 if before < DiskFill::Warn {
-                    warn!(%error, bytes = self.marks.reserve_bytes, "there is no room for a reserve on the disk");
+                    warn!(
+                        event = "disk.no_reserve", %error, bytes = self.marks.reserve_bytes,
+                        "there is no room for a reserve on the disk"
+                    );
                 }
                 return Ok((now.max(DiskFill::Warn), room));
             }
@@ -145,18 +150,24 @@ fn show(now: DiskFill, room: DiskRoom) {
 fn say(now: DiskFill, room: DiskRoom) {
     let (used_percent, free_bytes) = (room.used_percent(), room.free_bytes);
     match now {
-        DiskFill::Enough => info!(used_percent, free_bytes, "there is room on the disk again"),
+        DiskFill::Enough => info!(
+            event = "disk.recovered",
+            used_percent, free_bytes, "there is room on the disk again"
+        ),
         DiskFill::Warn => warn!(
+            event = "disk.filling",
             used_percent,
             free_bytes,
             "the data folder's disk is filling up: make room, or shorten holdline cdr retention"
         ),
         DiskFill::Protect => error!(
+            event = "disk.nearly_full",
             used_percent,
             free_bytes,
             "the data folder's disk is nearly full: other nodes take this one's calls; where none has room, new ones are answered 503; make room"
         ),
         DiskFill::Last => error!(
+            event = "disk.full",
             used_percent,
             free_bytes,
             "the data folder's disk is full: the reserve is given to calls that are up; make room now, or this node will stop"

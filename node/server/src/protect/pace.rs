@@ -82,6 +82,7 @@ fn apply(protection: &Protection, load: LeastDelays, before: OverloadState, afte
     gauge!("holdline_overload_commit_delay_seconds").set(seconds(load.commit_ns));
     match (before, after) {
         (OverloadState::Open, OverloadState::Limited { per_second }) => warn!(
+            event = "overload.began",
             per_second,
             queue_ms = load.queue_ns / 1_000_000,
             dropped = load.dropped,
@@ -90,7 +91,10 @@ fn apply(protection: &Protection, load: LeastDelays, before: OverloadState, afte
             "this node is overloaded: it answers new calls 503 beyond this rate; calls up go on"
         ),
         (OverloadState::Limited { .. }, OverloadState::Open) => {
-            info!("this node is not overloaded any more: it lets all new calls in");
+            info!(
+                event = "overload.ended",
+                "this node is not overloaded any more: it lets all new calls in"
+            );
         }
         (OverloadState::Open, OverloadState::Open)
         | (OverloadState::Limited { .. }, OverloadState::Limited { .. }) => {}

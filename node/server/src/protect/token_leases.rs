@@ -166,7 +166,10 @@ impl LeaseKeeper {
                 Rejection::StaleIncarnation { .. } | Rejection::UnknownNode { .. },
             )) => {}
             Ok(other) => {
-                warn!(class = %name, ?other, "a lease of tokens was answered with something else")
+                warn!(
+                    event = "limits.lease_failed", class = %name, ?other,
+                    "a lease of tokens was answered with something else"
+                )
             }
             Err(undecided) => {
                 debug!(class = %name, error = %undecided, "a lease's outcome is unknown")

@@ -40,6 +40,9 @@ impl Directory for StateDirectory {
 }
 
 fn unreadable(error: &StateError) -> Unreadable {
-    tracing::error!(%error, "users and bindings cannot be read; requests of users are dropped");
+    tracing::error!(
+        event = "user.read_failed", %error,
+        "users and bindings cannot be read; requests of users are dropped"
+    );
     Unreadable
 }

@@ -72,8 +72,12 @@ pub(crate) async fn follow(
                 continue;
             }
             match &outcome {
-                Ok(_) => info!(trunk = %name, %asked, addresses, "a trunk's name leads somewhere"),
+                Ok(_) => info!(
+                    event = "trunk.resolved", trunk = %name, %asked, addresses,
+                    "a trunk's name leads somewhere"
+                ),
                 Err(error) => warn!(
+                    event = "trunk.unresolved",
                     trunk = %name, %error,
                     "a trunk's name leads nowhere: it gets no calls; see: holdline trunk show {name}"
                 ),

@@ -150,7 +150,10 @@ impl SlotReconciler {
         let command = Command::NodeUp(Box::new(NodeUp { at, ..self.announcement.clone() }));
         self.tasks.spawn(async move {
             if let Err(error) = raft.propose(&command).await {
-                warn!(%error, "this node could not announce itself; trying again");
+                warn!(
+                    event = "node.announce_failed", %error,
+                    "this node could not announce itself; trying again"
+                );
             }
         });
     }
@@ -167,8 +170,10 @@ impl SlotReconciler {
             return;
         }
         match fault {
-            Some(error) => error!(%error, "this node leaves its slots to others"),
-            None => info!("the interface for SIP works again"),
+            Some(error) => {
+                error!(event = "node.unfit", %error, "this node leaves its slots to others")
+            }
+            None => info!(event = "interface.recovered", "the interface for SIP works again"),
         }
     }
 
@@ -179,7 +184,10 @@ impl SlotReconciler {
             Ok(()) => true,
             Err(error) => {
                 if could {
-                    warn!(%error, "the limits cannot be read; the emergency numbers known so far go on, and it is tried again");
+                    warn!(
+                        event = "limits.read_failed", %error,
+                        "the limits cannot be read; the emergency numbers known so far go on, and it is tried again"
+                    );
                 }
                 false
             }
@@ -256,7 +264,7 @@ impl SlotReconciler {
     }
 
     async fn lose(&self, slot: SlotId) {
-        info!(%slot, "no longer acting for the slot");
+        info!(event = "slot.lost", %slot, "no longer acting for the slot");
         self.tell(slot, ToShard::Engine(holdline_call::Input::Lost { slot })).await;
     }
 
@@ -268,7 +276,7 @@ impl SlotReconciler {
         match read {
             Ok(Ok(calls)) => Some((slot, ToShard::Gained { slot, epoch, calls, seen })),
             Ok(Err(error)) => {
-                error!(%slot, %error, "the slot's calls cannot be read");
+                error!(event = "slot.read_failed", %slot, %error, "the slot's calls cannot be read");
                 // Full if it was told before; closed only when the node is stopping.
                 let _told = self.failed.try_send(format!(
                     "the calls of slot {slot} cannot be read: {error}; stopping, so that another node takes over"
@@ -294,7 +302,11 @@ impl SlotReconciler {
         let arrived = held.wait_for(|held| wanted.is_subset(held));
         if tokio::time::timeout(ADDRESS_WAIT, arrived).await.is_err() {
             let missing: Vec<_> = wanted.iter().map(SocketAddr::to_string).collect();
-            warn!(?missing, "addresses are not here yet; going on without them");
+            warn!(
+                event = "address.late",
+                ?missing,
+                "addresses are not here yet; going on without them"
+            );
         }
     }
 
@@ -376,7 +388,7 @@ impl AppliedConcerns {
 
 fn count_change(slot: SlotId, epoch: Epoch, reason: TransferReason) {
     counter!("holdline_ownership_changes_total", "reason" => reason.as_str()).increment(1);
-    info!(%slot, %epoch, reason = reason.as_str(), "owner of the slot");
+    info!(event = "slot.gained", %slot, %epoch, reason = reason.as_str(), "owner of the slot");
 }
 
 /// Makes the announcement of this run.

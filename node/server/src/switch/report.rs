@@ -52,7 +52,10 @@ pub(crate) fn event(event: &Event) {
             counter!("holdline_sip_refused_total", "reason" => reason.as_str()).increment(1);
         }
         Event::Unreadable { trunk, why } => {
-            warn!(%trunk, why, "a message of a trunk cannot be read, and was refused or dropped");
+            warn!(
+                event = "message.malformed", %trunk, why,
+                "a message of a trunk cannot be read, and was refused or dropped"
+            );
         }
         Event::Dropped { reason } => dropped(*reason),
         Event::Undecided { call } => {
@@ -61,11 +64,17 @@ pub(crate) fn event(event: &Event) {
         }
         Event::Rejected { call, reason } => {
             counter!("holdline_calls_rejected_total").increment(1);
-            error!(%call, reason, "a proposal was rejected that no correct owner makes");
+            error!(
+                event = "proposal.rejected", %call, reason,
+                "a proposal was rejected that no correct owner makes"
+            );
         }
         Event::GaveUp { call, what } => {
             counter!("holdline_sip_unconfirmed_total", "what" => what.as_str()).increment(1);
-            info!(%call, what = what.as_str(), "the peer never confirmed; gave up");
+            info!(
+                event = "call.unconfirmed", %call, what = what.as_str(),
+                "the peer never confirmed; gave up"
+            );
         }
         // The keeper of the trunks counts what it makes of them.
         Event::Trunk(_) => {}
@@ -75,8 +84,11 @@ pub(crate) fn event(event: &Event) {
 /// Logs who was refused.
 pub(crate) fn refused(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
     match trunk {
-        Some(trunk) => info!(%trunk, %from, method, reason, "a trunk's request was refused"),
-        None => info!(%from, method, reason, "a request was refused"),
+        Some(trunk) => info!(
+            event = "request.refused", %trunk, %from, method, reason,
+            "a trunk's request was refused"
+        ),
+        None => info!(event = "request.refused", %from, method, reason, "a request was refused"),
     }
 }
 
@@ -119,7 +131,7 @@ fn progress(event: &Event) {
 /// Counts a slot's calls as recovered, and how long it took from seeing the change of owner.
 pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
     histogram!("holdline_call_recovery_seconds").record(took.as_secs_f64());
-    info!(%slot, %epoch, calls, ?took, "acting for the slot");
+    info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "acting for the slot");
 }
 
 /// Of the messages that wait for something there were `before` in a shard, and are `now`.
@@ -140,7 +152,10 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
                 .increment(1);
         }
         TrunkEvent::Stands { trunk, standing } => {
-            info!(%trunk, %standing, "probing has come to another verdict on a trunk");
+            info!(
+                event = "trunk.probed", %trunk, %standing,
+                "probing has come to another verdict on a trunk"
+            );
         }
         TrunkEvent::Gated { trunk, gate } => gated(trunk, gate),
         TrunkEvent::Failed { trunk, heard } => {
@@ -163,13 +178,17 @@ fn gated(trunk: &str, gate: &TrunkGate) {
         TrunkGate::Shut { .. } => {
             counter!("holdline_trunk_shut_total", "trunk" => trunk.to_owned()).increment(1);
             warn!(
-                trunk,
-                "calls are kept from a trunk that fails; see: holdline trunk show {trunk}"
+                event = "trunk.shut",
+                trunk, "calls are kept from a trunk that fails; see: holdline trunk show {trunk}"
             );
         }
-        TrunkGate::Disabled => info!(trunk, "a trunk is disabled by an administrator"),
-        TrunkGate::Trial(_) => info!(trunk, "a trunk gets calls on trial"),
-        TrunkGate::Open => info!(trunk, "a trunk gets calls again"),
+        TrunkGate::Disabled => {
+            info!(event = "trunk.disabled", trunk, "a trunk is disabled by an administrator")
+        }
+        TrunkGate::Trial(_) => {
+            info!(event = "trunk.on_trial", trunk, "a trunk gets calls on trial")
+        }
+        TrunkGate::Open => info!(event = "trunk.opened", trunk, "a trunk gets calls again"),
     }
 }
 
@@ -194,6 +213,7 @@ fn dropped(reason: DropReason) {
     if reason == DropReason::BadRecord {
         counter!("holdline_calls_lost_total").increment(1);
         error!(
+            event = "call.lost",
             "a call's record could not be rebuilt: the call is lost; its tombstone and CDR remain"
         );
     }

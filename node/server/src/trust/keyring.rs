@@ -53,6 +53,7 @@ impl ClusterKeyring {
         let ring = ClusterKeys::resume(configured, kept);
         if *ring.spoken() != configured && !ring.is_changing() {
             tracing::warn!(
+                event = "key.outdated",
                 "the cluster's key was exchanged, and this node's configuration has the old one: put a copy of {} in the place of cluster.key_file, for the day when the data folder is lost",
                 path.display()
             );
@@ -93,7 +94,7 @@ impl ClusterKeyring {
         files::replace(&self.shared.path, &ring.to_text(), 0o600)?;
         users.iter().for_each(|user| user(&ring));
         tell_count(&ring);
-        tracing::info!(keys = ?ring.said(), "the cluster's keys have changed");
+        tracing::info!(event = "key.changed", keys = ?ring.said(), "the cluster's keys have changed");
         self.shared.ring.send_replace(ring);
         Ok(())
     }

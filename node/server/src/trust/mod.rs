@@ -121,7 +121,7 @@ impl NodeTls {
         }
         *told = Some(now);
         let peer = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
-        tracing::warn!(%peer, reason, "a stranger is refused: {stranger}");
+        tracing::warn!(event = "stranger.refused", %peer, reason, "a stranger is refused: {stranger}");
     }
 
     /// What the certificate of whoever is connected to must be for.

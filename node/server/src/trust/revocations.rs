@@ -51,9 +51,13 @@ impl Revocations {
             return;
         }
         if members.is_empty() {
-            tracing::info!("all members encrypt: nothing is said in clear any more");
+            tracing::info!(
+                event = "cluster.encrypted",
+                "all members encrypt: nothing is said in clear any more"
+            );
         } else {
             tracing::warn!(
+                event = "cluster.unencrypted",
                 ?members,
                 "these members run a program that does not encrypt: until they are upgraded, what is said to them is said in clear"
             );

@@ -196,7 +196,10 @@ impl Reconciler {
             Ok(is_elsewhere) if action == AddressAction::Renew => {
                 address.renew_at = renew_at;
                 if is_elsewhere && !address.is_elsewhere {
-                    warn!(%addr, "another host has this address, too: remove it there");
+                    warn!(
+                        event = "address.duplicate", %addr,
+                        "another host has this address, too: remove it there"
+                    );
                 }
                 if is_elsewhere {
                     // Whoever asks hears both: the last word is to be ours (RFC 5227, section 2.4).
@@ -205,7 +208,7 @@ impl Reconciler {
                 address.is_elsewhere = is_elsewhere;
             }
             Ok(_) => {
-                info!(%addr, action = action.as_str(), "moved");
+                info!(event = "address.moved", %addr, action = action.as_str(), "moved");
                 (address.renew_at, address.is_elsewhere) = (renew_at, false);
                 address.place = match action {
                     AddressAction::Acquire | AddressAction::Renew => AddressPlace::Here,
@@ -219,7 +222,10 @@ impl Reconciler {
                 address.place = AddressPlace::Unknown;
                 let pause = address.failed(&self.options, now);
                 let error = &error as &dyn std::error::Error;
-                warn!(%addr, action = action.as_str(), error, ?pause, "not moved; trying again");
+                warn!(
+                    event = "address.move_failed", %addr, action = action.as_str(), error, ?pause,
+                    "not moved; trying again"
+                );
             }
         }
     }
@@ -239,7 +245,10 @@ impl Reconciler {
                 Err(error) => {
                     failed = true;
                     counter!(BIND_FAILURES).increment(1);
-                    warn!(%socket, error = &error as &dyn std::error::Error, "not bound; trying again");
+                    warn!(
+                        event = "address.bind_failed", %socket, error = &error as &dyn std::error::Error,
+                        "not bound; trying again"
+                    );
                 }
             }
         }
@@ -271,7 +280,10 @@ impl Reconciler {
         let outcome = if result.is_ok() { "done" } else { "failed" };
         counter!(ANNOUNCEMENTS, "outcome" => outcome).increment(1);
         if let Err(error) = result {
-            warn!(%addr, error = &error as &dyn std::error::Error, "not announced");
+            warn!(
+                event = "address.announce_failed", %addr, error = &error as &dyn std::error::Error,
+                "not announced"
+            );
         }
     }
 
@@ -319,7 +331,10 @@ impl Reconciler {
             }
         };
         if tokio::time::timeout_at(deadline, all).await.is_err() {
-            warn!(timeout = ?self.options.release_timeout, "stopping with addresses not given up");
+            warn!(
+                event = "address.release_failed", timeout = ?self.options.release_timeout,
+                "stopping with addresses not given up"
+            );
         }
     }
 

@@ -122,7 +122,10 @@ impl ConnectionPlaces {
                 Err(error) => {
                     let name = self.shared.options.name;
                     self.shared.turned_away("accept");
-                    warn!(port = name, %error, "cannot accept a connection; trying again");
+                    warn!(
+                        event = "socket.accept_failed", port = name, %error,
+                        "cannot accept a connection; trying again"
+                    );
                     tokio::time::sleep(PAUSE_AFTER_ERROR).await;
                 }
             }

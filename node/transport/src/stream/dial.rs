@@ -84,7 +84,7 @@ async fn serve(
         }
         Ok(Err(error)) => {
             counter!("holdline_tls_refused_total").increment(1);
-            warn!(%hop, %error, "no TLS with a peer that we connected to");
+            warn!(event = "tls.handshake_failed", %hop, %error, "no TLS with a peer that we connected to");
             ConnectionEnd::Handshake
         }
         Err(_) => ConnectionEnd::Handshake,

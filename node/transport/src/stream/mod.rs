@@ -183,7 +183,7 @@ impl Streams {
         drop(table);
         let accept = accept::run(Arc::clone(&self.inner), transport, local, listener, stop);
         self.inner.tasks.spawn(accept);
-        info!(%local, transport = transport.param(), "listening");
+        info!(event = "listener.opened", %local, transport = transport.param(), "listening");
         Ok(local)
     }
 
@@ -195,7 +195,10 @@ impl Streams {
         drop(table);
         let Some(all) = all else { return false };
         all.cancel();
-        info!(local = %addr, transport = transport.param(), "not listening any more");
+        info!(
+            event = "listener.closed", local = %addr, transport = transport.param(),
+            "not listening any more"
+        );
         true
     }
 

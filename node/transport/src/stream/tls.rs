@@ -211,11 +211,14 @@ impl Tls {
             match self.load(&files) {
                 Ok(()) => {
                     counter!(RELOADS, "outcome" => "done").increment(1);
-                    info!(certificate = %files.certificate.display(), "certificate read again");
+                    info!(
+                        event = "certificate.reloaded", certificate = %files.certificate.display(),
+                        "certificate read again"
+                    );
                 }
                 Err(error) => {
                     counter!(RELOADS, "outcome" => "failed").increment(1);
-                    warn!(%error, "the certificate stays as it was");
+                    warn!(event = "certificate.reload_failed", %error, "the certificate stays as it was");
                 }
             }
         }

@@ -128,10 +128,15 @@ impl Bootstrap {
         let members = self.members.len();
         if self.set_aside {
             tracing::warn!(
+                event = "join.no_log",
                 "this node's store was set aside, and no member with a log answers: start the others; if none has a log, restore a backup (docs/backup.md)"
             );
         } else {
-            tracing::info!(members, "waiting until a majority of the first members is there");
+            tracing::info!(
+                event = "bootstrap.waiting",
+                members,
+                "waiting until a majority of the first members is there"
+            );
         }
     }
 
@@ -162,7 +167,11 @@ impl Bootstrap {
         // Open before it asks for votes: the others may ask this node, too.
         self.open();
         match self.raft.initialize(self.members.clone()).await {
-            Ok(()) => tracing::info!(members = self.members.len(), "the group is formed"),
+            Ok(()) => tracing::info!(
+                event = "bootstrap.formed",
+                members = self.members.len(),
+                "the group is formed"
+            ),
             // A member was quicker, and has sent its log already.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => {
@@ -173,6 +182,7 @@ impl Bootstrap {
 
     async fn come_back(&self) {
         tracing::warn!(
+            event = "join.rejoining",
             "this node's log is empty although its cluster exists: it asks to come back as a learner"
         );
         match self.ask_to_come_back().await {

@@ -72,7 +72,7 @@ pub async fn join(
             let turned_away = |refusal| JoinError { seed, refusal };
             match callers.join(seed, ask(joining, now())).await {
                 Ok(JoinAnswer::Welcome { cluster, node, gossip }) => {
-                    tracing::info!(%node, %cluster, "this node is let in");
+                    tracing::info!(event = "join.admitted", %node, %cluster, "this node is let in");
                     return Ok(Joined { cluster, node, gossip });
                 }
                 Ok(JoinAnswer::AskLeader(leader)) => {
@@ -88,7 +88,7 @@ pub async fn join(
             }
         }
         if round.is_multiple_of(LOG_EVERY) {
-            tracing::warn!(%why, "this node waits to be let in; asking again");
+            tracing::warn!(event = "join.waiting", %why, "this node waits to be let in; asking again");
         }
         round = round.wrapping_add(1);
         tokio::time::sleep(PAUSE).await;

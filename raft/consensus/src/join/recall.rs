@@ -97,7 +97,12 @@ pub(crate) async fn recall(bootstrap: &Bootstrap) {
         rounds = rounds.wrapping_add(1);
         if rounds.is_multiple_of(LOG_EVERY) {
             let answered = answers.len();
-            tracing::info!(voters = voters.len(), answered, "waiting until a majority answers");
+            tracing::info!(
+                event = "recall.waiting",
+                voters = voters.len(),
+                answered,
+                "waiting until a majority answers"
+            );
         }
         sleep(PAUSE).await;
     }
@@ -165,6 +170,7 @@ impl Bootstrap {
             "it is older than node {by} remembers it: this machine was set back to a snapshot, or an older copy was put back"
         );
         tracing::error!(
+            event = "recall.log_lost",
             store = what,
             "this node has lost what it had promised to keep, and waits to come back as a learner; if all machines were set back, restart all nodes"
         );

@@ -90,7 +90,10 @@ impl JoinServer {
         };
         match let_in {
             Ok(node) => {
-                tracing::info!(%node, rpc = %ask.rpc, again = ask.again, "a node is let in");
+                tracing::info!(
+                    event = "member.admitted", %node, rpc = %ask.rpc, again = ask.again,
+                    "a node is let in"
+                );
                 metrics::counter!("holdline_joins_total", "outcome" => "welcome").increment(1);
                 self.welcome(node)
             }
@@ -180,7 +183,7 @@ fn later(error: &ChangeError) -> JoinAnswer {
 fn refused(refusal: JoinRefusal, ask: &JoinAsk) -> JoinAnswer {
     let reason = refusal.as_str();
     metrics::counter!("holdline_joins_total", "outcome" => reason).increment(1);
-    tracing::warn!(rpc = %ask.rpc, reason, %refusal, "a node is turned away");
+    tracing::warn!(event = "member.refused", rpc = %ask.rpc, reason, %refusal, "a node is turned away");
     JoinAnswer::Refused(refusal)
 }
 

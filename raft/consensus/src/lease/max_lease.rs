@@ -144,7 +144,10 @@ pub(crate) async fn tidy(longest: MaxLease, tasks: TaskTracker, cancel: Cancella
         }
         let longest = longest.clone();
         if let Ok(Err(error)) = offload(&tasks, move || longest.tidy(clock::now())).await {
-            tracing::warn!(%error, "the longest lease of before stays in the data folder: the next start waits for it");
+            tracing::warn!(
+                event = "lease.write_failed", %error,
+                "the longest lease of before stays in the data folder: the next start waits for it"
+            );
         }
     }
 }
@@ -166,7 +169,10 @@ impl LeaseHeard {
     /// Notes it for another message of the stream: before that is acknowledged.
     pub(crate) fn again(&self) -> Result<(), Status> {
         self.longest.note(self.lease, clock::now()).map_err(|error| {
-            tracing::error!(%error, "a leader's entries are refused: how long its leases are cannot be written to the data folder");
+            tracing::error!(
+                event = "lease.entries_refused", %error,
+                "a leader's entries are refused: how long its leases are cannot be written to the data folder"
+            );
             Status::unavailable(format!("how long the leader's leases are cannot be kept: {error}"))
         })
     }

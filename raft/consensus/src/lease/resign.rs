@@ -39,9 +39,12 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         let Some((next, _)) = others.min_by_key(|(_, lag)| **lag).filter(|_| leads) else {
             continue;
         };
-        tracing::error!(to = %next, "this node hands leadership on: its disk hangs, or it cannot reach its peers");
+        tracing::error!(
+            event = "leader.resigning", to = %next,
+            "this node hands leadership on: its disk hangs, or it cannot reach its peers"
+        );
         if let Err(error) = handle.transfer_leader(*next).await {
-            tracing::warn!(%error, "leadership was not handed on");
+            tracing::warn!(event = "leader.transfer_failed", %error, "leadership was not handed on");
         }
     }
 }

@@ -57,7 +57,11 @@ impl MembershipLeader {
         let turn = tokio::time::timeout(TURN_WITHIN, self.shared().changing.lock()).await;
         let turn = turn.map_err(|_| ChangeError::Busy)?;
         if gone.is_cancelled() {
-            tracing::info!(?change, "a change of the members is not begun: nobody waits for it");
+            tracing::info!(
+                event = "members.change_abandoned",
+                ?change,
+                "a change of the members is not begun: nobody waits for it"
+            );
             return Err(ChangeError::NotLeader);
         }
         self.change_in_turn(turn, change).await
@@ -72,11 +76,17 @@ impl MembershipLeader {
         let outcome = self.make(change.clone()).await;
         let word = match &outcome {
             Ok(done) => {
-                tracing::info!(?change, node = %done.node, "the members were changed");
+                tracing::info!(
+                    event = "members.changed", ?change, node = %done.node,
+                    "the members were changed"
+                );
                 "made"
             }
             Err(error) => {
-                tracing::info!(?change, %error, "a change of the members was not made");
+                tracing::info!(
+                    event = "members.change_failed", ?change, %error,
+                    "a change of the members was not made"
+                );
                 "refused"
             }
         };
@@ -503,7 +513,10 @@ fn refused(error: ClientWriteError<TypeConfig>) -> ChangeError {
             not_found,
         )) => ChangeError::UnknownNode { node: not_found.node_id },
         ClientWriteError::ChangeMembershipError(error) => {
-            tracing::warn!(%error, "a change of the members was refused by Raft");
+            tracing::warn!(
+                event = "members.change_refused", %error,
+                "a change of the members was refused by Raft"
+            );
             ChangeError::Busy
         }
         ClientWriteError::LogEntryDiscarded(_) | ClientWriteError::PreconditionFailed(_) => {

@@ -161,7 +161,10 @@ pub(crate) fn open<T>(
     if let Some(node) = Certified::other_than(shown, envelope.from) {
         let from = envelope.from;
         metrics::counter!("holdline_rpc_refused_total", "reason" => "impostor").increment(1);
-        tracing::warn!(%node, %from, "a node is refused: it speaks as another than its certificate");
+        tracing::warn!(
+            event = "peer.refused", %node, %from,
+            "a node is refused: it speaks as another than its certificate"
+        );
         let text =
             format!("the message says it is node {from}'s, its certificate is node {node}'s");
         return Err(Status::permission_denied(text));

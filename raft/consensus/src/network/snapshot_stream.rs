@@ -71,7 +71,7 @@ fn body(
                 Some((SnapshotFrame::Chunk(bytes), Some((snapshots, file, next, due))))
             }
             Err(error) => {
-                tracing::warn!(%error, "sending a snapshot is broken off");
+                tracing::warn!(event = "snapshot.send_failed", %error, "sending a snapshot is broken off");
                 None
             }
         }
@@ -98,7 +98,10 @@ pub(super) async fn wanted(
 async fn has_room(snapshots: &Snapshots, bytes: u64) -> Result<(), Status> {
     let room = snapshots.blocking(move |store, _| store.has_room(bytes)).await;
     room.map_err(|error| {
-        tracing::error!(%error, bytes, "a snapshot is not taken: make room on the disk");
+        tracing::error!(
+            event = "snapshot.no_room", %error, bytes,
+            "a snapshot is not taken: make room on the disk"
+        );
         Status::resource_exhausted(format!("the snapshot is not taken: {error}"))
     })
 }
@@ -172,7 +175,7 @@ fn lost() -> Status {
 }
 
 fn disk(error: &io::Error) -> Status {
-    tracing::warn!(%error, "a snapshot could not be received");
+    tracing::warn!(event = "snapshot.receive_failed", %error, "a snapshot could not be received");
     Status::internal(format!("the snapshot could not be stored: {error}"))
 }
 

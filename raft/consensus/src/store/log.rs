@@ -92,7 +92,7 @@ impl LogStorage {
             };
             if let Err(error) = purged {
                 // A disk that fails ends the node at its next entry.
-                tracing::warn!(%error, "the log could not be purged");
+                tracing::warn!(event = "log.purge_failed", %error, "the log could not be purged");
             }
             let mut wanted = purging.lock().unwrap_or_else(PoisonError::into_inner);
             *wanted = wanted.filter(|later| *later != log_id);

@@ -212,7 +212,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Ok(current);
         }
         // Followers that need one would wait for the next that is due.
-        tracing::warn!("the newest snapshot is damaged: another one is built");
+        tracing::warn!(
+            event = "snapshot.damaged",
+            "the newest snapshot is damaged: another one is built"
+        );
         self.snapshots.build_if_room(&self.state).await
     }
 }

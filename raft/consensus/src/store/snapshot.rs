@@ -106,7 +106,12 @@ impl Snapshots {
         let kept = kept.filter(|it| it.which == which && it.receiver.received() == from);
         let receiver = match kept {
             Some(kept) => {
-                tracing::info!(from, bytes, "a snapshot goes on where it was broken off");
+                tracing::info!(
+                    event = "snapshot.resumed",
+                    from,
+                    bytes,
+                    "a snapshot goes on where it was broken off"
+                );
                 kept.receiver
             }
             None if from > 0 => {
@@ -154,7 +159,10 @@ impl Snapshots {
                 Err(error) if is_of_room(&error) => error,
                 built => return built,
             };
-            tracing::error!(%error, "there is no room for a snapshot, and the log grows: free some space");
+            tracing::error!(
+                event = "snapshot.no_room", %error,
+                "there is no room for a snapshot, and the log grows: free some space"
+            );
             metrics::counter!("holdline_snapshots_postponed_total").increment(1);
             tokio::time::sleep(AGAIN_AFTER).await;
         }
@@ -185,7 +193,12 @@ impl Snapshots {
         let built = aside(&self.tasks, move || state.build_snapshot(&store)).await?;
         let file = built.map_err(io::Error::other)?;
         *self.newest() = Some(file.clone());
-        tracing::info!(bytes = file.bytes(), records = file.records(), "a snapshot is built");
+        tracing::info!(
+            event = "snapshot.built",
+            bytes = file.bytes(),
+            records = file.records(),
+            "a snapshot is built"
+        );
         snapshot(file)
     }
 
@@ -199,7 +212,12 @@ impl Snapshots {
         };
         let _turn = self.turn.lock().await;
         let state = Arc::clone(state);
-        tracing::info!(bytes = file.bytes(), records = file.records(), "a snapshot is installed");
+        tracing::info!(
+            event = "snapshot.installed",
+            bytes = file.bytes(),
+            records = file.records(),
+            "a snapshot is installed"
+        );
         self.doubt();
         let (store, group) = (self.store.clone(), self.group);
         let install = move || {

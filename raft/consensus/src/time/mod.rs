@@ -181,11 +181,16 @@ impl ClusterTime {
         let now = Millis(self.wall.now().0.saturating_add_signed(by_ms));
         self.wall.keeper().set(now, leapt_ms);
         if by_ms.abs() > OFF_MS {
-            tracing::warn!(by_ms, "this node's clock was set by the cluster's");
+            tracing::warn!(
+                event = "clock.set",
+                by_ms,
+                "this node's clock was set by the cluster's"
+            );
         }
         let mut notes = self.lock();
         if leapt_ms > notes.leapt_ms {
             tracing::warn!(
+                event = "clock.leapt",
                 leapt_ms,
                 "time has leapt since the last entry: nothing old is removed for as much longer; if the machines' clocks are wrong, set them (NTP) and restart"
             );
@@ -232,6 +237,7 @@ impl ClusterTime {
         let mut notes = self.lock();
         if is_off && !notes.warned {
             tracing::warn!(
+                event = "clock.wrong",
                 off_ms,
                 "this machine's clock is wrong, and the cluster's time is used: set it (NTP)"
             );

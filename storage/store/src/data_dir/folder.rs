@@ -149,6 +149,7 @@ pub(super) fn close(path: &Path) -> Result<(), DataDirError> {
         // Another user's folder that we may use: its owner decides.
         Err(cause) if cause.kind() == std::io::ErrorKind::PermissionDenied => {
             tracing::warn!(
+                event = "storage.folder_open",
                 folder = %path.display(),
                 "other users may open the data folder, and it is not this user's: chmod 700 it"
             );

@@ -81,7 +81,10 @@ impl Drop for Flusher {
         let Some(thread) = self.thread.take() else { return };
         // A callback may hold the last clone of the log: the thread cannot wait for itself.
         if thread.thread().id() != thread::current().id() && thread.join().is_err() {
-            tracing::error!("the log's flusher thread had panicked");
+            tracing::error!(
+                event = "log.flusher_panicked",
+                "the log's flusher thread had panicked"
+            );
         }
     }
 }

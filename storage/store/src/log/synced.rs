@@ -53,7 +53,10 @@ impl SyncMark {
             Err(error) => return Err(error),
         };
         if known.is_none() {
-            tracing::warn!(path = %path.display(), "the mark of synced writes is damaged, and written anew");
+            tracing::warn!(
+                event = "log.mark_damaged", path = %path.display(),
+                "the mark of synced writes is damaged, and written anew"
+            );
         }
         Ok(Self { file, path: path.to_owned(), known })
     }
@@ -67,7 +70,10 @@ impl SyncMark {
     pub(super) fn note(&self, number: u64) {
         if let Err(error) = self.file.write_all_at(&encoded(number), 0) {
             // It is behind then, and proves less; the database is what counts.
-            tracing::warn!(path = %self.path.display(), %error, "the mark of synced writes is not written");
+            tracing::warn!(
+                event = "log.mark_failed", path = %self.path.display(), %error,
+                "the mark of synced writes is not written"
+            );
         }
     }
 }

@@ -58,7 +58,10 @@ pub(crate) fn resume(
         key: installing_key(group).to_vec(),
         cause,
     })?;
-    tracing::info!(%group, sequence, "the installation of a snapshot is run again");
+    tracing::info!(
+        event = "snapshot.reinstalling", %group, sequence,
+        "the installation of a snapshot is run again"
+    );
     snapshots.load(group, sequence).and_then(|file| replace(engine, group, &file)).map_err(
         |cause| StateError::HalfInstalled {
             path: snapshots.path(group, sequence),

@@ -84,7 +84,10 @@ impl Drop for SnapshotReceiver {
         if self.file.take().is_some()
             && let Err(error) = std::fs::remove_file(&self.path)
         {
-            tracing::warn!(path = %self.path.display(), %error, "an unfinished snapshot stays");
+            tracing::warn!(
+                event = "snapshot.remove_failed", path = %self.path.display(), %error,
+                "an unfinished snapshot stays"
+            );
         }
     }
 }

@@ -212,7 +212,10 @@ impl SnapshotStore {
             match SnapshotFile::verify(&self.path(group, sequence), sequence, self.keys()) {
                 Ok(file) => return Ok(Some(file)),
                 Err(error @ (SnapshotError::Damaged { .. } | SnapshotError::Codec(_))) => {
-                    tracing::error!(%error, "a damaged snapshot is passed over, and replaced");
+                    tracing::error!(
+                        event = "snapshot.damaged", %error,
+                        "a damaged snapshot is passed over, and replaced"
+                    );
                     metrics::counter!("holdline_snapshots_damaged_total").increment(1);
                     self.lock().damaged = true;
                 }
@@ -220,7 +223,10 @@ impl SnapshotStore {
                 Err(SnapshotError::Io { path, cause })
                     if cause.kind() == std::io::ErrorKind::PermissionDenied =>
                 {
-                    tracing::warn!(path = %path.display(), %cause, "a snapshot is passed over");
+                    tracing::warn!(
+                        event = "snapshot.skipped", path = %path.display(), %cause,
+                        "a snapshot is passed over"
+                    );
                 }
                 Err(error) => return Err(error),
             }
