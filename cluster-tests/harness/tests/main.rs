@@ -44,6 +44,7 @@ mod routing;
 mod sessions;
 mod sipp_calls;
 mod strangers;
+mod traces;
 mod transfers;
 mod trunks;
 mod trust;

@@ -9,6 +9,7 @@ mod deck;
 mod local;
 mod protection;
 mod routes;
+mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;

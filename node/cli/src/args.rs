@@ -5,6 +5,7 @@ mod cdr;
 mod config;
 mod deck;
 mod route;
+pub(super) mod trace;
 mod user;
 
 use std::net::SocketAddr;
@@ -375,6 +376,8 @@ pub(super) enum CallArgs {
         /// Its id
         id: String,
     },
+    /// Draw the ladder of a call from all nodes, and say why it failed
+    Trace(trace::TraceArgs),
     /// Hang up both sides of a call
     Hangup {
         /// Its id

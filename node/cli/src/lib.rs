@@ -133,6 +133,16 @@ pub enum CliError {
     /// A version of the configuration is not kept.
     #[error("there is no version {0} of the configuration; see: holdline config history")]
     UnknownConfigVersion(u64),
+    /// No traced call has this number or Call-ID.
+    #[error(
+        "there is no trace of {wanted:?}: {kept}; give the whole number, or look at: holdline cdr list"
+    )]
+    NoTrace {
+        /// What was asked for.
+        wanted: String,
+        /// Since when there are traces, and which nodes do not answer.
+        kept: String,
+    },
     /// A rollback would leave the cluster without a configuration, and that was not said.
     #[error(
         "there is no earlier version; if each node is to go by its own file, which may name no trunk: \
@@ -250,7 +260,7 @@ impl CliError {
             {
                 USAGE
             }
-            Self::UnknownConfigVersion(_) => NOT_FOUND,
+            Self::UnknownConfigVersion(_) | Self::NoTrace { .. } => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => MISSED,
             Self::Snapshot(
                 command::snapshot::BackupCommandError::NoKey

@@ -233,6 +233,9 @@ pub enum ConfigFault {
     /// No time for which records are kept.
     #[error("\"{0}\" is no time of a minute or more")]
     NotARetention(String),
+    /// A value, and examples of its form.
+    #[error("\"{0}\" cannot be read")]
+    Unlike(String, &'static str),
     /// The limits contradict each other.
     #[error(transparent)]
     Limits(Box<holdline_model::limit::LimitFault>),
@@ -476,6 +479,7 @@ impl ConfigFault {
                 Some(name) => format!("did you mean \"{name}\"?"),
                 None => "add a [[trunk]] with this name".to_owned(),
             },
+            Self::Unlike(_, example) => format!("write it as {example}"),
             Self::NotAPeer { .. } => {
                 "write 192.0.2.10:5060, sip.example.com or sip.example.com:5060".to_owned()
             }

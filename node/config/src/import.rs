@@ -67,7 +67,7 @@ impl VisitMut for NodeFiles<'_> {
             table.remove("password_file");
             table.insert("password", value(password));
         }
-        for key in ["tls_certificate", "tls_key"] {
+        for key in ["tls_certificate", "tls_key", "tls_ca"] {
             let file = table.get(key).and_then(Item::as_str);
             if let Some(Ok(path)) =
                 file.map(|it| std::path::absolute(self.0.resolve(Path::new(it))))

@@ -43,6 +43,7 @@ mod shared;
 mod sip;
 mod storage;
 mod tenant;
+mod trace;
 mod trunk;
 mod trunk_group;
 mod trunk_health;

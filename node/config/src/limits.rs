@@ -139,7 +139,7 @@ fn terse<T: Serialize + DeserializeOwned + PartialEq>(
     Ok(table)
 }
 
-fn read_time(text: &str) -> Option<u64> {
+pub(super) fn read_time(text: &str) -> Option<u64> {
     let of_unit =
         |(unit, ms): &(&str, u64)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(*ms);
     let time = UNITS.iter().find_map(of_unit).filter(|ms| *ms >= MIN_CDR_KEEP_MS);

@@ -23,6 +23,7 @@ use super::route::RawRoute;
 use super::shared::RawShared;
 use super::sip::RawSip;
 use super::storage::RawStorage;
+use super::trace::RawTrace;
 use super::trunk::RawTrunk;
 use super::trunk_group::RawTrunkGroup;
 use super::trunk_health::{RawBreaker, RawProbe};
@@ -35,6 +36,8 @@ struct RawConfig {
     node: Spanned<RawNode>,
     cluster: Spanned<RawCluster>,
     sip: Spanned<RawSip>,
+    #[serde(default)]
+    trace: RawTrace,
     #[serde(default)]
     trunk: Vec<Spanned<RawTrunk>>,
     #[serde(default)]
@@ -108,6 +111,7 @@ pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config
         probe,
         breaker,
         sip: calls,
+        trace: raw.trace,
         registrar,
         protection,
         ..RawShared::default()

@@ -12,6 +12,7 @@ use holdline_model::{Cidr, Listener, limits};
 use holdline_routing::{
     Barring, Route, Routing, RoutingError, TrunkAddress, TrunkGroup, TrunkOptions,
 };
+use holdline_trace::TraceOptions;
 use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
@@ -26,6 +27,7 @@ use super::protection::{ProtectionConfig, RawProtection};
 use super::registrar::RawRegistrar;
 use super::route::RawRoute;
 use super::tenant::{self, DomainConfig, RawDomain, RawTenant, TenantConfig};
+use super::trace::RawTrace;
 use super::trunk::RawTrunk;
 use super::trunk_group::RawTrunkGroup;
 use super::trunk_health::{RawBreaker, RawProbe};
@@ -54,6 +56,8 @@ pub struct SharedConfig {
     pub registrar: RegistrarOptions,
     /// What each node does against noisy neighbours and overload.
     pub protection: ProtectionConfig,
+    /// Which calls are traced.
+    pub trace: TraceOptions,
     /// Limits and retention.
     pub quotas: Quotas,
     /// What carriers charge.
@@ -85,6 +89,8 @@ pub(super) struct RawShared {
     pub(super) registrar: RawRegistrar,
     #[serde(default)]
     pub(super) protection: RawProtection,
+    #[serde(default)]
+    pub(super) trace: RawTrace,
     pub(super) limits: Option<Spanned<LimitConfig>>,
     #[serde(default)]
     pub(super) emergency: RawEmergency,
@@ -226,6 +232,7 @@ impl RawShared {
         let quotas = Quotas::build(check, self.limits, self.emergency, self.retention);
         let decks = deck::build_all(check, self.deck, &trunks, &groups);
         SharedConfig {
+            trace: self.trace.build(check, &trunks),
             trunks,
             groups,
             routes,

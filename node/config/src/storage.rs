@@ -25,6 +25,8 @@ pub struct StorageConfig {
     pub scrub_every: Option<Duration>,
     /// The keys that the data folder is sealed with: the first writes, all read. None: it is in clear.
     pub keys: Vec<SealKey>,
+    /// How long the files of traces are at most; 0: none are kept.
+    pub trace_bytes: u64,
     /// Memory and files of the database.
     pub rocksdb: RocksOptions,
 }
@@ -48,6 +50,7 @@ pub(super) struct RawStorage {
     reserve_bytes: Option<Spanned<u64>>,
     scrub_every_s: Option<Spanned<u64>>,
     min_free_bytes: Option<Spanned<u64>>,
+    trace_bytes: Option<Spanned<u64>>,
     encryption: Option<Spanned<RawEncryption>>,
     rocksdb: Option<RocksOptions>,
 }
@@ -80,7 +83,11 @@ impl RawStorage {
             check.range("storage.scrub_every_s", &raw, 0..MAX_SCRUB_EVERY_S + 1)
         });
         let scrub_every = (scrub_every_s > 0).then_some(Duration::from_secs(scrub_every_s));
-        StorageConfig { min_free_bytes, watermarks, scrub_every, keys, rocksdb }
+        let trace_bytes = self.trace_bytes.map_or(TRACE_BYTES, |raw| match raw.get_ref() {
+            0 => 0,
+            _ => check.range("storage.trace_bytes", &raw, 1 << 20..MAX_FREE_BYTES + 1),
+        });
+        StorageConfig { min_free_bytes, watermarks, scrub_every, keys, trace_bytes, rocksdb }
     }
 }
 
@@ -144,6 +151,8 @@ fn keys(check: &mut ConfigChecker<'_>, raw: Spanned<RawEncryption>) -> Vec<SealK
 const MIN_FREE_BYTES: u64 = 512 << 20;
 /// The log of some tens of thousands of calls that end.
 const RESERVE_BYTES: u64 = 64 << 20;
+/// About a million calls.
+const TRACE_BYTES: u64 = 1 << 30;
 /// A week.
 const SCRUB_EVERY_S: u64 = 7 * 24 * 3_600;
 const MAX_SCRUB_EVERY_S: u64 = 365 * 24 * 3_600;

@@ -14,6 +14,7 @@
 //! | [`open_files`] | how many files the process may have open |
 //! | `protect` | shield, bans, heavy hitters, overload control |
 //! | `switch` | between the sockets and the pure call engines |
+//! | `traces` | from what shards observe to the ring and the collectors |
 //! | [`trust`] | certificates of nodes |
 
 mod active_config;
@@ -27,4 +28,5 @@ pub mod open_files;
 mod protect;
 mod rate_cache;
 mod switch;
+mod traces;
 pub mod trust;

@@ -13,6 +13,7 @@ mod members;
 mod process;
 mod protection;
 mod sockets;
+mod traces;
 mod trunks;
 
 pub use buckets::HistogramBuckets;
@@ -474,6 +475,7 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,
+        traces::METRICS,
         limits::METRICS,
         members::METRICS,
         connections::METRICS,

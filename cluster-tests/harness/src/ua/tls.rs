@@ -86,10 +86,11 @@ impl UaCertificates {
         TlsConnector::from(Arc::clone(&self.client)).connect(name, stream).await
     }
 
-    pub(super) async fn accept(
-        &self,
-        stream: TcpStream,
-    ) -> io::Result<server::TlsStream<TcpStream>> {
+    /// The server's part of a handshake.
+    ///
+    /// # Errors
+    /// It fails.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<server::TlsStream<TcpStream>> {
         TlsAcceptor::from(Arc::clone(&self.server)).accept(stream).await
     }
 }

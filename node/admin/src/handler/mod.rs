@@ -37,6 +37,7 @@ mod slots;
 pub(super) mod snapshot;
 mod tokens;
 mod top;
+mod traces;
 mod trunk;
 mod trunks;
 pub(super) mod users;
@@ -90,6 +91,9 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(key::show, key::exchange))
         .routes(routes!(slots::list))
         .routes(routes!(top::top))
+        .routes(routes!(traces::list))
+        .routes(routes!(traces::show))
+        .routes(routes!(traces::pcap))
         .routes(routes!(protection::protection))
         .routes(routes!(bans::add, bans::remove))
         .routes(routes!(listeners::list))

@@ -75,7 +75,7 @@ async fn send_as_it_is(options: AdminOptions, request: Request<Body>) -> Answer 
     let response = router(options).oneshot(request).await.unwrap();
     let (status, headers) = (response.status(), response.headers().clone());
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-    let answer = Answer { status, headers, body: String::from_utf8(body.to_vec()).unwrap() };
+    let answer = Answer { status, headers, body: String::from_utf8_lossy(&body).into_owned() };
     document::knows(&method, &path, &answer);
     answer
 }

@@ -15,6 +15,7 @@ mod protection;
 mod rerouted;
 mod slot;
 pub mod time;
+mod trace;
 mod trunk;
 mod user;
 pub(crate) mod words;
@@ -36,5 +37,9 @@ pub use page::PageView;
 pub use protection::{BanView, OverloadView, ProtectionView, TokenLeaseView, TopItemView, TopView};
 pub use rerouted::{CallMoveView, ReroutedView};
 pub use slot::{OwnerView, SlotView};
+pub use trace::{
+    Blame, Participant, ParticipantRole, RowKind, TraceRowView, TraceVerdict, TraceView,
+    TracedCallView, TracesView,
+};
 pub use trunk::{TrunkServerView, TrunkView};
 pub use user::{BindingView, RegistrationView, UserView};

@@ -1,7 +1,7 @@
 //! Traces of calls. Control characters from the network are escaped in every text; markup is not.
 
-use holdline_trace::{CallSummary, Ladder, LadderRow};
 pub use holdline_trace::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
+use holdline_trace::{CallSummary, Ladder, LadderRow, printable};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -79,4 +79,46 @@ pub struct TraceRowView {
     pub hop: Option<String>,
     /// The message as it is kept, with `\n` between its lines.
     pub message: Option<String>,
+}
+
+impl From<&CallSummary> for TracedCallView {
+    fn from(call: &CallSummary) -> Self {
+        Self {
+            id: call.id().to_string(),
+            started_at: time::format(call.started),
+            tenant: call.tenant.as_deref().map(printable),
+            trunk: call.trunk.as_deref().map(printable),
+            from: printable(&call.from),
+            to: printable(&call.to),
+            call_id: printable(&call.call_id),
+            status: call.status,
+        }
+    }
+}
+
+impl From<Ladder> for TraceView {
+    fn from(Ladder { call, participants, rows, verdict }: Ladder) -> Self {
+        let first = rows.first().map_or(call.started, |row| row.at);
+        let gaps = rows.iter().filter(|row| row.kind == RowKind::Gap).map(|row| row.text.clone());
+        let view = |row: LadderRow| TraceRowView {
+            at: time::format(row.at),
+            offset_ms: row.at.since(first),
+            kind: row.kind,
+            from: row.from,
+            to: row.to,
+            text: row.text,
+            status: row.status,
+            retransmission: row.is_retransmission,
+            hop: row.message.as_ref().map(|message| {
+                let (from, to) = message.ends();
+                format!("{} {from} → {to}", message.hop.transport)
+            }),
+            message: row.message.map(|message| {
+                let text = String::from_utf8_lossy(&message.bytes);
+                text.trim_end().lines().map(printable).collect::<Vec<_>>().join("\n")
+            }),
+        };
+        let (call, gaps) = (TracedCallView::from(&call), gaps.collect());
+        Self { call, participants, rows: rows.into_iter().map(view).collect(), gaps, verdict }
+    }
 }

@@ -1,10 +1,10 @@
-//! `holdline call list`, `show` and `hangup`; `cap` has a file of its own.
+//! `holdline call list`, `show` and `hangup`; `cap` and `trace` have files of their own.
 
 use std::process::ExitCode;
 
 use holdline_admin::view::{CallDetailView, CallView, LegView};
 
-use super::{call_cap, paged};
+use super::{call_cap, call_trace, paged};
 use crate::args::{CallArgs, CallListArgs, ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
@@ -18,6 +18,7 @@ pub(crate) fn run(
     match command {
         CallArgs::List(args) => list(target, args, output)?,
         CallArgs::Show { id } => show(target, id, output)?,
+        CallArgs::Trace(args) => call_trace::run(target, args, output)?,
         CallArgs::Cap { command } => call_cap::run(target, command, output)?,
         CallArgs::Hangup { id } => hang_up(target, id, output)?,
     }

@@ -4,6 +4,7 @@ pub(super) mod access;
 mod ban;
 mod call;
 mod call_cap;
+mod call_trace;
 mod cdr;
 mod cdr_export;
 mod cdr_keeping;

@@ -14,6 +14,7 @@
 //! | `member_changes` | what became of changes of the members |
 //! | `presence` | who is there, and whose messages do not arrive |
 //! | `registrar_api` | users and their registrations |
+//! | `trace_api` | traces, gathered from all nodes |
 //! | `hang_up` | ends a call for an administrator, here or through its owner |
 
 mod access_api;
@@ -31,3 +32,4 @@ pub(crate) mod member_changes;
 mod presence;
 mod registrar_api;
 mod route_api;
+mod trace_api;

@@ -58,6 +58,7 @@ use crate::switch::shard::{self, ToShard};
 use crate::switch::tls_peers::{ShownCertificates, TlsPeers};
 use crate::switch::trunks::{self, TellTrunks, TrunkChannels};
 use crate::switch::unanswered::UnansweredRequests;
+use crate::traces::{Traces, tap::TraceTap};
 use crate::trust::Revocations;
 
 /// A running node.
@@ -97,6 +98,7 @@ struct NodeShared<'a> {
     shards: Vec<mpsc::Sender<ToShard>>,
     protection: Arc<Protection>,
     locator: Locator,
+    traces: Arc<Traces>,
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
@@ -158,6 +160,7 @@ impl RunningNode {
             halt,
             raft: node.handle.clone(),
             table: SharedTable::default(),
+            traces: Traces::start(context, node.handle.state(), &active, fill.clone(), halt),
             forwarder,
             ports,
             again,
@@ -225,6 +228,7 @@ impl NodeShared<'_> {
             me: self.config().node.id,
             state: self.raft.state(),
             shards: self.shards.clone(),
+            traces: Arc::clone(&self.traces),
             lease: self.raft.lease(),
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
@@ -285,6 +289,7 @@ impl NodeShared<'_> {
                 trunks: wires.view.clone(),
                 trunk_calls: watch::Sender::default(),
                 tell_trunks: wires.tell.clone(),
+                tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(self.locator.clone()),
             };
             counts.calls.push(Arc::clone(&parts.calls));

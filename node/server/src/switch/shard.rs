@@ -36,6 +36,7 @@ use crate::active_config::{self, ActiveConfig};
 use crate::clock::Clock;
 use crate::protect::Protection;
 use crate::protect::pressure::{QueueWatch, nanos};
+use crate::traces::tap::{TappedProposal, TraceTap};
 
 /// What a shard is told.
 #[derive(Debug)]
@@ -87,6 +88,8 @@ pub(crate) struct ShardParts {
     pub(crate) tell_trunks: TellTrunks,
     /// Answers that wait for a name.
     pub(crate) lookups: PendingLookups,
+    /// Is shown all that goes into the engine and comes out of it.
+    pub(crate) tap: TraceTap,
 }
 
 /// Runs a shard until `stop` is cancelled.
@@ -115,13 +118,14 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
 }
 
 /// What a proposal was made for.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 enum ProposedFor {
     Call {
         call: CallId,
         step: Step,
         /// It is the call's admission.
         admits: bool,
+        tapped: TappedProposal,
     },
     Register(u64),
 }
@@ -195,6 +199,7 @@ impl Shard {
                 self.engine(input);
             }
             self.tick();
+            self.parts.tap.hand_over();
             self.parts.egress.send_all(&mut self.outbox);
             self.parts.calls.store(self.parts.engine.live_calls(), Ordering::Relaxed);
             self.tell_counts();
@@ -250,6 +255,7 @@ impl Shard {
             self.parts.engine.set_routing(Arc::clone(&config.routing));
             let now = self.parts.clock.now();
             self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
+            self.parts.tap.set_config(config);
         }
         if self.parts.trunks.has_changed().unwrap_or(false) {
             let view = Arc::clone(&self.parts.trunks.borrow_and_update());
@@ -284,15 +290,18 @@ impl Shard {
 
     fn outcome(&mut self, decided: DecidedProposal) {
         let Some((proposed, since)) = self.proposed.remove(&decided.token) else { return };
-        if decided.outcome.is_ok() {
+        let now = self.parts.clock.now();
+        if let Ok(reply) = &decided.outcome {
             let took = nanos(self.parts.clock.monotonic(), since);
             self.parts.protection.pressure.committed(took);
+            if let ProposedFor::Call { tapped, .. } = &proposed {
+                self.parts.tap.decided(now, tapped.clone(), reply, took);
+            }
             if matches!(proposed, ProposedFor::Call { admits: true, .. }) {
                 self.parts.protection.pressure.admitted();
             }
         }
         let outcome = decided.outcome.map_err(|_| Undecided);
-        let now = self.parts.clock.now();
         self.feed(now, proposed.decided(outcome));
     }
 
@@ -327,6 +336,7 @@ impl Shard {
         match self.shut(&input) {
             None => self.feed(now, input),
             Some(retry_after) => {
+                self.parts.tap.input(now, &input);
                 self.parts.engine.shed(now, input, retry_after);
                 self.drain(now);
             }
@@ -341,6 +351,7 @@ impl Shard {
     }
 
     fn feed(&mut self, now: Millis, input: Input) {
+        self.parts.tap.input(now, &input);
         self.parts.engine.handle(now, input);
         self.drain(now);
     }
@@ -376,12 +387,16 @@ impl Shard {
     fn drain(&mut self, now: Millis) {
         while let Some(output) = self.parts.engine.poll() {
             match output {
-                Output::Send { hop, bytes } => self.send(hop, bytes),
+                Output::Send { hop, bytes } => {
+                    self.parts.tap.sent(now, &self.parts.engine, hop, &bytes);
+                    self.send(hop, bytes);
+                }
                 Output::Propose(command) => {
                     self.parts.lookups.let_in();
                     let admits = matches!(command.change, CallChange::Admit(_));
                     let (call, step) = (command.call, command.step);
-                    let proposed = ProposedFor::Call { call, step, admits };
+                    let tapped = self.parts.tap.proposed(now, &command);
+                    let proposed = ProposedFor::Call { call, step, admits, tapped };
                     self.propose(now, &Command::Call(command), proposed);
                 }
                 Output::Register { ticket, command } => {
@@ -414,6 +429,7 @@ impl Shard {
             }
             _ => {}
         }
+        self.parts.tap.event(now, &self.parts.engine, event);
         report::event(event);
     }
 

@@ -11,7 +11,7 @@ use super::LimitTable;
 use crate::bucket::Bucket;
 use crate::change::LimitRecord;
 use crate::each::{BucketKey, value_of};
-use crate::plan::{Penalty, cut};
+use crate::plan::{LimitPlan, Penalty, cut};
 use crate::refusals::InviteDigest;
 use crate::tree::{MAX_RETRY_AFTER_MS, TokenSources};
 
@@ -65,6 +65,34 @@ impl<'a> AdmissionRequest<'a> {
     }
 }
 
+impl LimitPlan {
+    /// The limits that a call to these trunks asks, for people.
+    #[must_use]
+    pub fn asked_for<'a>(
+        &self,
+        request: &LimitRequest<'_>,
+        trunks: impl Iterator<Item = &'a str> + Clone,
+    ) -> Vec<String> {
+        if self.is_emergency(request.called) {
+            return Vec::new();
+        }
+        let classes = self.classes_of(request).filter_map(|at| self.classes.get(at));
+        let each = self.each.iter().filter(|each| each.matcher.takes(request, None));
+        let trunks = trunks.map(Some).chain([None]);
+        let caps =
+            self.caps.iter().filter(|cap| trunks.clone().any(|to| cap.matcher.takes(request, to)));
+        classes
+            .map(|class| format!("class \"{}\"", class.name))
+            .chain(
+                each.map(|each| {
+                    format!("\"{}\" for {}", each.name, value_of(each.by, request, None))
+                }),
+            )
+            .chain(caps.map(|cap| format!("cap \"{}\" of {} calls", cap.name, cap.calls)))
+            .collect()
+    }
+}
+
 impl LimitTable {
     /// The verdict on a new call. What it needs is taken, unless it is refused; a refusal is
     /// remembered, so that the same INVITE is refused again, whoever proposes it.
@@ -96,24 +124,8 @@ impl LimitTable {
     /// The limits that the admission of a call asks, for people. Nothing is taken.
     #[must_use]
     pub fn asked_for(&self, record: &CallRecord) -> Vec<String> {
-        let (plan, request) = (&self.plan, AdmissionRequest::of_record(record).request());
-        if plan.is_emergency(request.called) {
-            return Vec::new();
-        }
-        let classes = plan.classes_of(&request).filter_map(|at| plan.classes.get(at));
-        let each = plan.each.iter().filter(|each| each.matcher.takes(&request, None));
-        let trunks = record.targets.iter().map(|target| Some(target.trunk.as_str())).chain([None]);
-        let caps =
-            plan.caps.iter().filter(|cap| trunks.clone().any(|to| cap.matcher.takes(&request, to)));
-        classes
-            .map(|class| format!("class \"{}\"", class.name))
-            .chain(
-                each.map(|each| {
-                    format!("\"{}\" for {}", each.name, value_of(each.by, &request, None))
-                }),
-            )
-            .chain(caps.map(|cap| format!("cap \"{}\" of {} calls", cap.name, cap.calls)))
-            .collect()
+        let trunks = record.targets.iter().map(|target| target.trunk.as_str());
+        self.plan.asked_for(&AdmissionRequest::of_record(record).request(), trunks)
     }
 
     /// The first target to which the call may go, in the order that the proposer has chosen.

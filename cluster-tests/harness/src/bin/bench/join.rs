@@ -216,7 +216,7 @@ fn store_bench() -> Result<PathBuf> {
     Ok(program)
 }
 
-fn bytes_in(folder: &Path) -> Result<u64> {
+pub(crate) fn bytes_in(folder: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(folder)? {
         bytes += entry?.metadata()?.len();

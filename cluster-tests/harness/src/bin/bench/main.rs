@@ -20,6 +20,7 @@ mod report;
 mod run;
 mod system;
 mod takeover;
+mod traces;
 mod transports;
 mod up;
 mod wire;
@@ -139,6 +140,8 @@ enum Part {
     Join,
     /// A node of a cluster with many records is dead for an hour (--seconds). Only if it is asked for.
     Outage,
+    /// Three clusters at once: without tracing, with it, with a collector that hangs. Only if it is asked for.
+    Traces,
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
@@ -237,17 +240,27 @@ async fn run(args: &Args) -> Result<bool> {
         let runs = args.pick(args.runs.filter(|_| !args.only.is_empty()), 1, 1);
         report.joins = join::measure(runs, args.much(), &options, &short, &mut broken).await;
     }
-    if args.only.contains(&Part::Outage) {
-        let records = args.pick(args.records, 10_000_000, 20_000).into();
-        let plan = args.plan(args.seconds, 3_600, 40);
-        report.outage = outage::measure(records, &options, &plan).await?;
-    }
+    on_request(args, &options, &mut report).await?;
     report.broken = broken;
     say(&report.text());
     for path in write(args, &report)? {
         say(&format!("Written to {}", path.display()));
     }
     Ok(report.nothing_lost())
+}
+
+/// The parts that are measured only if they are named.
+async fn on_request(args: &Args, options: &ClusterOptions, report: &mut Report) -> Result<()> {
+    if args.only.contains(&Part::Outage) {
+        let records = args.pick(args.records, 10_000_000, 20_000).into();
+        let plan = args.plan(args.seconds, 3_600, 40);
+        report.outage = outage::measure(records, options, &plan).await?;
+    }
+    if args.only.contains(&Part::Traces) {
+        let plan = args.plan(args.seconds, 30, 5);
+        report.traces = traces::measure(args.pick(args.runs, 5, 1), options, &plan).await?;
+    }
+    Ok(())
 }
 
 async fn takeovers(args: &Args, broken: &mut Vec<String>) -> Result<Vec<takeover::Takeover>> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use holdline_cluster_tests::cluster::{ADMIN_PORT, ClusterOptions, Site};
 use holdline_cluster_tests::reconcile::Batch;
 use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
@@ -92,7 +92,26 @@ async fn phases(
     if !summary.clean() {
         screen.line(&format!("Replay: make demo ARGS='--seed {seed} --calls {calls}'"));
     }
+    let ringing = played.iter().find(|(phase, ..)| *phase == StagePhase::Ringing);
+    if let Some(number) = ringing.and_then(|(_, _, batch)| batch.numbers.first()) {
+        name_trace(screen, stage, number)?;
+    }
     Ok(summary.clean())
+}
+
+/// Keeps the ladder of a call beside the program, since the cluster is about to end.
+fn name_trace(screen: &Screen, stage: &Stage, number: &str) -> Result<()> {
+    let file = stage.cluster.program().with_file_name("demo-trace.txt");
+    let mut command = stage.cluster.operator(&["call", "trace", number, "--pcap"]);
+    let drawn = command.arg(file.with_extension("pcapng")).output()?;
+    ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
+    std::fs::write(&file, drawn.stdout).with_context(|| file.display().to_string())?;
+    screen.line(&format!(
+        "\nLook at a call whose owner was killed while it rang: holdline call trace {number}\n\
+         Its ladder is in {}, and beside it as pcapng.",
+        file.display()
+    ));
+    Ok(())
 }
 
 async fn judge(stage: &Stage, phase: StagePhase, killed: String, batch: &Batch) -> Result<Row> {

@@ -27,6 +27,8 @@ pub(crate) struct Report {
     pub(crate) left_out: Vec<String>,
     /// What broke off.
     pub(crate) broken: Vec<String>,
+    /// With tracing and without.
+    pub(crate) traces: Vec<super::traces::TracedRun>,
     /// Cost and latency at the base rate.
     pub(crate) load: Vec<Load>,
     pub(crate) added_by_replication: Option<AddedByReplication>,
@@ -56,6 +58,7 @@ impl Report {
             machine,
             left_out: Vec::new(),
             broken: Vec::new(),
+            traces: Vec::new(),
             load: Vec::new(),
             added_by_replication: None,
             ramp: Vec::new(),

@@ -1,0 +1,384 @@
+//! Ladders of real calls: across takeovers, of refusals, as pcapng and as HEP3.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::SocketAddr;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
+use holdline_cluster_tests::peers::Program;
+use holdline_cluster_tests::stage::{Scene, Stage, StagePhase, Victim};
+use holdline_cluster_tests::ua::{
+    AUTHORITY, Agent, CalleeScript, CallerPlan, Kind, Order, UaCertificates, Way,
+};
+use serde_json::Value;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::net::{TcpListener, UdpSocket};
+use tokio::time::{Instant, sleep, timeout};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+fn done(command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+fn trace(cluster: &Cluster, args: &[&str]) -> String {
+    done(cluster.operator(&["call", "trace"]).args(args))
+}
+
+fn ladder(cluster: &Cluster, call: &str) -> Value {
+    serde_json::from_str(&trace(cluster, &[call, "-o", "json"])).unwrap()
+}
+
+/// The words stand in the text in this order.
+fn assert_says(text: &str, words: &[&str]) {
+    let mut rest = text;
+    for word in words {
+        rest =
+            rest.split_once(word).unwrap_or_else(|| panic!("no {word:?} in its place:\n{text}")).1;
+    }
+}
+
+async fn until(what: &str, mut met: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + LIMIT;
+    while !met().await {
+        assert!(Instant::now() < deadline, "{what}");
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// Each message that caller or callee got at such a time has an arrow of its own.
+fn assert_complete(stage: &Stage, number: &str, is_kept: impl Fn(Instant) -> bool) -> Value {
+    let heard = [("caller", &stage.caller), ("callee", &stage.callee)]
+        .map(|(role, agent)| (role, agent.ledger().call(number).unwrap().events.clone()));
+    let ladder = ladder(&stage.cluster, number);
+    let mut rows = ladder["rows"].as_array().unwrap().clone();
+    for (role, events) in heard {
+        for event in events.iter().filter(|it| it.way == Way::Received && is_kept(it.at)) {
+            let (status, method) = match event.kind {
+                Kind::Request(method) => (None, method),
+                Kind::Response(status, method) => (Some(u64::from(status)), method),
+            };
+            let cseq = format!(" {method:?}\n").to_uppercase();
+            let found = rows.iter().position(|row| {
+                row["to"]
+                    .as_u64()
+                    .is_some_and(|to| ladder["participants"][to as usize]["role"] == role)
+                    && row["status"].as_u64() == status
+                    && row["message"].as_str().unwrap().contains(&cseq)
+            });
+            rows.remove(found.unwrap_or_else(|| {
+                panic!("{role} got {event:?}:\n{}", trace(&stage.cluster, &[number]))
+            }));
+        }
+    }
+    ladder
+}
+
+async fn kill_in(phases: &[StagePhase]) {
+    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    for (&phase, victim) in
+        phases.iter().zip([Victim::Follower, Victim::Leader].into_iter().cycle())
+    {
+        // A node writes what it has before it answers: up to then nothing may be missing.
+        let owner = stage.choose(victim).await.unwrap();
+        let (mut ask, mut written) = (stage.cluster.command(), Instant::now());
+        ask.args(["call", "trace", "--url", stage.cluster.admin(owner).url()]);
+        let mut before_the_kill = |step: &str| {
+            if step.starts_with("killing") {
+                written = Instant::now();
+                done(&mut ask);
+            }
+        };
+        let scene = Scene { phase, victim, calls: 2 };
+        let (node, batch) = scene.play(&mut stage, &mut before_the_kill).await.unwrap();
+        let dead = batch.kill.unwrap().silent_from;
+        until("its slots have moved", async || {
+            let slots = stage.cluster.any_admin().unwrap().slots().await.unwrap();
+            let found = trace(&stage.cluster, &[]);
+            slots.iter().all(|it| it.owner != node)
+                && batch.numbers.iter().all(|it| found.contains(it))
+        })
+        .await;
+        for number in &batch.numbers {
+            let ladder = assert_complete(&stage, number, |at| at > dead);
+            assert_says(&ladder["gaps"].to_string(), &[&format!("node {node} does not answer")]);
+        }
+        Scene::bring_back(&mut stage, node).await.unwrap();
+        until("it answers", async || {
+            !trace(&stage.cluster, &["-o", "json"]).contains("does not answer")
+        })
+        .await;
+        for number in &batch.numbers {
+            let ladder = assert_complete(&stage, number, |at| at < written || at > dead);
+            assert_eq!(ladder["participants"][1]["name"], format!("node {node}"));
+            let text = trace(&stage.cluster, &[number]);
+            println!("{phase:?}\n{text}");
+            let goes_on = if phase == StagePhase::Received { "100 Trying" } else { "takes over" };
+            let end = if phase == StagePhase::Canceling { "gave up" } else { "the caller hung up" };
+            assert_says(&text, &["INVITE", &format!("gap: node {node} failed"), goes_on, end]);
+        }
+    }
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ladder_spans_a_takeover_and_names_its_gap() {
+    kill_in(&[StagePhase::Ringing]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes a minute: make chaos"]
+async fn so_it_does_in_each_phase() {
+    kill_in(&StagePhase::ALL).await;
+}
+
+async fn one_node(site: Site, more: String) -> Stage {
+    let options =
+        ClusterOptions { nodes: 1, more, log_level: "info".into(), ..ClusterOptions::default() };
+    let mut stage = Stage::open_at(site, &options, 1).unwrap();
+    stage.cluster.start_all().await.unwrap();
+    stage
+}
+
+async fn call(agent: &Agent, to: SocketAddr, number: &str) {
+    agent.order(vec![Order::Place(CallerPlan::hold(number, to))]).await.unwrap();
+    Stage::all(agent, &[number.to_owned()], LIMIT, "refused", |call| call.over).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
+    let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
+    let (to, limits) = (stage.cluster.sip(1), stage.cluster.folder().join("limits.toml"));
+    fs::write(&limits, "[[class]]\nname = \"acme\"\nassured = \"1/h\"\nburst = 2\n").unwrap();
+    done(stage.cluster.operator(&["limit", "set"]).arg(limits));
+    let stranger = Agent::start(stage.cluster.site().stranger(), 7).unwrap();
+    let backup = Agent::start(stage.cluster.site().backup(), 8).unwrap();
+    for (agent, status) in [(&stage.callee, 503), (&backup, 502)] {
+        agent.order(vec![Order::Script("2".into(), CalleeScript::refuse(status))]).await.unwrap();
+    }
+    let failover = [
+        "had room: class \"acme\"",
+        "trunk callee answered 503, next is backup",
+        "The trunk's fault: trunk backup",
+    ];
+    for (agent, number, words, logged) in [
+        (
+            &stage.caller,
+            "200077701",
+            failover,
+            "trunk_in=caller trunk_out=backup status=502 cause=rejected phase=inviting",
+        ),
+        (
+            &stage.caller,
+            "500077702",
+            ["INVITE", "404", "doing: no route"],
+            "trunk_in=caller status=404 cause=no_route phase=routing",
+        ),
+        (
+            &stage.caller,
+            "100077703",
+            ["INVITE", "503", "doing: limit acme had no room"],
+            "trunk_in=caller status=503 cause=limited phase=admission",
+        ),
+        (
+            &stranger,
+            "100077704",
+            ["INVITE", "403", "The caller's fault: its address"],
+            "status=403 cause=unknown_source phase=admission",
+        ),
+    ] {
+        call(agent, to, number).await;
+        let call_id = agent.ledger().call(number).unwrap().call_id.clone();
+        let id = ladder(&stage.cluster, &call_id)["call"]["id"].as_str().unwrap().to_owned();
+        for name in [number, &id] {
+            assert_says(&trace(&stage.cluster, &[name]), &words);
+        }
+        println!("{}", trace(&stage.cluster, &[number]));
+        let log = stage.cluster.node(1).unwrap().log_tail(1_000).replace('"', "");
+        assert_eq!(
+            log.matches(&format!("event=call.failed call={id} {logged}")).count(),
+            1,
+            "{log}"
+        );
+        assert!(!log.contains(number), "{log}");
+    }
+    for unknown in ["4711", "000100c0ffee00000001"] {
+        let output = stage.cluster.operator(&["call", "trace", unknown]).output().unwrap();
+        assert_eq!(output.status.code(), Some(4));
+        assert_says(&String::from_utf8_lossy(&output.stderr), &["no trace of", "traces since 2"]);
+    }
+    let audit = async || stage.cluster.admin(1).request("GET", "/v1/audit").await.unwrap().body;
+    until("reading is audited", async || audit().await.contains("GET /v1/traces/ffff")).await;
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
+    let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
+    let mut follow =
+        stage.cluster.operator(&["call", "trace", "100100000", "--follow", "--messages"]);
+    let mut follow = follow.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let (mut text, mut shown) = (String::new(), BufReader::new(follow.stdout.take().unwrap()));
+    BufReader::new(follow.stderr.take().unwrap()).read_line(&mut text).unwrap();
+    let numbers = stage.bring_up(1, 1).await.unwrap();
+    assert_eq!(ladder(&stage.cluster, "100100000")["verdict"], Value::Null);
+    while !text.contains(" ACK ") && shown.read_line(&mut text).unwrap() > 0 {}
+    stage.hang_up(&numbers).await.unwrap();
+    shown.read_to_string(&mut text).unwrap();
+    assert!(follow.wait().unwrap().success());
+    assert_says(
+        &text,
+        &["waiting", "X-Redacted-Body-Length", " BYE ", "Answered: the caller hung up."],
+    );
+    assert!(text.matches("Admit committed").count() == 1 && !text.contains("m=audio"), "{text}");
+    let of_callee = stage.callee.ledger().call(&numbers[0]).unwrap().call_id.clone();
+    assert_eq!(ladder(&stage.cluster, &of_callee)["call"]["to"], numbers[0]);
+
+    stage.cluster.bootstrap("[trace]\nfailures_only = true\nbodies = true\n").unwrap();
+    done(
+        stage
+            .cluster
+            .operator(&["config", "apply"])
+            .arg(stage.cluster.folder().join("cluster.toml")),
+    );
+    let good = stage.bring_up(1, 1).await.unwrap();
+    stage.hang_up(&good).await.unwrap();
+    call(&stage.caller, stage.cluster.sip(1), "500077705").await;
+    assert_says(&trace(&stage.cluster, &["500077705", "--messages"]), &["m=audio"]);
+    assert!(!trace(&stage.cluster, &[]).contains(&good[0]));
+    stage.cluster.pass().unwrap();
+}
+
+fn collector(name: &str, address: SocketAddr, transport: &str) -> String {
+    format!(
+        "[[trace.hep]]\nname = \"{name}\"\naddress = \"{address}\"\ntransport = \"{transport}\"\npassword = \"sesame\"\n"
+    )
+}
+
+/// The packets up to the first BYE.
+async fn datagrams(socket: &UdpSocket) -> Vec<Vec<u8>> {
+    let mut packets: Vec<Vec<u8>> = Vec::new();
+    while packets.last().is_none_or(|it| !String::from_utf8_lossy(it).contains("BYE sip:")) {
+        let mut packet = Vec::with_capacity(65_536);
+        timeout(LIMIT, socket.recv_buf(&mut packet)).await.unwrap().unwrap();
+        packets.push(packet);
+    }
+    packets
+}
+
+async fn assert_streams(mut stream: impl AsyncRead + Unpin, expected: &[u8]) {
+    let mut read = vec![0; expected.len()];
+    timeout(LIMIT, stream.read_exact(&mut read)).await.unwrap().unwrap();
+    assert_eq!(read, expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn collectors_get_the_same_over_each_transport_while_one_hangs_and_one_is_away() {
+    let (site, folder) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let [clear, secure, hanging, away] =
+        [9060, 9061, 9062, 9063].map(|port| site.address(200, port));
+    UaCertificates::make(folder.path(), &[secure.ip()]).unwrap();
+    let ca = format!("tls_ca = {:?}\n", folder.path().join(AUTHORITY));
+    let udp = UdpSocket::bind(clear).await.unwrap();
+    let (tcp, tls) =
+        (TcpListener::bind(clear).await.unwrap(), TcpListener::bind(secure).await.unwrap());
+    let _never_accepts = TcpListener::bind(hanging).await.unwrap();
+    let more = [
+        collector("hangs", hanging, "tls") + &ca,
+        collector("away", away, "tcp"),
+        collector("udp", clear, "udp"),
+        collector("tcp", clear, "tcp"),
+        collector("tls", secure, "tls") + &ca,
+    ];
+    let mut stage = one_node(site, more.concat()).await;
+    let numbers = stage.bring_up(1, 1).await.unwrap();
+    stage.hang_up(&numbers).await.unwrap();
+    let (packets, call_id) =
+        (datagrams(&udp).await, stage.caller.ledger().entries()[0].call_id.clone());
+    assert!(packets.len() >= 10, "both legs");
+    for packet in &packets {
+        assert_says(&String::from_utf8_lossy(packet), &["HEP3", "sesame", &call_id, "SIP/2.0"]);
+    }
+    assert_streams(timeout(LIMIT, tcp.accept()).await.unwrap().unwrap().0, &packets.concat()).await;
+    let (stream, _) = timeout(LIMIT, tls.accept()).await.unwrap().unwrap();
+    let stream = UaCertificates::read(folder.path()).unwrap().accept(stream).await.unwrap();
+    assert_streams(stream, &packets.concat()).await;
+    let (admin, mut number) = (stage.cluster.admin(1), 5_000);
+    let dropped = async |name: &str| {
+        admin
+            .metrics()
+            .await
+            .unwrap()
+            .sum("holdline_hep_dropped_total", &[&format!("collector=\"{name}\"")])
+    };
+    until("a full queue drops", async || {
+        for _ in 0..10 {
+            number += 1;
+            call(&stage.caller, stage.cluster.sip(1), &number.to_string()).await;
+            admin.document("/v1/traces?limit=1").await.unwrap();
+        }
+        dropped("hangs").await > 0.0 && dropped("away").await > 0.0
+    })
+    .await;
+    assert!(dropped("udp").await < 1.0);
+    stage.cluster.pass().unwrap();
+}
+
+/// Fields of the SIP messages of a file, a line each.
+fn dissected(file: &std::path::Path, fields: &str) -> Vec<String> {
+    let mut tshark = Command::new("tshark");
+    tshark
+        .arg("-r")
+        .arg(file)
+        .args("-o ip.check_checksum:true -o udp.check_checksum:true".split(' '));
+    tshark.args(["-Y", "sip", "-T", "fields"]).args(fields.split(' ').flat_map(|it| ["-e", it]));
+    done(&mut tshark).lines().map(str::to_owned).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs tshark and sngrep: make chaos"]
+async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep() {
+    let (site, folder) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let (address, file) = (site.address(200, 9060), |name: &str| folder.path().join(name));
+    fs::write(file("rc"), "set eep.listen.pass sesame\nset eep.listen.uuid on\n").unwrap();
+    let mut sngrep = Command::new("sngrep");
+    sngrep.current_dir(folder.path()).args("-F -f rc -N -q -d lo -O collected.pcap -L".split(' '));
+    sngrep.arg(format!("udp:{address}")).args(["port", "9"]);
+    let _sngrep = Program::start("sngrep", "sngrep", &mut sngrep, &file("log")).unwrap();
+    let sockets = || done(Command::new("ss").arg("-Hlun"));
+    until("sngrep listens", async || sockets().contains(&address.to_string())).await;
+    let mut stage = one_node(site, collector("sngrep", address, "udp")).await;
+    let numbers = stage.bring_up(1, 1).await.unwrap();
+    stage.hang_up(&numbers).await.unwrap();
+    let text = trace(
+        &stage.cluster,
+        &[&numbers[0], "--follow", "--pcap", file("ours.pcapng").to_str().unwrap()],
+    );
+    let fields = "ip.src udp.srcport ip.dst udp.dstport sip.Call-ID sip.CSeq sip.Status-Code";
+    let ours = dissected(&file("ours.pcapng"), fields);
+    assert_eq!(ours.len(), text.matches(['►', '◄']).count(), "{ours:#?}");
+    assert!(ours[0].starts_with(&stage.cluster.site().caller().ip().to_string()));
+    let checks =
+        dissected(&file("ours.pcapng"), "ip.checksum.status udp.checksum.status _ws.malformed");
+    assert!(checks.iter().all(|it| it == "1\t1\t"), "{checks:?}");
+    assert_says(
+        &dissected(&file("ours.pcapng"), "frame.comment").concat(),
+        &["Admit committed", "hung up"],
+    );
+    done(
+        Command::new("sngrep")
+            .current_dir(folder.path())
+            .args("-F -N -q -I ours.pcapng -O read.pcap".split(' ')),
+    );
+    assert_eq!(dissected(&file("read.pcap"), fields), ours);
+    until("sngrep has all", async || {
+        dissected(&file("collected.pcap"), fields).len() >= ours.len()
+    })
+    .await;
+    assert_eq!(dissected(&file("collected.pcap"), fields), ours);
+    stage.cluster.pass().unwrap();
+}

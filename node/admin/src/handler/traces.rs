@@ -1,0 +1,135 @@
+//! `GET /v1/traces`: the calls that were traced, and the ladder of each, as JSON or pcapng.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse;
+use holdline_model::{CallId, CallToken, Millis};
+use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceQuestion, TraceSearch};
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::params::{self, CallPath, PathParams, QueryParams};
+use crate::problem::kind::{BadRequest, NotFound, StateUnreadable};
+use crate::view::{TraceView, TracedCallView, TracesView, time};
+use crate::{AdminOptions, Caller, Problem};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct TracesQuery {
+    /// A call's id, a whole calling or dialled number, or the Call-ID of either leg
+    q: Option<String>,
+    /// Only calls that failed
+    failed: Option<bool>,
+    /// Items on the page, at most
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<usize>,
+    /// The last page's `next`
+    cursor: Option<String>,
+}
+
+/// A pcapng file.
+#[derive(ToSchema)]
+#[schema(value_type = String, format = Binary)]
+struct PcapBytes(Vec<u8>);
+
+/// Calls that have a trace, the newest first; also those that were refused
+#[utoipa::path(
+    get, path = "/v1/traces", operation_id = "listTraces", tag = "calls", params(TracesQuery),
+    responses((status = 200, description = "A page", body = TracesView), BadRequest),
+)]
+pub(crate) async fn list(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    QueryParams(query): QueryParams<TracesQuery>,
+) -> Result<Json<TracesView>, Problem> {
+    // A + that was not encoded has become a space.
+    let text = query.q.as_deref().map(str::trim).filter(|text| !text.is_empty());
+    let of_leg = |text: &str| CallToken::from_tag(text.as_bytes()).map(|token| token.call);
+    let limit = params::limit(query.limit)?;
+    let search = TraceSearch {
+        call: text.and_then(|text| text.parse().ok().or_else(|| of_leg(text))),
+        text: text.map(str::to_owned),
+        tenant: caller.narrow(None)?,
+        failed: query.failed.unwrap_or(false),
+        before: query.cursor.as_deref().map(position).transpose()?,
+        limit,
+    };
+    let gathered = options.api.traces(&TraceQuestion::SearchTraces(search), &[]).await;
+    let found = gathered.summaries();
+    Ok(Json(TracesView {
+        items: found.iter().take(limit).map(TracedCallView::from).collect(),
+        next: found.get(limit - 1).map(|last| format!("{}.{}", last.started.0, last.trace.0)),
+        since: gathered.nodes.values().filter_map(|node| node.since).min().map(time::format),
+        gaps: gathered.gaps(),
+    }))
+}
+
+/// One call's ladder: both legs from all nodes, with commits, decisions, takeovers and a verdict
+#[utoipa::path(
+    get, path = "/v1/traces/{id}", operation_id = "showTrace", tag = "calls", params(CallPath),
+    responses((status = 200, description = "The ladder", body = TraceView), BadRequest, NotFound),
+)]
+pub(crate) async fn show(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(path): PathParams<CallPath>,
+) -> Result<Json<TraceView>, Problem> {
+    Ok(Json(ladder(&options, &caller, path.call()?).await?.into()))
+}
+
+/// The same for Wireshark and sngrep
+#[utoipa::path(
+    get, path = "/v1/traces/{id}/pcap", operation_id = "downloadTrace", tag = "calls", params(CallPath),
+    responses(
+        (status = 200, description = "The file", body = PcapBytes, content_type = "application/x-pcapng"),
+        BadRequest, NotFound,
+    ),
+)]
+pub(crate) async fn pcap(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(path): PathParams<CallPath>,
+) -> Result<impl IntoResponse, Problem> {
+    let call = path.call()?;
+    let file = ladder(&options, &caller, call).await?.pcapng().map(PcapBytes).map_err(|error| {
+        StateUnreadable::problem(
+            format!("the trace does not fit pcapng: {error}"),
+            "ask for it as JSON",
+        )
+    })?;
+    let name = format!("attachment; filename=\"{call}.pcapng\"");
+    Ok(([(CONTENT_TYPE, "application/x-pcapng".to_owned()), (CONTENT_DISPOSITION, name)], file.0))
+}
+
+/// In two rounds: a node may have a part of the trace without knowing the call's id.
+async fn ladder(options: &AdminOptions, caller: &Caller, call: CallId) -> Result<Ladder, Problem> {
+    let search = TraceSearch { call: Some(call), limit: 1, ..TraceSearch::default() };
+    let found = options.api.traces(&TraceQuestion::SearchTraces(search), &[]).await;
+    let summary = found.summaries().pop().ok_or_else(|| no_trace(call, &found))?;
+    let question = TraceQuestion::ReadTrace(summary.trace, summary.started);
+    let read = options.api.traces(&question, &found.silent).await;
+    let is_seen = |ladder: &Ladder| caller.sees(ladder.call.tenant.as_deref().unwrap_or_default());
+    Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))
+}
+
+fn no_trace(call: CallId, gathered: &GatheredTraces) -> Problem {
+    let nodes = gathered.nodes.iter().map(|(node, traces)| match traces.since {
+        Some(since) => format!("node {node} has traces since {}", time::format(since)),
+        None => format!("node {node} has none"),
+    });
+    let nodes: Vec<_> = nodes.chain(gathered.gaps()).collect();
+    NotFound::problem(
+        format!("there is no trace of call {call}: {}", nodes.join(", ")),
+        format!(
+            "[trace] and storage.trace_bytes say what is kept; for its record: holdline call show {call}"
+        ),
+    )
+}
+
+fn position(cursor: &str) -> Result<(Millis, TraceId), Problem> {
+    let (at, trace) = cursor.split_once('.').unwrap_or((cursor, ""));
+    let read = |part| params::parse("cursor", part, "1795392000000.4711");
+    Ok((Millis(read(at)?), TraceId(read(trace)?)))
+}

@@ -1,0 +1,206 @@
+//! `holdline call trace`: finds a call, and draws its ladder.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io;
+use std::time::Duration;
+
+use holdline_admin::view::{
+    Participant, RowKind, TraceRowView, TraceView, TracedCallView, TracesView,
+};
+use holdline_model::CallId;
+
+use crate::args::trace::TraceArgs;
+use crate::args::{ClusterTarget, OutputFormat};
+use crate::client::{AdminClient, HttpAnswer};
+use crate::output::Console;
+use crate::repeat::{may_pass, pause};
+use crate::{CliError, ClientError, human};
+
+pub(super) fn run(
+    target: &ClusterTarget,
+    args: &TraceArgs,
+    output: &mut Console,
+) -> Result<(), CliError> {
+    let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
+    let Some(wanted) = &args.call else { return list(&search(&client, args)?, is_json, output) };
+    let path = format!("/v1/traces/{}", find(&client, args, wanted, output)?);
+    let mut drawing = LadderDrawing { has_messages: args.messages, ..LadderDrawing::default() };
+    let mut answer = client.get(&path, &[])?;
+    let verdict = loop {
+        let trace: TraceView = answer.read()?;
+        let lines = drawing.news(&trace);
+        let text = if is_json { answer.body.clone() } else { lines.join("\n") } + "\n";
+        if !(lines.is_empty() || output.bytes(text.as_bytes())? && output.flush()?) {
+            break None;
+        }
+        // The last responses come after the end.
+        if !args.follow || (trace.verdict.is_some() && lines.is_empty()) {
+            break Some(trace.verdict.map_or_else(|| NOT_OVER.to_owned(), |verdict| verdict.text));
+        }
+        pause(POLL);
+        match client.get(&path, &[]) {
+            Ok(newer) => answer = newer,
+            // Its owner has died, and the next one has nothing yet.
+            Err(error) if may_pass(&error) || error.is_not_found() => {}
+            Err(error) => return Err(error.into()),
+        }
+    };
+    if let Some(verdict) = verdict.filter(|_| !is_json) {
+        output.line(&format!("\n{verdict}"))?;
+    }
+    if let Some(file) = &args.pcap {
+        let mut bytes = client.download(&format!("{path}/pcap"))?;
+        let written = File::create(file).and_then(|mut file| io::copy(&mut bytes, &mut file));
+        written.map_err(|error| io::Error::other(format!("{}: {error}", file.display())))?;
+    }
+    Ok(())
+}
+
+fn search(client: &AdminClient, args: &TraceArgs) -> Result<HttpAnswer, ClientError> {
+    let limit = if args.call.is_some() { "5" } else { "50" };
+    let failed = args.failed.then(|| "true".to_owned());
+    client.get(
+        "/v1/traces",
+        &[("q", args.call.clone()), ("failed", failed), ("limit", Some(limit.to_owned()))],
+    )
+}
+
+fn list(answer: &HttpAnswer, is_json: bool, output: &mut Console) -> Result<(), CliError> {
+    if is_json {
+        return Ok(output.line(&answer.body)?);
+    }
+    let found: TracesView = answer.read()?;
+    found.gaps.iter().for_each(|gap| output.note(gap));
+    let header = ["ID", "STARTED", "TRUNK", "FROM", "TO", "STATUS"];
+    Ok(output.table(&header, &[], found.items.iter().map(cells).collect())?)
+}
+
+fn cells(call: &TracedCallView) -> Vec<String> {
+    let (started, trunk) = (human::time(&call.started_at), human::dash(call.trunk.as_ref()));
+    vec![
+        call.id.clone(),
+        started,
+        trunk,
+        call.from.clone(),
+        call.to.clone(),
+        human::dash(call.status),
+    ]
+}
+
+/// The id of the call that is meant.
+fn find(
+    client: &AdminClient,
+    args: &TraceArgs,
+    wanted: &str,
+    output: &mut Console,
+) -> Result<String, CliError> {
+    let TracesView { items, since, gaps, .. } = search(client, args)?.read()?;
+    let is_number = |call: &TracedCallView| call.call_id != wanted && !wanted.contains(&call.id);
+    if wanted.parse::<CallId>().is_ok() {
+        return Ok(items.first().map_or(wanted, |call| &call.id).to_owned());
+    }
+    if args.follow && items.first().is_none_or(|call| call.status.is_some() && is_number(call)) {
+        output.note("waiting for its next call");
+        loop {
+            pause(POLL);
+            let newest = search(client, args)?.read::<TracesView>()?.items.into_iter().next();
+            if let Some(call) = newest.filter(|call| items.iter().all(|old| old.id != call.id)) {
+                return Ok(call.id);
+            }
+        }
+    }
+    let Some((newest, earlier)) = items.split_first() else {
+        let since = since.map_or_else(
+            || "no node has any".to_owned(),
+            |at| format!("there are traces since {at}"),
+        );
+        let kept = [vec![since], gaps].concat().join(", ");
+        return Err(CliError::NoTrace { wanted: wanted.to_owned(), kept });
+    };
+    earlier.iter().for_each(|call| output.note(&format!("earlier: {}", cells(call).join("  "))));
+    Ok(newest.id.clone())
+}
+
+/// A ladder as lines, and what was drawn of it.
+#[derive(Default)]
+struct LadderDrawing {
+    has_messages: bool,
+    columns: Vec<Participant>,
+    /// How many rows of each time and text. Rows come and go with the nodes that have them.
+    drawn: HashMap<String, usize>,
+}
+
+impl LadderDrawing {
+    /// The lines that were not drawn before.
+    fn news(&mut self, trace: &TraceView) -> Vec<String> {
+        let mut lines = Vec::new();
+        if self.columns.is_empty() {
+            let TracedCallView { id, from, to, started_at, call_id, .. } = &trace.call;
+            lines.push(format!("call {id} from {from} to {to}, {} UTC", human::time(started_at)));
+            lines.push(format!("Call-ID {call_id}"));
+        }
+        if self.columns != trace.participants {
+            self.columns.clone_from(&trace.participants);
+            let names = self.heading(|it| &it.name);
+            lines.extend([
+                String::new(),
+                names,
+                self.heading(|it| it.address.as_deref().unwrap_or("")),
+            ]);
+        }
+        let mut known = self.drawn.clone();
+        for row in &trace.rows {
+            let key = format!("{} {}", row.at, row.text);
+            if let Some(left @ 1..) = known.get_mut(&key) {
+                *left -= 1;
+                continue;
+            }
+            *self.drawn.entry(key).or_default() += 1;
+            lines.push(self.line(row));
+            if let Some((hop, message)) =
+                row.hop.as_ref().zip(row.message.as_ref()).filter(|_| self.has_messages)
+            {
+                lines.push(format!("\n    {hop}\n    {}\n", message.replace('\n', "\n    ")));
+            }
+        }
+        lines
+    }
+
+    fn heading(&self, text: fn(&Participant) -> &str) -> String {
+        let cells: Vec<_> =
+            self.columns.iter().map(|it| format!("{:1$}", text(it), WIDTH - 1)).collect();
+        format!("{:14}{}", "", cells.join(" ")).trim_end().to_owned()
+    }
+
+    fn line(&self, row: &TraceRowView) -> String {
+        let (column, text) = match (row.to, row.kind) {
+            (Some(to), _) => (row.from.min(to), arrow(row, to)),
+            (None, RowKind::Gap) => (0, format!(" ? gap: {} ", row.text)),
+            (None, RowKind::Takeover) => (0, format!(" ! {} ", row.text)),
+            (None, RowKind::Commit) => (row.from, format!(" ✓ {} ", row.text)),
+            (None, RowKind::Decision | RowKind::Message) => (row.from, format!(" · {} ", row.text)),
+        };
+        let rails = format!("{:WIDTH$}", "│").repeat(self.columns.len());
+        let start = column * WIDTH + 1;
+        let after = rails.chars().skip(start + text.chars().count());
+        let line: String = rails.chars().take(start).chain(text.chars()).chain(after).collect();
+        format!("{}  {}", row.at.get(11..23).unwrap_or_default(), line.trim_end())
+    }
+}
+
+fn arrow(row: &TraceRowView, to: usize) -> String {
+    let length = (row.from.abs_diff(to) * WIDTH).saturating_sub(2);
+    let again = if row.retransmission { " again" } else { "" };
+    let label = format!(" {:.1$}{again} ", row.text, length.saturating_sub(2 + again.len()));
+    if row.from < to {
+        format!("{label:─^length$}►")
+    } else {
+        format!("◄{label:─^length$}")
+    }
+}
+
+/// From one column to the next: room for `503 Service Unavailable`.
+const WIDTH: usize = 27;
+const POLL: Duration = Duration::from_millis(500);
+const NOT_OVER: &str = "No end is traced yet: --follow waits for it.";

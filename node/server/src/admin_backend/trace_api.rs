@@ -1,0 +1,37 @@
+//! Traces of calls, gathered from all nodes for the admin API.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::future::join_all;
+use holdline_admin::cluster_api::TraceApi;
+use holdline_model::{NodeId, NodeRole};
+use holdline_trace::{GatheredTraces, NodeTraces, TraceQuestion};
+
+use super::api::NodeApi;
+
+#[async_trait]
+impl TraceApi for NodeApi {
+    async fn traces(&self, question: &TraceQuestion, silent: &[NodeId]) -> GatheredTraces {
+        let encoded = &Bytes::from(serde_json::to_vec(question).unwrap_or_default());
+        let members = self.raft.status().members;
+        let owners = members.iter().filter(|(_, member)| member.role != NodeRole::Witness);
+        let nodes: Vec<NodeId> = owners.map(|(node, _)| *node).collect();
+        let asked = nodes.iter().map(|&node| async move {
+            if silent.contains(&node) {
+                None
+            } else if node == self.me {
+                self.hang_ups.traces.read(question.clone()).await.ok()
+            } else {
+                NodeTraces::decode(&self.forwarder.ask(node, encoded.clone()).await.ok()?)
+            }
+        });
+        let mut gathered = GatheredTraces::default();
+        for (answer, node) in join_all(asked).await.into_iter().zip(&nodes) {
+            match answer {
+                Some(traces) => gathered.nodes.extend([(*node, traces)]),
+                None => gathered.silent.push(*node),
+            }
+        }
+        gathered
+    }
+}

@@ -1,0 +1,176 @@
+//! The tasks around `node/trace`: from what shards observe to the ring and the collectors, and back to who asks.
+//!
+//! | part | what it does | runs on |
+//! |---|---|---|
+//! | [`tap`] | copies what a shard sees and decides | the shard |
+//! | [`failure_log`] | one line for each failed call | the shard |
+//! | [`recording`] | runs the recorder five times a second | one task |
+//! | [`disk`] | writes the ring | a thread, so that a disk that hangs holds up nothing |
+//! | [`collector`] | sends HEP3 | a task each |
+//!
+//! Invariant: no part waits for the next. What does not fit is dropped and counted, and ladders name that gap.
+
+mod collector;
+mod disk;
+mod failure_log;
+mod recording;
+pub(crate) mod tap;
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdline_cluster::forward::AskRefusal;
+use holdline_config::Config;
+use holdline_model::Millis;
+use holdline_storage::StateReader;
+use holdline_storage::seal::SealKey;
+use holdline_trace::{
+    NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceQuestion, TraceReader,
+    count_dropped,
+};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::active_config::ActiveConfig;
+use crate::clock::Clock;
+use crate::node_runner::NodeContext;
+use crate::protect::disk::DiskFill;
+
+/// This node's traces.
+#[derive(Debug)]
+pub(crate) struct Traces {
+    reader: TraceReader,
+    /// `None` on a machine without a disk: nothing is kept.
+    fill: Option<watch::Receiver<DiskFill>>,
+    state: StateReader,
+    config: watch::Receiver<Arc<ActiveConfig>>,
+    clock: Clock,
+    tasks: TaskTracker,
+    queue: Mutex<ObservationQueue>,
+    /// What was dropped since the ring was last told.
+    loss: Arc<UnwrittenLoss>,
+    /// Has everything written that was observed so far.
+    flush: mpsc::Sender<oneshot::Sender<()>>,
+    readers: Arc<Semaphore>,
+}
+
+/// What waits for the recorder. It is no channel, so that a shard wakes nobody.
+#[derive(Debug, Default)]
+struct ObservationQueue {
+    items: Vec<(Millis, Observation)>,
+    bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct UnwrittenLoss(Mutex<Option<TraceLoss>>);
+
+impl Traces {
+    /// Records until `stop` is cancelled.
+    pub(crate) fn start(
+        context: &NodeContext,
+        state: StateReader,
+        config: &watch::Sender<Arc<ActiveConfig>>,
+        fill: Option<watch::Receiver<DiskFill>>,
+        stop: &CancellationToken,
+    ) -> Arc<Self> {
+        let (flush, flushes) = mpsc::channel(READERS);
+        let folder = context.config.node.data_dir.join("traces");
+        let traces = Arc::new(Self {
+            reader: TraceReader { folder, keys: keys(&context.config) },
+            fill,
+            state,
+            config: config.subscribe(),
+            clock: context.clock.clone(),
+            tasks: context.tasks.clone(),
+            queue: Mutex::default(),
+            loss: Arc::default(),
+            flush,
+            readers: Arc::new(Semaphore::new(READERS)),
+        });
+        let recording = recording::Recording::new(Arc::clone(&traces), &context.config);
+        context.tasks.spawn(recording.run(flushes, stop.clone()));
+        traces
+    }
+
+    /// What this node has, all that it has observed by now included. Cancel-safe.
+    pub(crate) async fn read(&self, question: TraceQuestion) -> io::Result<NodeTraces> {
+        if self.fill.is_none() {
+            return Ok(NodeTraces::default());
+        }
+        let read = async {
+            let permit =
+                Arc::clone(&self.readers).acquire_owned().await.map_err(io::Error::other)?;
+            let (done, written) = oneshot::channel();
+            self.flush.send(done).await.map_err(io::Error::other)?;
+            let _or_dropped = written.await;
+            let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
+            let loss = *lock(&self.loss.0);
+            let answer = move || (reader.answer(&question, oldest), permit).0;
+            let mut found = holdline_raft::offload(&self.tasks, answer).await??;
+            found.losses.extend(loss);
+            Ok(found)
+        };
+        tokio::time::timeout(READ_WITHIN, read).await?
+    }
+
+    /// The same for another node.
+    pub(crate) async fn answer(&self, question: TraceQuestion) -> Result<Bytes, AskRefusal> {
+        let answer = self.read(question).await.and_then(|found| found.encode());
+        answer.map(Bytes::from).map_err(|error| AskRefusal { reason: error.to_string() })
+    }
+
+    /// Takes all that a shard has observed in one turn.
+    fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
+        let Some(&(at, _)) = turn.last() else { return };
+        let bytes: usize = turn.iter().map(|(_, it)| it.bytes()).sum();
+        let mut queue = lock(&self.queue);
+        if queue.bytes < QUEUE_BYTES {
+            queue.bytes += bytes;
+            queue.items.append(turn);
+            return;
+        }
+        drop(queue);
+        count_dropped("queue", turn.len());
+        self.loss.add(TraceLoss { from: at, until: at });
+        turn.clear();
+    }
+
+    fn options(&self) -> TraceOptions {
+        self.config.borrow().shared.trace.clone()
+    }
+
+    fn oldest(&self, options: &TraceOptions) -> Millis {
+        Millis(self.clock.now().since(Millis::from(options.keep)))
+    }
+}
+
+impl UnwrittenLoss {
+    fn add(&self, more: TraceLoss) {
+        let mut loss = lock(&self.0);
+        let TraceLoss { from, until } = loss.unwrap_or(more);
+        *loss = Some(TraceLoss { from: from.min(more.from), until: until.max(more.until) });
+    }
+}
+
+/// Sealed like the data folder; if that is in clear, by the root of the cluster's key, which outlives exchanges.
+fn keys(config: &Config) -> TraceKeys {
+    let root = SealKey::new(*config.cluster.key.bytes());
+    let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
+    let keys = config.storage.keys.iter().chain([&root]);
+    TraceKeys { hashing, sealing: keys.map(|key| key.derive(b"holdline trace ring v1")).collect() }
+}
+
+fn lock<T>(field: &Mutex<T>) -> MutexGuard<'_, T> {
+    field.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const QUEUE_BYTES: usize = 32 << 20;
+
+/// Questions that are answered at the same time; others wait.
+const READERS: usize = 2;
+
+/// As long as another node waits for an answer.
+const READ_WITHIN: Duration = Duration::from_secs(3);

@@ -1,0 +1,128 @@
+//! The recorder's task: takes what shards have observed, and hands what is kept to the disk and the collectors.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_config::Config;
+use holdline_model::{Millis, NodeId};
+use holdline_trace::{Recorder, TraceBatch, TraceOptions};
+use tokio::sync::{mpsc, oneshot};
+use tokio_util::sync::CancellationToken;
+
+use super::collector::CollectorLink;
+use super::disk::{RingJob, RingThread};
+use super::{Traces, lock};
+use crate::protect::disk::DiskFill;
+
+pub(super) struct Recording {
+    traces: Arc<Traces>,
+    me: NodeId,
+    /// As configured.
+    ring_bytes: u64,
+    disk: Option<RingThread>,
+    /// The budget that the ring was told last, and when.
+    told: Option<(u64, Millis)>,
+    collectors: Vec<CollectorLink>,
+}
+
+impl Recording {
+    pub(super) fn new(traces: Arc<Traces>, config: &Config) -> Self {
+        let start = |_| RingThread::start(traces.reader.clone(), Arc::clone(&traces.loss));
+        let disk = traces.fill.as_ref().map(start);
+        let (me, ring_bytes) = (config.node.id, config.storage.trace_bytes);
+        Self { traces, me, ring_bytes, disk, told: None, collectors: Vec::new() }
+    }
+
+    pub(super) async fn run(
+        mut self,
+        mut flushes: mpsc::Receiver<oneshot::Sender<()>>,
+        stop: CancellationToken,
+    ) {
+        let keys = self.traces.reader.keys.clone();
+        let mut recorder = Box::new(Recorder::new(keys, TraceOptions::default()));
+        let mut config = self.traces.config.clone();
+        config.mark_changed();
+        loop {
+            let done = tokio::select! {
+                biased;
+                () = stop.cancelled() => break,
+                done = flushes.recv() => done,
+                () = tokio::time::sleep(RECORD_EVERY) => None,
+            };
+            if config.has_changed().unwrap_or(false) {
+                config.mark_unchanged();
+                recorder.options = self.traces.options();
+                self.connect(&recorder.options);
+            }
+            let Some(back) = self.round(recorder, done).await else { return };
+            recorder = back;
+        }
+        let (done, written) = oneshot::channel();
+        self.round(recorder, Some(done)).await;
+        let _or_hangs = tokio::time::timeout(LAST_WRITE_WITHIN, written).await;
+    }
+
+    /// `None`: the runtime ends.
+    async fn round(
+        &mut self,
+        mut recorder: Box<Recorder>,
+        done: Option<oneshot::Sender<()>>,
+    ) -> Option<Box<Recorder>> {
+        let observed = std::mem::take(&mut *lock(&self.traces.queue)).items;
+        let now = self.traces.clock.now();
+        self.bound(now, &recorder.options);
+        if !observed.is_empty() || !recorder.is_idle() {
+            let state = self.traces.state.clone();
+            let record = move || {
+                recorder.limits = state.limits(|table| Arc::clone(table.plan())).ok();
+                observed.into_iter().for_each(|(at, it)| recorder.observe(at, it));
+                (recorder.finish(now), recorder)
+            };
+            let batches;
+            (batches, recorder) = holdline_raft::offload(&self.traces.tasks, record).await.ok()?;
+            batches.into_iter().for_each(|batch| self.hand_on(now, Arc::new(batch)));
+        }
+        if let Some((disk, done)) = self.disk.as_ref().zip(done) {
+            disk.offer(RingJob::Tell(done));
+        }
+        Some(recorder)
+    }
+
+    fn hand_on(&self, now: Millis, batch: Arc<TraceBatch>) {
+        self.collectors.iter().for_each(|collector| collector.offer(&batch));
+        if let Some(disk) = self.disk.as_ref().filter(|_| self.ring_bytes > 0) {
+            disk.offer(RingJob::Write(now, batch));
+        }
+    }
+
+    /// On a disk that fills up, traces make room for calls.
+    fn bound(&mut self, now: Millis, options: &TraceOptions) {
+        let Some((disk, fill)) = self.disk.as_ref().zip(self.traces.fill.as_ref()) else { return };
+        let bytes = match *fill.borrow() {
+            DiskFill::Enough => self.ring_bytes,
+            DiskFill::Warn => self.ring_bytes / 4,
+            DiskFill::Protect | DiskFill::Last => 0,
+        };
+        if self.told.is_none_or(|(told, at)| told != bytes || now.since(at) >= TRIM_EVERY_MS) {
+            // A machine's own clock may be wrong by years.
+            let oldest =
+                if self.traces.clock.is_set() { self.traces.oldest(options) } else { Millis(0) };
+            self.told = disk.offer(RingJob::Bound { bytes, oldest }).then_some((bytes, now));
+        }
+    }
+
+    /// Collectors that stay as they are keep their connections.
+    fn connect(&mut self, options: &TraceOptions) {
+        self.collectors.retain(|link| options.collectors.contains(&link.to));
+        for to in &options.collectors {
+            if !self.collectors.iter().any(|link| link.to == *to) {
+                self.collectors.push(CollectorLink::start(to.clone(), self.me, &self.traces.tasks));
+            }
+        }
+    }
+}
+
+/// So much of a trace is lost with a node that is killed.
+const RECORD_EVERY: Duration = Duration::from_millis(200);
+const TRIM_EVERY_MS: u64 = 10_000;
+const LAST_WRITE_WITHIN: Duration = Duration::from_secs(1);

@@ -1,0 +1,256 @@
+//! The tap in a shard: copies what its engine hears, says and decides. Messages are shared, not copied or read.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use holdline_call::{Authentication, CallEngine, DropReason, Event, Input, Refusal};
+use holdline_model::limit::LimitRefusal;
+use holdline_model::{
+    CallChange, CallCommand, CallId, CallRecord, Epoch, Hop, Millis, Name, Reply, SlotId,
+};
+use holdline_sip::message::Method;
+use holdline_trace::{CallEnding, CallFacts, Handover, Observation, TraceEvent};
+
+use super::Traces;
+use super::failure_log::FailureLog;
+use crate::active_config::ActiveConfig;
+
+/// Of one shard.
+#[derive(Debug)]
+pub(crate) struct TraceTap {
+    traces: Arc<Traces>,
+    config: Arc<ActiveConfig>,
+    turn: Vec<(Millis, Observation)>,
+    /// The last observation is the message that the engine handles.
+    has_message: bool,
+    /// Why the response that follows is given.
+    refusal: Option<&'static str>,
+    failures: FailureLog,
+}
+
+/// What the tap has to know of a proposal when that is decided.
+#[derive(Clone, Debug)]
+pub(crate) struct TappedProposal {
+    call: CallId,
+    change: &'static str,
+    /// Of an admission: where the call came from.
+    trunk: Option<Name>,
+}
+
+impl TraceTap {
+    pub(crate) fn new(traces: &Arc<Traces>) -> Self {
+        Self {
+            traces: Arc::clone(traces),
+            config: Arc::clone(&traces.config.borrow()),
+            turn: Vec::new(),
+            has_message: false,
+            refusal: None,
+            failures: FailureLog::default(),
+        }
+    }
+
+    pub(crate) fn set_config(&mut self, config: Arc<ActiveConfig>) {
+        self.config = config;
+    }
+
+    /// Before the engine gets an input.
+    pub(crate) fn input(&mut self, now: Millis, input: &Input) {
+        (self.has_message, self.refusal) = (false, None);
+        match input {
+            Input::Sip { hop, message, .. }
+                if matches!(message.method(), Method::Invite | Method::Ack | Method::Cancel)
+                    || message.to().tag.is_some() =>
+            {
+                self.observe(now, || Observation::Received(*hop, message.bytes().clone()));
+                self.has_message = true;
+            }
+            Input::Gained { slot, epoch, calls } => self.gained(now, *slot, *epoch, calls),
+            Input::Lost { slot } => self.observe(now, || Observation::Lost(*slot)),
+            Input::Unsent { message } => {
+                self.unsent(
+                    now,
+                    message.top_via().branch,
+                    "no connection to the peer can be opened",
+                );
+            }
+            Input::Unreachable { branch } => {
+                self.unsent(now, Some(branch), "ICMP says that nobody listens there");
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, hop: Hop, bytes: &Bytes) {
+        if let Some(cause) = self.refusal.take()
+            && let Some((trace, status)) = self.traces.reader.keys.refused_invite(hop, bytes)
+        {
+            let (trunk, ending) =
+                (engine.trunk(hop), CallEnding::refused(status, cause, Name::default()));
+            self.failures.ended(now, trace.as_call(), trunk, &ending);
+            let trunk = trunk.and_then(|name| self.config.routing.trunk(name));
+            let source = trunk.map(|trunk| (trunk.name.clone(), trunk.tenant.clone()));
+            self.observe(now, || Observation::Refused(trace, Box::new(ending), source));
+        }
+        self.observe(now, || Observation::Sent(hop, bytes.clone()));
+    }
+
+    pub(crate) fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
+        let (call, mut trunk) = (command.call, None);
+        if let CallChange::Admit(admit) = &command.change {
+            self.observe(now, || Observation::Began(Box::new(CallFacts::new(call, admit))));
+            trunk = Some(admit.trunk.clone());
+        }
+        TappedProposal { call, change: name_of(&command.change), trunk }
+    }
+
+    pub(crate) fn decided(
+        &mut self,
+        now: Millis,
+        proposal: TappedProposal,
+        reply: &Reply,
+        took_ns: u64,
+    ) {
+        let TappedProposal { call, change, trunk } = proposal;
+        match reply {
+            Reply::Refused(LimitRefusal { class, status, .. }) if trunk.is_some() => {
+                let ending = CallEnding::refused(*status, "limited", class.clone());
+                self.ended(now, call, trunk.as_ref(), ending);
+            }
+            Reply::Refused(LimitRefusal { class, .. }) => {
+                self.remark(now, call, format!("limit {class} has no room at the next trunk"));
+            }
+            Reply::Rejected(why) => {
+                self.remark(now, call, format!("{change} took no effect: {why}"))
+            }
+            _ => self.note(
+                now,
+                call,
+                TraceEvent::Committed { change: change.into(), took_us: took_ns / 1_000 },
+            ),
+        }
+    }
+
+    pub(crate) fn event(&mut self, now: Millis, engine: &CallEngine, event: &Event) {
+        match event {
+            // A limit's refusal was told when it was decided.
+            Event::Refused { reason, method: "INVITE", .. } if *reason != Refusal::Limited => {
+                self.refusal = Some(reason.as_str());
+            }
+            Event::Authenticated { outcome: Authentication::Proved } => {}
+            Event::Authenticated { outcome: Authentication::Wrong { .. } } => {
+                self.refusal = Some("wrong_password")
+            }
+            Event::Authenticated { .. } => self.refusal = Some("challenged"),
+            Event::Dropped { reason } if self.has_message && *reason != DropReason::Absorbed => {
+                self.observe(now, || Observation::Ignored(reason.as_str()));
+            }
+            Event::Admitted { call, .. } => {
+                let Some(passage) = engine.record(*call).map(|it| &it.admission.passage) else {
+                    return;
+                };
+                let (hold_ms, is_marked) = (passage.hold_ms, !passage.marks.is_empty());
+                self.note(
+                    now,
+                    *call,
+                    TraceEvent::Passed { hold_ms, is_marked, skipped: passage.first },
+                );
+            }
+            Event::Attempted { call, .. } => {
+                let Some(event) = engine.record(*call).map(TraceEvent::failed_over) else { return };
+                // The engine tells each target of a round.
+                if !matches!(self.turn.last(), Some((_, Observation::Call(_, last))) if *last == event)
+                {
+                    self.note(now, *call, event);
+                }
+            }
+            Event::Ended { call, .. } => {
+                if let Some(record) = engine.record(*call)
+                    && let Some(ending) = CallEnding::of(record)
+                {
+                    self.ended(now, *call, Some(&record.admission.trunk), ending);
+                }
+            }
+            Event::Undecided { call } => {
+                self.remark(
+                    now,
+                    *call,
+                    "no majority has confirmed the commit: trying again".to_owned(),
+                );
+            }
+            Event::GaveUp { call, what } => {
+                self.remark(
+                    now,
+                    *call,
+                    format!("gave up: our {} was never confirmed", what.as_str()),
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// At the end of a turn.
+    pub(crate) fn hand_over(&mut self) {
+        self.traces.offer(&mut self.turn);
+    }
+
+    fn gained(&mut self, now: Millis, slot: SlotId, epoch: Epoch, calls: &[CallRecord]) {
+        let history = self.traces.state.slot(slot).map(|it| it.history).unwrap_or_default();
+        let mut owners = history.iter().rev().skip_while(|span| span.epoch > epoch);
+        let Some(ours) = owners.next() else { return };
+        let handover = Handover { from: owners.next().unwrap_or(ours).node, reason: ours.reason };
+        self.observe(now, || {
+            Observation::Gained(slot, handover, calls.iter().map(Into::into).collect())
+        });
+    }
+
+    fn unsent(&mut self, now: Millis, branch: Option<&str>, why: &str) {
+        if let Some(token) =
+            branch.and_then(|it| holdline_model::CallToken::from_branch(it.as_bytes()))
+        {
+            self.remark(now, token.call, why.to_owned());
+        }
+    }
+
+    fn ended(&mut self, now: Millis, call: CallId, from: Option<&Name>, ending: CallEnding) {
+        self.failures.ended(now, call, from, &ending);
+        self.note(now, call, TraceEvent::Ended(Box::new(ending)));
+    }
+
+    fn remark(&mut self, now: Millis, call: CallId, text: String) {
+        self.note(now, call, TraceEvent::Remark(text));
+    }
+
+    fn note(&mut self, now: Millis, call: CallId, event: TraceEvent) {
+        self.observe(now, || Observation::Call(call, event));
+    }
+
+    fn observe(&mut self, now: Millis, observation: impl FnOnce() -> Observation) {
+        self.has_message = false;
+        if self.config.shared.trace.enabled {
+            self.turn.push((now, observation()));
+        }
+    }
+}
+
+/// As in docs/architecture/commit.md.
+const fn name_of(change: &CallChange) -> &'static str {
+    match change {
+        CallChange::Admit(_) => "Admit",
+        CallChange::Attempt(_) => "Attempt",
+        CallChange::Early(_) => "Early",
+        CallChange::Cancel(_) => "Cancel",
+        CallChange::Answer(_) => "Answer",
+        CallChange::AckSeen(_) => "AckSeen",
+        CallChange::Fail(_) => "Fail",
+        CallChange::End(_) => "End",
+        CallChange::Reinviting(_) => "Reinviting",
+        CallChange::Reinvited(_) => "Reinvited",
+        CallChange::ReinviteAcked(_) => "ReinviteAcked",
+        CallChange::Updated(_) => "Updated",
+        CallChange::Counted(_) => "Counted",
+        CallChange::Pracked(_) => "Pracked",
+        CallChange::BranchOver(_) => "BranchOver",
+        CallChange::Asked(_) => "Asked",
+        CallChange::Settled => "Settled",
+    }
+}

@@ -1,0 +1,181 @@
+//! One pass over a message's header fields (RFC 3261 section 7.3): whose it is, and what has to be left out.
+//!
+//! It checks nothing: the message was parsed or built before, and parsing it again would cost more than all the rest.
+
+use bytes::Bytes;
+
+use crate::TraceOptions;
+
+/// What a trace needs of a message; what that lacks is empty.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MessageHead<'a> {
+    pub(crate) start: &'a [u8],
+    /// Of the CSeq.
+    pub(crate) method: &'a [u8],
+    pub(crate) call_id: &'a [u8],
+    pub(crate) from_tag: &'a [u8],
+    pub(crate) to_tag: &'a [u8],
+    pub(crate) body: &'a [u8],
+    has_credentials: bool,
+}
+
+impl<'a> MessageHead<'a> {
+    pub(crate) fn read(message: &'a [u8]) -> Self {
+        let mut lines = HeadLines(message);
+        let mut head =
+            Self { start: lines.next().unwrap_or_default().trim_ascii(), ..Self::default() };
+        for line in lines.by_ref() {
+            let (name, value) = split(line, b':');
+            if is(name, &["from", "f"]) {
+                head.from_tag = tag(value);
+            } else if is(name, &["to", "t"]) {
+                head.to_tag = tag(value);
+            } else if is(name, &["call-id", "i"]) {
+                head.call_id = value;
+            } else if is(name, &["cseq"]) {
+                head.method = value.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
+            } else {
+                head.has_credentials |= is(name, CREDENTIALS);
+            }
+        }
+        Self { body: lines.0, ..head }
+    }
+
+    /// Status and reason phrase of a response.
+    pub(crate) fn status_line(&self) -> Option<&'a [u8]> {
+        let (version, rest) = split(self.start, b' ');
+        is(version, &["SIP/2.0"]).then_some(rest)
+    }
+
+    pub(crate) fn status(&self) -> Option<u16> {
+        std::str::from_utf8(self.status_line()?.get(..3)?).ok()?.parse().ok()
+    }
+
+    /// Whether it begins a call.
+    pub(crate) fn is_initial_invite(&self) -> bool {
+        self.to_tag.is_empty() && self.start.starts_with(b"INVITE ")
+    }
+
+    /// The message without what is not to be kept, and still well-formed; `None` if it has nothing of that.
+    pub(crate) fn redacted(&self, message: &[u8], options: &TraceOptions) -> Option<Bytes> {
+        let cuts_body = !options.bodies && !self.body.is_empty();
+        if !cuts_body && (options.credentials || !self.has_credentials && self.body.is_empty()) {
+            return None;
+        }
+        let mut kept = Vec::with_capacity(message.len());
+        for line in HeadLines(message) {
+            let (name, _) = split(line, b':');
+            if !options.credentials && is(name, CREDENTIALS) {
+                kept.extend_from_slice(name);
+                kept.extend_from_slice(b": Redacted\r\n");
+            } else if !(cuts_body && is(name, &["content-length", "l"])) {
+                kept.extend_from_slice(line);
+            }
+        }
+        if cuts_body {
+            kept.extend_from_slice(b"X-Redacted-Body-Length: ");
+            kept.extend_from_slice(self.body.len().to_string().as_bytes());
+            kept.extend_from_slice(b"\r\nContent-Length: 0\r\n\r\n");
+        } else {
+            kept.extend_from_slice(b"\r\n");
+            mask_keys(self.body, &mut kept);
+        }
+        Some(kept.into())
+    }
+}
+
+/// The start line and each header field, with folds and line ends. What is left afterwards is the body.
+struct HeadLines<'a>(&'a [u8]);
+
+impl<'a> Iterator for HeadLines<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        if let [b'\r', b'\n', body @ ..] | [b'\n', body @ ..] | body @ [] = self.0 {
+            self.0 = body;
+            return None;
+        }
+        let mut ends = memchr::memchr_iter(b'\n', self.0).map(|at| at + 1);
+        let end = ends.find(|end| !matches!(self.0.get(*end), Some(b' ' | b'\t')));
+        self.0.split_off(..end.unwrap_or(self.0.len()))
+    }
+}
+
+/// The body keeps its length.
+fn mask_keys(body: &[u8], kept: &mut Vec<u8>) {
+    for line in body.split_inclusive(|byte| *byte == b'\n') {
+        let begins = |word: &&&str| line.get(..word.len()).is_some_and(|it| is(it, &[**word]));
+        let shown = SECRET_LINES.iter().find(begins).map_or(line.len(), |word| {
+            // Which suite was offered is what people look for.
+            memchr::memmem::find(line, b"inline:").map_or(word.len(), |at| at + "inline:".len())
+        });
+        let (shown, secret) = line.split_at(shown);
+        kept.extend_from_slice(shown);
+        kept.extend(secret.iter().map(|it| if it.is_ascii_whitespace() { *it } else { b'X' }));
+    }
+}
+
+fn split(text: &[u8], mark: u8) -> (&[u8], &[u8]) {
+    let mut parts = text.splitn(2, |byte| *byte == mark).map(<[u8]>::trim_ascii);
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
+}
+
+fn tag(value: &[u8]) -> &[u8] {
+    let (_, behind_uri) = value.split_at(memchr::memrchr(b'>', value).unwrap_or(0));
+    let mut parameters = behind_uri.split(|byte| *byte == b';').skip(1).map(|it| split(it, b'='));
+    parameters.find(|(name, _)| is(name, &["tag"])).unwrap_or_default().1
+}
+
+fn is(name: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|known| name.eq_ignore_ascii_case(known.as_bytes()))
+}
+
+const CREDENTIALS: &[&str] =
+    &["authorization", "proxy-authorization", "authentication-info", "proxy-authentication-info"];
+
+/// RFC 4568, 4567, 8839 and 8866; and what a `message/sipfrag` may quote.
+const SECRET_LINES: [&str; 6] =
+    ["a=crypto:", "a=key-mgmt:", "a=ice-pwd:", "k=", "authorization:", "proxy-authorization:"];
+
+#[cfg(test)]
+mod tests {
+    use holdline_sip::message::Message;
+
+    use super::*;
+
+    const INVITE: &str = "INVITE sip:1@h SIP/2.0\r\nv: SIP/2.0/UDP h;branch=z9hG4bK1\r\n\
+        f: \"x;tag=no\" <sip:a@h;tag=no>\r\n ; TAG = yes;x\r\nt: sip:1@h\r\ni : c\r\nCSeq: 1 INVITE\r\n\
+        PROXY-authorization : Digest\r\n\tresponse=\"secret\"\r\nl: 35\r\n\r\nv=0\r\na=crypto:1 AES inline:secret\r\n";
+
+    fn kept(message: &[u8], bodies: bool, credentials: bool) -> Bytes {
+        let options = TraceOptions { bodies, credentials, ..TraceOptions::default() };
+        let redacted = MessageHead::read(message).redacted(message, &options);
+        redacted.unwrap_or_else(|| Bytes::copy_from_slice(message))
+    }
+
+    #[test]
+    fn reads_compact_and_folded_fields() {
+        let head = MessageHead::read(INVITE.as_bytes());
+        assert_eq!([head.from_tag, head.call_id, head.method], [&b"yes"[..], b"c", b"INVITE"]);
+        assert!(head.is_initial_invite());
+    }
+
+    #[test]
+    fn keeps_only_what_was_asked_for_and_stays_well_formed() {
+        for (bodies, credentials, secrets, body) in
+            [(false, false, 0, 0), (true, false, 0, 35), (false, true, 1, 0), (true, true, 2, 35)]
+        {
+            let kept = kept(INVITE.as_bytes(), bodies, credentials);
+            assert_eq!(String::from_utf8_lossy(&kept).matches("secret").count(), secrets);
+            assert_eq!(Message::parse(kept).unwrap().body().len(), body);
+        }
+    }
+
+    #[test]
+    fn a_message_that_breaks_off_anywhere_shows_no_secret() {
+        for end in 0..INVITE.len() {
+            let kept = kept(&INVITE.as_bytes()[..end], true, false);
+            assert!(!String::from_utf8_lossy(&kept).contains("sec"), "{end}");
+        }
+    }
+}

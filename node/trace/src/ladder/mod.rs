@@ -1,0 +1,339 @@
+//! The ladder: what all nodes have of one trace, in order of time and in words.
+//!
+//! Invariant: no text of it holds a character that steers a terminal.
+
+pub(crate) mod parts;
+mod verdict;
+
+use std::collections::HashSet;
+use std::net::SocketAddr;
+
+use holdline_model::{Millis, Name, NodeId, Side, TransferReason};
+
+use self::parts::{Participant, ParticipantRole, RowKind, TraceVerdict};
+use crate::head::MessageHead;
+use crate::{
+    CallEnding, CallSummary, CapturedMessage, EndingPhase, GatheredTraces, Handover, RouteTaken,
+    TraceEntry, TraceEvent,
+};
+
+/// One call, ready to be drawn.
+#[derive(Clone, Debug)]
+pub struct Ladder {
+    /// Which; as it came from the network.
+    pub call: CallSummary,
+    /// The caller, the nodes, the callees.
+    pub participants: Vec<Participant>,
+    /// In order.
+    pub rows: Vec<LadderRow>,
+    /// `None` while it is up.
+    pub verdict: Option<TraceVerdict>,
+}
+
+/// An arrow or a note.
+#[derive(Clone, Debug)]
+pub struct LadderRow {
+    /// When.
+    pub at: Millis,
+    /// What it is.
+    pub kind: RowKind,
+    /// The index of a participant.
+    pub from: usize,
+    /// The same, for an arrow.
+    pub to: Option<usize>,
+    /// The label, or the note.
+    pub text: String,
+    /// Of a response.
+    pub status: Option<u16>,
+    /// The same message went this way before.
+    pub is_retransmission: bool,
+    /// As it is kept.
+    pub message: Option<CapturedMessage>,
+}
+
+/// A ladder under way, and what its rows so far have told.
+#[derive(Default)]
+struct LadderBuilder<'a> {
+    participants: Vec<Participant>,
+    rows: Vec<LadderRow>,
+    /// Time and column of the entry at hand.
+    at: Millis,
+    node: usize,
+    seen: HashSet<&'a CapturedMessage>,
+    /// The present ones first.
+    targets: Vec<(Name, SocketAddr)>,
+    limits: &'a [String],
+    /// The column of the callee that was invited or has answered last, and its last status.
+    callee: Option<usize>,
+    heard: Option<u16>,
+    ending: Option<&'a CallEnding>,
+}
+
+impl Ladder {
+    /// Of the answers to [`crate::TraceQuestion::ReadTrace`]; `None` if they hold nothing.
+    #[must_use]
+    pub fn new(gathered: &GatheredTraces) -> Option<Self> {
+        let call = gathered.summaries().into_iter().next()?;
+        let entries = in_order(gathered);
+        let mut nodes = Vec::new();
+        for (node, _) in &entries {
+            if !nodes.contains(node) {
+                nodes.push(*node);
+            }
+        }
+        let (_, first) = entries.first()?;
+        let mut builder = LadderBuilder { at: first.at, node: 1, ..LadderBuilder::default() };
+        builder.column(ParticipantRole::Caller, call.trunk.as_deref().unwrap_or("caller"), None);
+        for node in &nodes {
+            builder.column(ParticipantRole::Node, &format!("node {node}"), None);
+        }
+        let mut gaps = gathered.gaps();
+        if gaps.is_empty() && first.at > call.started {
+            gaps.push("the call's beginning was not written, or is not kept any more".to_owned());
+        }
+        let until = call.status.and(entries.last()).map_or(Millis(u64::MAX), |(_, it)| it.at);
+        for (node, traces) in gathered.nodes.iter().filter(|(node, _)| nodes.contains(node)) {
+            if traces.losses.iter().any(|it| it.from <= until && it.until >= call.started) {
+                gaps.push(format!("node {node} dropped parts of traces during this call: it was too busy, or its disk slow or full"));
+            }
+        }
+        gaps.iter().for_each(|gap| builder.note(RowKind::Gap, gap));
+        for (node, entry) in entries {
+            builder.at = entry.at;
+            builder.node = 1 + nodes.iter().position(|it| *it == node)?;
+            builder.event(node, &entry.event);
+        }
+        let LadderBuilder { participants, rows, ending, heard, .. } = builder;
+        Some(Self { call, participants, rows, verdict: ending.map(|it| verdict::of(it, heard)) })
+    }
+}
+
+/// The record's copy of the INVITE stands in only if no node has the INVITE itself.
+fn in_order(gathered: &GatheredTraces) -> Vec<(NodeId, &TraceEntry)> {
+    let nodes = gathered.nodes.iter();
+    let mut entries: Vec<_> =
+        nodes.flat_map(|(node, it)| it.entries.iter().map(|it| (*node, it))).collect();
+    entries.sort_by_key(|(_, entry)| entry.at);
+    let mut has_invite = entries.iter().any(|(_, it)| matches!(it.event, TraceEvent::Routed(_)));
+    entries.retain(|(_, it)| {
+        !matches!(it.event, TraceEvent::RecoveredInvite(_))
+            || !std::mem::replace(&mut has_invite, true)
+    });
+    entries
+}
+
+impl<'a> LadderBuilder<'a> {
+    fn event(&mut self, node: NodeId, event: &'a TraceEvent) {
+        match event {
+            TraceEvent::Message(message) => self.message(message),
+            TraceEvent::RecoveredInvite(message) => {
+                self.message(message);
+                self.note(RowKind::Gap, "this INVITE is from the call's replicated record: its first owner's trace is missing");
+            }
+            TraceEvent::Ignored(reason) => self.decision(&match &**reason {
+                "suspended" => "not acted upon: the node has no lease".to_owned(),
+                other => format!("not acted upon: {}", other.replace('_', " ")),
+            }),
+            TraceEvent::Routed(route) => self.routed(route),
+            TraceEvent::Committed { change, took_us } => {
+                let (ms, tenths) = (took_us / 1_000, took_us % 1_000 / 100);
+                self.note(RowKind::Commit, &format!("{change} committed in {ms}.{tenths} ms"));
+            }
+            TraceEvent::Passed { hold_ms, is_marked, skipped } => self.passed(*hold_ms, *is_marked, *skipped),
+            TraceEvent::FailedOver(targets) => self.failed_over(targets),
+            TraceEvent::Remark(text) => self.decision(text),
+            TraceEvent::TakenOver(handover, target) => {
+                self.targets.splice(..0, target.clone());
+                self.ending = None;
+                self.taken_over(node, *handover);
+            }
+            TraceEvent::AfterFailureOf(failed) => self.note(
+                RowKind::Gap,
+                &format!("node {failed} failed just before: if the INVITE went there first, it may not have written that"),
+            ),
+            TraceEvent::Forgotten => {
+                self.note(RowKind::Gap, &format!("node {node} had no room to hold earlier rows"));
+            }
+            TraceEvent::Ended(ending) => {
+                if self.ending.replace(ending) != Some(ending) {
+                    self.ended(ending);
+                }
+            }
+        }
+    }
+
+    fn message(&mut self, message: &'a CapturedMessage) {
+        let head = MessageHead::read(&message.bytes);
+        let (method, status) = (String::from_utf8_lossy(head.method), head.status());
+        let is_retransmission = !self.seen.insert(message);
+        let peer = match message.leg {
+            Side::Caller => 0,
+            Side::Callee => self.callee_at(message.hop.peer),
+        };
+        self.participants[peer].address.get_or_insert_with(|| message.hop.peer.to_string());
+        let is_response = !message.is_sent && status.is_some() && method == "INVITE";
+        if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
+            (self.callee, self.heard) = (Some(peer), status);
+        }
+        let text = match head.status_line().map(String::from_utf8_lossy) {
+            Some(line) if method == "INVITE" => line.into_owned(),
+            Some(line) => format!("{line} ({method})"),
+            None => method.into_owned(),
+        };
+        let (from, to) = if message.is_sent { (self.node, peer) } else { (peer, self.node) };
+        let (message, row) = (Some(message.clone()), self.row(RowKind::Message, &text));
+        self.rows.push(LadderRow { from, to: Some(to), status, is_retransmission, message, ..row });
+    }
+
+    /// A callee may answer from another port, and have its dialog go on at another host.
+    fn callee_at(&mut self, peer: SocketAddr) -> usize {
+        let exact = self.targets.iter().find(|(_, address)| *address == peer);
+        let host = || self.targets.iter().find(|(_, address)| address.ip() == peer.ip());
+        let (name, address) = match (exact.or_else(host), self.callee) {
+            (Some(target), _) => target.clone(),
+            (None, Some(column)) => return column,
+            (None, None) => {
+                self.targets.first().cloned().unwrap_or_else(|| ("callee".into(), peer))
+            }
+        };
+        self.column(ParticipantRole::Callee, &name, Some(address))
+    }
+
+    fn routed(&mut self, route: &'a RouteTaken) {
+        self.targets.splice(..0, route.targets.iter().cloned());
+        (self.limits, self.ending) = (&route.limits, None);
+        if route.targets.is_empty() {
+            return;
+        }
+        let by = match route.route.as_deref() {
+            Some("") => "route \"any\"".to_owned(),
+            Some(name) => format!("route \"{name}\""),
+            None => "the number".to_owned(),
+        };
+        let version = (route.version > 0).then(|| format!(" (configuration {})", route.version));
+        self.decision(&format!(
+            "{by} leads to {}{}",
+            names(&route.targets),
+            version.unwrap_or_default()
+        ));
+    }
+
+    fn passed(&mut self, hold_ms: u64, is_marked: bool, skipped: u16) {
+        let limits = self.limits.join(", ");
+        if let Some(full) = self.targets.get(..skipped.into()).filter(|it| !it.is_empty()) {
+            self.decision(&format!("passed over, with too many calls up: {}", names(full)));
+        } else if hold_ms == 0 && !is_marked && !limits.is_empty() {
+            self.decision(&format!("limits had room: {limits}"));
+        }
+        if hold_ms > 0 {
+            self.decision(&format!("held back for {hold_ms} ms by one of these limits: {limits}"));
+        }
+        if is_marked {
+            self.decision(&format!("marked as over one of these limits: {limits}"));
+        }
+    }
+
+    fn failed_over(&mut self, targets: &[(Name, SocketAddr)]) {
+        let before = match (self.callee.map(|it| &self.participants[it].name), self.heard) {
+            (Some(trunk), Some(status @ 300..)) => format!("trunk {trunk} answered {status}, "),
+            (Some(trunk), _) => format!("trunk {trunk} did not answer, "),
+            (None, _) => String::new(),
+        };
+        self.decision(&format!("{before}next is {}", names(targets)));
+        self.targets.splice(..0, targets.iter().cloned());
+    }
+
+    fn taken_over(&mut self, node: NodeId, Handover { from, reason }: Handover) {
+        let (why, is_sudden) = match reason {
+            TransferReason::Failure => ("failed", true),
+            TransferReason::Restart => ("was started again", true),
+            TransferReason::Drain => ("is drained", false),
+            TransferReason::HandBack | TransferReason::Formed => ("hands the slot back", false),
+        };
+        if is_sudden {
+            self.note(
+                RowKind::Gap,
+                &format!("node {from} {why}: what it had not written yet is missing"),
+            );
+        }
+        self.note(
+            RowKind::Takeover,
+            &format!("node {node} takes over from node {from}, which {why}"),
+        );
+    }
+
+    /// What peers did is seen in their messages.
+    fn ended(&mut self, ending: &CallEnding) {
+        match (ending.phase, &*ending.cause) {
+            (
+                _,
+                "caller_hung_up" | "callee_hung_up" | "canceled" | "busy" | "rejected"
+                | "challenged",
+            ) => {}
+            (_, "limited") => self.decision(&format!("limit {} had no room", ending.detail)),
+            (EndingPhase::Admission, cause) => {
+                self.decision(&format!("refused: {}", cause.replace('_', " ")))
+            }
+            _ => self.decision(&ending.detail),
+        }
+    }
+
+    fn column(&mut self, role: ParticipantRole, name: &str, address: Option<SocketAddr>) -> usize {
+        let new =
+            Participant { role, name: printable(name), address: address.map(|it| it.to_string()) };
+        self.participants.iter().position(|known| *known == new).unwrap_or_else(|| {
+            self.participants.push(new);
+            self.participants.len() - 1
+        })
+    }
+
+    fn decision(&mut self, text: &str) {
+        self.note(RowKind::Decision, text);
+    }
+
+    fn note(&mut self, kind: RowKind, text: &str) {
+        self.rows.push(self.row(kind, text));
+    }
+
+    fn row(&self, kind: RowKind, text: &str) -> LadderRow {
+        let (at, from) = (self.at, self.node);
+        let text = printable(&text[..text.floor_char_boundary(MAX_TEXT_BYTES)]);
+        LadderRow {
+            at,
+            kind,
+            from,
+            to: None,
+            text,
+            status: None,
+            is_retransmission: false,
+            message: None,
+        }
+    }
+}
+
+fn names(targets: &[(Name, SocketAddr)]) -> String {
+    let mut names: Vec<_> = targets.iter().map(|(name, _)| name.as_str()).collect();
+    names.dedup();
+    names.join(", ")
+}
+
+/// One line of text, with `\u{1b}` for each character that steers a terminal or turns the direction of writing.
+#[must_use]
+pub fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for it in text.chars() {
+        match it {
+            '\t' => shown.push(' '),
+            '\0'..='\x1f'
+            | '\x7f'..='\u{9f}'
+            | '\u{61c}'
+            | '\u{200b}'..='\u{200f}'
+            | '\u{2028}'..='\u{202e}'
+            | '\u{2066}'..='\u{2069}' => shown.extend(it.escape_unicode()),
+            _ => shown.push(it),
+        }
+    }
+    shown
+}
+
+const MAX_TEXT_BYTES: usize = 512;

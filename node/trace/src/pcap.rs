@@ -1,0 +1,103 @@
+//! A ladder as pcapng. Each message is one UDP datagram between its real addresses, whatever its transport was, so that
+//! what came over TLS is read as SIP, too. Transport, node and notes are comments of the packets.
+
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use pcap_file::DataLink;
+use pcap_file::pcapng::PcapNgWriter;
+use pcap_file::pcapng::blocks::enhanced_packet::{EnhancedPacketBlock, EnhancedPacketOption};
+use pcap_file::pcapng::blocks::interface_description::InterfaceDescriptionBlock;
+use pcap_file::pcapng::blocks::opt_common::CommonOption;
+
+use crate::head::MessageHead;
+use crate::{CapturedMessage, Ladder, printable};
+
+impl Ladder {
+    /// The file's bytes.
+    ///
+    /// # Errors
+    /// A time or a length does not fit the format.
+    pub fn pcapng(&self) -> io::Result<Vec<u8>> {
+        let comment =
+            |text: String| EnhancedPacketOption::Common(CommonOption::Comment(text.into()));
+        let (mut packets, mut notes) = (Vec::new(), Vec::new());
+        for row in &self.rows {
+            let Some((message, to)) = row.message.as_ref().zip(row.to) else {
+                notes.push(comment(row.text.clone()));
+                continue;
+            };
+            let [from, to] = [row.from, to].map(|it| &self.participants[it].name);
+            notes.push(comment(format!("{from} to {to} over {}", message.hop.transport)));
+            let data = datagram(message);
+            packets.push(EnhancedPacketBlock {
+                interface_id: 0,
+                timestamp: Duration::from_millis(row.at.0),
+                original_len: data.len() as u32,
+                data: data.into(),
+                options: std::mem::take(&mut notes),
+            });
+        }
+        if let Some(last) = packets.last_mut() {
+            last.options.append(&mut notes);
+            last.options.extend(self.verdict.as_ref().map(|it| comment(it.text.clone())));
+        }
+        let mut file = PcapNgWriter::new(Vec::new()).map_err(io::Error::other)?;
+        let interface = InterfaceDescriptionBlock::new(DataLink::RAW, u16::MAX.into());
+        file.write_pcapng_block(interface).map_err(io::Error::other)?;
+        for packet in packets {
+            file.write_pcapng_block(packet).map_err(io::Error::other)?;
+        }
+        Ok(file.into_inner())
+    }
+}
+
+/// RFC 768 in RFC 791 or 8200.
+fn datagram(message: &CapturedMessage) -> Vec<u8> {
+    let (payload, (from, to)) = (escaped(&message.bytes), message.ends());
+    let length = payload.len() as u16 + 8;
+    let (mut ip, addresses) = match (from.ip(), to.ip()) {
+        (IpAddr::V4(from), IpAddr::V4(to)) => {
+            let ([high, low], addresses) =
+                ((length + 20).to_be_bytes(), [from.octets(), to.octets()].concat());
+            let head = [0x45, 0, high, low, 0, 0, 0, 0, HOP_LIMIT, UDP];
+            ([&head[..], &checksum(&[&head, &addresses])].concat(), addresses)
+        }
+        (from, to) => {
+            let [high, low] = length.to_be_bytes();
+            (vec![0x60, 0, 0, 0, high, low, UDP, HOP_LIMIT], [as_v6(from), as_v6(to)].concat())
+        }
+    };
+    let udp = [from.port(), to.port(), length].map(u16::to_be_bytes).concat();
+    let sum = checksum(&[&addresses, &[0, UDP], &length.to_be_bytes(), &udp, &payload]);
+    ip.extend([&addresses[..], &udp, &sum, &payload].concat());
+    ip
+}
+
+/// Viewers show header fields in terminals. The body stays as it is, and so its length.
+fn escaped(message: &[u8]) -> Vec<u8> {
+    let (head, body) = message.split_at(message.len() - MessageHead::read(message).body.len());
+    let head: String =
+        String::from_utf8_lossy(head).lines().map(|it| printable(it) + "\r\n").collect();
+    head.bytes().chain(body.iter().copied()).take(MAX_PAYLOAD_BYTES).collect()
+}
+
+/// RFC 1071; only the last part may have an odd length.
+fn checksum(parts: &[&[u8]]) -> [u8; 2] {
+    let words = parts.iter().flat_map(|part| part.chunks(2));
+    let sum: u64 =
+        words.map(|it| u64::from(u16::from_be_bytes([it[0], *it.get(1).unwrap_or(&0)]))).sum();
+    (!((sum % 0xffff) as u16)).to_be_bytes()
+}
+
+pub(crate) const fn as_v6(address: IpAddr) -> [u8; 16] {
+    match address {
+        IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
+        IpAddr::V6(address) => address.octets(),
+    }
+}
+
+const UDP: u8 = 17;
+const HOP_LIMIT: u8 = 64;
+const MAX_PAYLOAD_BYTES: usize = 65_535 - 48;

@@ -1,0 +1,290 @@
+//! The recorder: finds the trace of each observation, redacts messages, and chooses what is kept.
+//!
+//! A message is a call's by our tag in it, and without one by its [`TraceId`]. Whether a trace is kept is decided at
+//! the end of each round, when an INVITE's admission or refusal is usually known. While that is open its entries wait.
+
+mod open_trace;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use holdline_guard::Meter;
+use holdline_limit::LimitPlan;
+use holdline_model::limit::{LimitRequest, Operation};
+use holdline_model::{
+    CallId, CallToken, Hop, Millis, Name, NodeId, Side, SlotId, TokenKind, TransferReason,
+};
+
+use self::open_trace::{OpenTrace, TraceFate};
+use crate::head::MessageHead;
+use crate::{
+    CallEnding, CallFacts, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
+    RouteTaken, TraceEntry, TraceEvent, TraceId, TraceKeys, TraceOptions, count_dropped,
+};
+
+/// Makes traces of what one node's shards observe.
+#[derive(Debug)]
+pub struct Recorder {
+    /// What is traced.
+    pub options: TraceOptions,
+    /// The limits in force.
+    pub limits: Option<Arc<LimitPlan>>,
+    keys: TraceKeys,
+    traces: HashMap<TraceId, Box<OpenTrace>>,
+    calls: HashMap<CallId, TraceId>,
+    /// When slots came here because their owners failed.
+    failures: HashMap<SlotId, (Millis, NodeId)>,
+    round: Vec<TraceEntry>,
+    /// The trace of the last message.
+    last: Option<TraceId>,
+    held_bytes: usize,
+    strangers: Meter,
+    sweep_at: Millis,
+}
+
+/// What is to be kept: about a quarter of a MiB at most.
+#[derive(Debug, Default)]
+pub struct TraceBatch {
+    pub(crate) summaries: Vec<CallSummary>,
+    /// In order.
+    pub entries: Vec<TraceEntry>,
+    /// For each entry its caller's Call-ID, if there are collectors.
+    pub(crate) call_ids: Vec<Name>,
+    bytes: usize,
+}
+
+impl Recorder {
+    /// One that knows no call yet.
+    #[must_use]
+    pub fn new(keys: TraceKeys, options: TraceOptions) -> Self {
+        Self {
+            options,
+            limits: None,
+            keys,
+            traces: HashMap::new(),
+            calls: HashMap::new(),
+            failures: HashMap::new(),
+            round: Vec::new(),
+            last: None,
+            held_bytes: 0,
+            strangers: Meter::default(),
+            sweep_at: Millis(0),
+        }
+    }
+
+    /// Takes one observation of a round.
+    pub fn observe(&mut self, at: Millis, observation: Observation) {
+        match observation {
+            Observation::Received(hop, bytes) => self.last = self.message(at, false, hop, bytes),
+            Observation::Sent(hop, bytes) => self.last = self.message(at, true, hop, bytes),
+            Observation::Ignored(reason) => {
+                let event = TraceEvent::Ignored(reason.into());
+                self.round.extend(self.last.map(|trace| TraceEntry { trace, at, event }));
+            }
+            Observation::Refused(trace, ending, source) => self.refused(at, trace, ending, source),
+            Observation::Began(facts) => self.began(at, *facts),
+            Observation::Call(call, event) => {
+                if let Some(trace) = self.calls.get(&call) {
+                    self.add(*trace, at, event);
+                }
+            }
+            Observation::Gained(slot, handover, mut calls) => {
+                if handover.reason == TransferReason::Failure {
+                    self.failures.insert(slot, (at, handover.from));
+                }
+                // Of the calls of one trace the newest counts.
+                calls.sort_by_key(|call| call.started);
+                calls.into_iter().for_each(|call| self.recovered(at, handover, call));
+            }
+            Observation::Lost(slot) => self.lost(at, slot),
+        }
+    }
+
+    /// Ends a round: what is to be kept of it.
+    pub fn finish(&mut self, now: Millis) -> Vec<TraceBatch> {
+        let (mut batches, mut batch) = (Vec::new(), TraceBatch::default());
+        for entry in self.round.drain(..) {
+            let Some(trace) = self.traces.get_mut(&entry.trace) else { continue };
+            let has_changed = trace.decide(entry.at, &self.options, &mut self.strangers);
+            if trace.fate == TraceFate::Open {
+                trace.hold(entry, &mut self.held_bytes);
+                continue;
+            }
+            let held = trace.release(&mut self.held_bytes);
+            if trace.fate == TraceFate::Dropped {
+                continue;
+            }
+            if has_changed {
+                batch.summaries.push(CallSummary { updated: now, ..trace.summary.clone() });
+            }
+            for entry in held.into_iter().chain([entry]) {
+                if !self.options.collectors.is_empty() {
+                    batch.call_ids.push(trace.summary.call_id.clone());
+                }
+                batch.bytes += entry.bytes();
+                batch.entries.push(entry);
+                if batch.bytes >= BATCH_BYTES {
+                    batches.push(std::mem::take(&mut batch));
+                }
+            }
+        }
+        batches.extend((batch.bytes > 0).then_some(batch));
+        self.sweep(now);
+        batches
+    }
+
+    fn message(&mut self, at: Millis, is_sent: bool, hop: Hop, bytes: Bytes) -> Option<TraceId> {
+        let head = MessageHead::read(&bytes);
+        let is_our_request = is_sent == head.status_line().is_none();
+        let ours = CallToken::from_tag(if is_our_request { head.from_tag } else { head.to_tag });
+        let (trace, leg) = match ours.map(|token| (token.kind, token.call)) {
+            Some((TokenKind::CallerTag, call)) => (*self.calls.get(&call)?, Side::Caller),
+            Some((TokenKind::CalleeTag, call)) => (*self.calls.get(&call)?, Side::Callee),
+            Some(_) | None => {
+                let trace = self.keys.trace(head.call_id, head.from_tag, hop.peer.ip());
+                match head.is_initial_invite() {
+                    true => self.open(trace, at)?.saw(&bytes),
+                    false => self.traces.get_mut(&trace)?.saw(&bytes),
+                }
+                (trace, Side::Caller)
+            }
+        };
+        let bytes = head.redacted(&bytes, &self.options).unwrap_or(bytes);
+        self.add(trace, at, TraceEvent::Message(CapturedMessage { leg, is_sent, hop, bytes }));
+        Some(trace)
+    }
+
+    fn refused(
+        &mut self,
+        at: Millis,
+        trace: TraceId,
+        ending: Box<CallEnding>,
+        source: Option<(Name, Name)>,
+    ) {
+        let Some(open) = self.open(trace, at) else { return };
+        // A copy of the INVITE is refused, and the call goes on.
+        if open.is_up && ending.cause != "not_admitted" {
+            return;
+        }
+        if let Some((trunk, tenant)) = source {
+            open.summary.trunk = Some(trunk);
+            open.summary.belongs_to(tenant);
+        }
+        self.add(trace, at, TraceEvent::Ended(ending));
+    }
+
+    fn began(&mut self, at: Millis, facts: CallFacts) {
+        // It is proposed again.
+        if self.calls.contains_key(&facts.call) {
+            return;
+        }
+        let Some(trace) = self.enter(at, &facts, false) else { return };
+        if let Some(&(failed_at, node)) = self.failures.get(&facts.call.slot)
+            && at.since(failed_at) < RETRANSMITTED_WITHIN_MS
+        {
+            self.add(trace, at, TraceEvent::AfterFailureOf(node));
+        }
+        let CallFacts { tenant, trunk, hop, demand, decision, targets, .. } = facts;
+        let request = LimitRequest {
+            operation: Operation::Invite,
+            pop: &demand.pop,
+            tenant: &tenant,
+            trunk: &trunk,
+            source: hop.peer.ip(),
+            caller: &demand.caller,
+            called: &demand.called,
+        };
+        let trunks = targets.iter().map(|(trunk, _)| trunk.as_str());
+        let limits =
+            self.limits.as_ref().map(|it| it.asked_for(&request, trunks)).unwrap_or_default();
+        let route =
+            RouteTaken { route: decision.route, version: decision.version, targets, limits };
+        self.add(trace, at, TraceEvent::Routed(Box::new(route)));
+    }
+
+    fn recovered(&mut self, at: Millis, handover: Handover, call: RecoveredCall) {
+        let RecoveredCall { facts, started, attempt, invite, ending } = call;
+        let Some(trace) = self.enter(started, &facts, ending.is_none()) else { return };
+        if !invite.is_empty() {
+            let bytes =
+                MessageHead::read(&invite).redacted(&invite, &self.options).unwrap_or(invite);
+            let invite =
+                CapturedMessage { leg: Side::Caller, is_sent: false, hop: facts.hop, bytes };
+            self.add(trace, started, TraceEvent::RecoveredInvite(invite));
+        }
+        let target = facts.targets.into_iter().nth(attempt.into());
+        self.add(trace, at, TraceEvent::TakenOver(handover, target));
+        if let Some(ending) = ending {
+            self.add(trace, at, TraceEvent::Ended(Box::new(ending)));
+        }
+    }
+
+    fn lost(&mut self, at: Millis, slot: SlotId) {
+        self.failures.remove(&slot);
+        for (_, &trace) in self.calls.iter().filter(|(call, _)| call.slot == slot) {
+            if self.traces.get_mut(&trace).is_some_and(|open| open.leave()) {
+                let event = TraceEvent::Remark("no longer the call's owner".to_owned());
+                self.round.push(TraceEntry { trace, at, event });
+            }
+        }
+    }
+
+    fn enter(&mut self, at: Millis, facts: &CallFacts, has_moved: bool) -> Option<TraceId> {
+        let CallFacts { call_id, from_tag, hop, .. } = facts;
+        let trace = self.keys.trace(call_id.as_bytes(), from_tag.as_bytes(), hop.peer.ip());
+        if let Some(oldest) = self.open(trace, at)?.begin(facts, has_moved) {
+            self.calls.remove(&oldest);
+        }
+        self.calls.insert(facts.call, trace);
+        Some(trace)
+    }
+
+    fn open(&mut self, trace: TraceId, at: Millis) -> Option<&mut OpenTrace> {
+        if self.traces.len() >= MAX_TRACES && !self.traces.contains_key(&trace) {
+            count_dropped("memory", 1);
+            return None;
+        }
+        Some(self.traces.entry(trace).or_insert_with(|| Box::new(OpenTrace::new(trace, at))))
+    }
+
+    fn add(&mut self, trace: TraceId, at: Millis, event: TraceEvent) {
+        if let TraceEvent::Ended(ending) = &event
+            && let Some(open) = self.traces.get_mut(&trace)
+        {
+            open.end(ending);
+        }
+        self.round.push(TraceEntry { trace, at, event });
+    }
+
+    fn sweep(&mut self, now: Millis) {
+        if now < self.sweep_at {
+            return;
+        }
+        self.sweep_at = now.plus_ms(SWEEP_EVERY_MS);
+        self.round.shrink_to_fit();
+        for (_, mut over) in
+            self.traces.extract_if(|_, it| !self.options.enabled || it.is_over(now))
+        {
+            over.release(&mut self.held_bytes);
+            for call in &over.summary.calls {
+                self.calls.remove(call);
+            }
+        }
+    }
+
+    /// Whether it remembers no call.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.traces.is_empty() && self.calls.is_empty() && self.held_bytes == 0
+    }
+}
+
+const BATCH_BYTES: usize = 256 << 10;
+
+/// Calls that are up, tombstones and refusals together; further ones are not traced.
+const MAX_TRACES: usize = 400_000;
+const SWEEP_EVERY_MS: u64 = 10_000;
+
+/// An INVITE that went to a node as it failed has come again by then (RFC 3261 section 17.1.1.2).
+const RETRANSMITTED_WITHIN_MS: u64 = 8_000;

@@ -1,0 +1,237 @@
+//! The ring on the disk: blocks, compressed and sealed, in segments of which the oldest are removed.
+//!
+//! A segment is two files named `FIRST_MS-SALT`. `.data` holds the blocks: zstd, then AES-256-GCM with a key made of
+//! the name, and the block's offset as nonce. `.index` has for each block, in little endian: time (8 bytes), length
+//! (4), number of terms (4), and the terms (4 each), which are keyed hashes.
+//!
+//! Nothing is synced. Readers share nothing with the writer but the files.
+//!
+//! Invariant: the files together are never longer than the budget.
+//! Invariant: after a restart or an error a new segment begins, so no nonce is used twice and only a tail is torn.
+
+use std::collections::VecDeque;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use holdline_model::Millis;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::rand::{SecureRandom as _, SystemRandom};
+
+/// Appends to a ring. Everything blocks on the disk.
+pub(crate) struct RingWriter {
+    folder: PathBuf,
+    key: [u8; 32],
+    /// With their bytes, the oldest first.
+    segments: VecDeque<(Segment, u64)>,
+    /// The files of the last one.
+    open: Option<OpenSegment>,
+    compressor: zstd::bulk::Compressor<'static>,
+}
+
+struct OpenSegment {
+    data: File,
+    index: File,
+    key: LessSafeKey,
+    offset: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Segment {
+    /// When its first block was written.
+    pub(crate) first: Millis,
+    /// Without an extension.
+    path: PathBuf,
+}
+
+/// Where a block lies in its segment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BlockPlace {
+    pub(crate) at: Millis,
+    offset: u64,
+    length: u32,
+}
+
+impl RingWriter {
+    pub(crate) fn open(folder: &Path, key: [u8; 32]) -> io::Result<Self> {
+        let segments = Segment::list(folder)?.into_iter().map(|segment| {
+            let lengths = segment.files().map(|file| fs::metadata(file).map_or(0, |it| it.len()));
+            (segment, lengths.iter().sum())
+        });
+        let compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
+        Ok(Self {
+            folder: folder.to_owned(),
+            key,
+            segments: segments.collect(),
+            open: None,
+            compressor,
+        })
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.segments.iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Removes segments until the rest is within `budget`, and none has only what is older than `oldest`.
+    pub(crate) fn trim(&mut self, budget: u64, oldest: Millis) -> io::Result<()> {
+        while let Some((segment, _)) = self.segments.front()
+            && (self.bytes() > budget || segment.last() < oldest)
+        {
+            if self.segments.len() == 1 {
+                self.open = None;
+            }
+            for file in segment.files() {
+                unless_gone(fs::remove_file(file))?;
+            }
+            self.segments.pop_front();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn append(
+        &mut self,
+        at: Millis,
+        terms: &[u32],
+        plain: &[u8],
+        budget: u64,
+    ) -> io::Result<()> {
+        let mut block = self.compressor.compress(plain)?;
+        let length = block.len() + AES_256_GCM.tag_len();
+        let mut line = at.0.to_le_bytes().to_vec();
+        for number in [length as u32, terms.len() as u32].iter().chain(terms) {
+            line.extend_from_slice(&number.to_le_bytes());
+        }
+        let bytes = (length + line.len()) as u64;
+        self.trim(budget.checked_sub(bytes).ok_or(io::ErrorKind::StorageFull)?, Millis(0))?;
+        let has_room = self.segments.back().is_some_and(|(segment, bytes)| {
+            *bytes < (budget / SEGMENTS).min(MAX_SEGMENT_BYTES) && at <= segment.last()
+        });
+        let mut open = match self.open.take() {
+            Some(open) if has_room => open,
+            Some(_) | None => self.begin(at)?,
+        };
+        if let Some((_, total)) = self.segments.back_mut() {
+            *total += bytes;
+        }
+        let context = Aad::from(at.0.to_le_bytes());
+        let sealed = open.key.seal_in_place_append_tag(nonce(open.offset), context, &mut block);
+        sealed.map_err(|_| io::ErrorKind::InvalidInput)?;
+        open.data.write_all(&block)?;
+        open.index.write_all(&line)?;
+        open.offset += length as u64;
+        self.open = Some(open);
+        Ok(())
+    }
+
+    fn begin(&mut self, at: Millis) -> io::Result<OpenSegment> {
+        let mut salt = [0; 16];
+        SystemRandom::new().fill(&mut salt).map_err(|_| io::Error::other("no random numbers"))?;
+        // Names keep the order of writing, whatever the clock does.
+        let first = self.segments.back().map_or(at, |(last, _)| at.max(last.first.plus_ms(1)));
+        let name = format!("{}-{:032x}", first.0, u128::from_le_bytes(salt));
+        let segment = Segment { first, path: self.folder.join(name) };
+        let (key, [index, data]) = (segment.key(&self.key), segment.files());
+        // Not its parents: a data folder that was removed stays so.
+        if !self.folder.exists() {
+            fs::create_dir(&self.folder)?;
+        }
+        let data = File::create_new(data)?;
+        self.segments.push_back((segment, 0));
+        Ok(OpenSegment { data, index: File::create_new(index)?, key, offset: 0 })
+    }
+}
+
+impl std::fmt::Debug for RingWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RingWriter").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}
+
+impl Segment {
+    /// The oldest first.
+    pub(crate) fn list(folder: &Path) -> io::Result<Vec<Self>> {
+        let files = unless_gone(fs::read_dir(folder))?.into_iter().flatten().flatten();
+        let segments = files.filter_map(|file| {
+            let name = file.file_name();
+            let name = name.to_str()?.strip_suffix(".data")?;
+            let first = Millis(name.split_once('-')?.0.parse().ok()?);
+            Some(Self { first, path: folder.join(name) })
+        });
+        let mut segments: Vec<_> = segments.collect();
+        segments.sort();
+        Ok(segments)
+    }
+
+    /// No block of it is younger.
+    pub(crate) fn last(&self) -> Millis {
+        self.first.plus_ms(SEGMENT_MS)
+    }
+
+    /// The blocks that have one of these terms, in order.
+    pub(crate) fn find(&self, wanted: &[u32]) -> io::Result<Vec<BlockPlace>> {
+        let [index, _] = self.files();
+        let index = unless_gone(fs::read(index))?.unwrap_or_default();
+        let (mut rest, mut offset, mut found) = (index.as_slice(), 0, Vec::new());
+        while let Some((at, length, terms)) = index_line(&mut rest) {
+            let has = |term| terms.binary_search_by_key(term, |it| u32::from_le_bytes(*it)).is_ok();
+            if wanted.iter().any(has) {
+                found.push(BlockPlace { at, offset, length });
+            }
+            offset += u64::from(length);
+        }
+        Ok(found)
+    }
+
+    /// `None`: it is damaged, gone, or sealed with another key.
+    pub(crate) fn read(&self, place: BlockPlace, keys: &[[u8; 32]]) -> Option<Vec<u8>> {
+        let [_, data] = self.files();
+        let mut sealed = vec![0; (place.length as usize).min(holdline_codec::MAX_MESSAGE_BYTES)];
+        File::open(data).ok()?.read_exact_at(&mut sealed, place.offset).ok()?;
+        keys.iter().find_map(|key| {
+            let (mut block, context) = (sealed.clone(), Aad::from(place.at.0.to_le_bytes()));
+            let packed =
+                self.key(key).open_in_place(nonce(place.offset), context, &mut block).ok()?;
+            zstd::decode_all(&*packed).ok()
+        })
+    }
+
+    /// In the order of their removal.
+    fn files(&self) -> [PathBuf; 2] {
+        ["index", "data"].map(|extension| self.path.with_extension(extension))
+    }
+
+    fn key(&self, key: &[u8; 32]) -> LessSafeKey {
+        let name = self.path.file_name().unwrap_or_default().as_encoded_bytes();
+        let key = ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key), name);
+        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_ref()).expect("both have 32 bytes"))
+    }
+}
+
+fn index_line<'a>(rest: &mut &'a [u8]) -> Option<(Millis, u32, &'a [[u8; 4]])> {
+    let at = u64::from_le_bytes(rest.split_off(..8)?.try_into().ok()?);
+    let mut number = || Some(u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?));
+    let (length, count) = (number()?, number()?);
+    Some((Millis(at), length, rest.split_off(..(count as usize).checked_mul(4)?)?.as_chunks().0))
+}
+
+fn nonce(offset: u64) -> Nonce {
+    let mut nonce = [0; 12];
+    nonce[..8].copy_from_slice(&offset.to_le_bytes());
+    Nonce::assume_unique_for_key(nonce)
+}
+
+fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+/// A full ring loses such a part at a time.
+const SEGMENTS: u64 = 16;
+const MAX_SEGMENT_BYTES: u64 = 64 << 20;
+const SEGMENT_MS: u64 = 600_000;
+
+/// Below zero literals are not entropy-coded: SIP shrinks by what it repeats.
+const ZSTD_LEVEL: i32 = -1;

@@ -1,0 +1,288 @@
+//! From observations to ladders, through rings on a real disk.
+
+use std::fs;
+use std::net::SocketAddr;
+
+use holdline_model::limit::Demand;
+use holdline_model::{
+    Admit, CallId, CallRecord, CallToken, CallTokens, Epoch, Hop, Millis, NodeId, SlotId, Step,
+    Target, TransferReason,
+};
+
+use crate::*;
+
+const MIB: u64 = 1 << 20;
+
+struct TracingNode {
+    recorder: Recorder,
+    writer: TraceWriter,
+    reader: TraceReader,
+    now: Millis,
+    _folder: tempfile::TempDir,
+}
+
+fn hop(host: u8) -> Hop {
+    Hop::udp(SocketAddr::from(([192, 0, 2, 1], 5060)), SocketAddr::from(([192, 0, 2, host], 5060)))
+}
+
+const fn id(nonce: u64) -> CallId {
+    CallId { slot: SlotId(1), nonce }
+}
+
+fn message(start: &str, n: u64, to_tag: &str) -> bytes::Bytes {
+    let tag = if to_tag.is_empty() { String::new() } else { format!(";tag={to_tag}") };
+    let head =
+        format!("{start}\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK{n}\r\nFrom: <sip:alice@h>;tag=f");
+    format!("{head}\r\nTo: <sip:+49{n}@h>{tag}\r\nCall-ID: call-{n}\r\nCSeq: 1 INVITE\r\n\r\n")
+        .into()
+}
+
+fn admit(n: u64) -> Admit {
+    Admit {
+        tenant: if n.is_multiple_of(2) { "even" } else { "odd" }.into(),
+        trunk: "office".into(),
+        call_id: format!("call-{n}"),
+        from_tag: "f".into(),
+        invite: message(&format!("INVITE sip:+49{n}@h SIP/2.0"), n, ""),
+        targets: vec![Target::new(format!("carrier-{}", n % 4).into(), hop(8), String::new())],
+        demand: Demand { caller: "alice".into(), called: format!("+49{n}"), ..Demand::default() },
+        ..Admit::blank(hop(7))
+    }
+}
+
+impl TracingNode {
+    fn new(options: TraceOptions) -> Self {
+        let (folder, keys) =
+            (tempfile::tempdir().unwrap(), TraceKeys { hashing: [1; 16], sealing: vec![[2; 32]] });
+        let mut writer = TraceWriter::open(folder.path(), keys.clone()).unwrap();
+        writer.bound(MIB, Millis(0)).unwrap();
+        let reader = TraceReader { folder: folder.path().to_owned(), keys: keys.clone() };
+        Self {
+            recorder: Recorder::new(keys, options),
+            writer,
+            reader,
+            now: Millis(1_000),
+            _folder: folder,
+        }
+    }
+
+    fn round(&mut self, observed: impl IntoIterator<Item = Observation>) {
+        self.now = self.now.plus_ms(1);
+        observed.into_iter().for_each(|it| self.recorder.observe(self.now, it));
+        for batch in self.recorder.finish(self.now) {
+            self.writer.write(self.now, &batch).unwrap();
+        }
+    }
+
+    fn begin(&mut self, n: u64) {
+        let facts = Box::new(CallFacts::new(id(n), &admit(n)));
+        self.round([Observation::Received(hop(7), admit(n).invite), Observation::Began(facts)]);
+    }
+
+    fn end(&mut self, n: u64, status: u16, reason: &str) {
+        let ending = Box::new(CallEnding::refused(status, "rejected", reason.into()));
+        let tag = CallTokens { call: id(n), seal: None }.caller_tag();
+        let response = message(&format!("SIP/2.0 {status} {reason}"), n, &tag);
+        self.round([
+            Observation::Call(id(n), TraceEvent::Ended(ending)),
+            Observation::Sent(hop(7), response),
+        ]);
+    }
+
+    fn refuse(&mut self, n: u64, status: u16, cause: &'static str) {
+        let response = message(&format!("SIP/2.0 {status} No"), n, &CallToken::stateless_tag());
+        let (trace, status) = self.reader.keys.refused_invite(hop(7), &response).unwrap();
+        let ending = Box::new(CallEnding::refused(status, cause, "".into()));
+        let invite = Observation::Received(hop(7), admit(n).invite);
+        self.round([
+            invite,
+            Observation::Refused(trace, ending, None),
+            Observation::Sent(hop(7), response),
+        ]);
+    }
+
+    fn search(&self, search: TraceSearch) -> NodeTraces {
+        self.reader.answer(&TraceQuestion::SearchTraces(search), Millis(0)).unwrap()
+    }
+
+    fn find(&self, text: &str) -> NodeTraces {
+        self.search(TraceSearch {
+            text: Some(text.to_owned()),
+            limit: 9_999,
+            ..TraceSearch::default()
+        })
+    }
+
+    fn files(&self) -> Vec<std::path::PathBuf> {
+        let mut files: Vec<_> =
+            fs::read_dir(&self.reader.folder).unwrap().map(|it| it.unwrap().path()).collect();
+        files.sort();
+        files
+    }
+}
+
+fn ladder(nodes: &[&TracingNode], n: u64) -> Ladder {
+    let found = nodes.iter().find_map(|it| it.find(&format!("call-{n}")).summaries.pop()).unwrap();
+    let question = TraceQuestion::ReadTrace(found.trace, found.started);
+    let answers = nodes.iter().map(|node| node.reader.answer(&question, Millis(0)).unwrap());
+    Ladder::new(&GatheredTraces {
+        nodes: (1..).map(NodeId).zip(answers).collect(),
+        silent: Vec::new(),
+    })
+    .unwrap()
+}
+
+fn texts(ladder: &Ladder, kind: RowKind) -> Vec<&str> {
+    ladder.rows.iter().filter(|row| row.kind == kind).map(|row| row.text.as_str()).collect()
+}
+
+#[test]
+fn only_what_is_selected_is_kept_and_nothing_stays_in_memory() {
+    let all = TraceOptions::default;
+    for (options, kept) in [
+        (all(), 100..=100),
+        (TraceOptions { tenants: vec!["odd".into()], ..all() }, 50..=50),
+        (TraceOptions { trunks: vec!["office".into()], ..all() }, 100..=100),
+        (TraceOptions { trunks: vec!["carrier-3".into()], ..all() }, 25..=25),
+        (TraceOptions { numbers: vec!["+491*".parse().unwrap()], ..all() }, 11..=11),
+        (TraceOptions { failures_only: true, tenants: vec!["odd".into()], ..all() }, 3..=3),
+        (TraceOptions { one_in: 5.try_into().unwrap(), ..all() }, 10..=30),
+    ] {
+        let mut node = TracingNode::new(options.clone());
+        (0..100).for_each(|n| node.begin(n));
+        (0..100).for_each(|n| node.end(n, if n < 6 { 503 } else { 200 }, "X"));
+        let found = node.find("alice").summaries;
+        assert!(kept.contains(&found.len()), "{} by {options:?}", found.len());
+        assert_eq!(texts(&ladder(&[&node], found[0].id().nonce), RowKind::Message).len(), 2);
+        assert!(node.recorder.finish(Millis(60_000)).is_empty() && node.recorder.is_idle());
+    }
+}
+
+#[test]
+fn failures_only_works_across_takeovers() {
+    for (reason, gaps) in [(TransferReason::Drain, 0), (TransferReason::Failure, 2)] {
+        let options = TraceOptions { failures_only: true, ..TraceOptions::default() };
+        let [mut old, mut new] = [options.clone(), options].map(TracingNode::new);
+        old.begin(1);
+        assert!(old.files().is_empty());
+        let record = CallRecord::admitted(id(1), Step(1), Epoch(1), old.now, &admit(1));
+        old.round((reason == TransferReason::Drain).then_some(Observation::Lost(SlotId(1))));
+        new.now = old.now;
+        new.round([Observation::Gained(
+            SlotId(1),
+            Handover { from: NodeId(1), reason },
+            vec![(&record).into()],
+        )]);
+        new.end(1, 503, "No");
+        let ladder = ladder(&[&old, &new], 1);
+        assert_eq!(texts(&ladder, RowKind::Message), ["INVITE", "503 No"]);
+        assert_eq!([RowKind::Takeover, RowKind::Gap].map(|it| texts(&ladder, it).len()), [1, gaps]);
+        assert!(ladder.verdict.unwrap().failed);
+    }
+}
+
+#[test]
+fn a_flood_of_strangers_leaves_few_traces_and_a_challenged_call_its_whole() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    (0..1_000).for_each(|n| node.refuse(n, 403, "unknown_source"));
+    assert!((200..=210).contains(&node.find("alice").summaries.len()));
+    node.refuse(5_000, 407, "challenged");
+    node.begin(5_000);
+    node.refuse(5_000, 482, "merged");
+    let ladder = ladder(&[&node], 5_000);
+    assert_eq!(
+        texts(&ladder, RowKind::Message),
+        ["INVITE", "407 No", "INVITE", "INVITE", "482 No"]
+    );
+    assert_eq!((ladder.call.id(), ladder.verdict), (id(5_000), None));
+}
+
+#[test]
+fn a_call_id_that_two_tenants_use_is_neither_s() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    node.begin(1);
+    let other = Admit { tenant: "thief".into(), ..admit(1) };
+    node.round([Observation::Began(Box::new(CallFacts::new(id(2), &other)))]);
+    assert_eq!(ladder(&[&node], 1).call.tenant.as_deref(), Some("*"));
+}
+
+#[test]
+fn the_ring_keeps_to_its_bytes_and_its_time_across_restarts() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    for n in 0..400 {
+        if n % 150 == 0 {
+            node.writer = TraceWriter::open(&node.reader.folder, node.reader.keys.clone()).unwrap();
+            node.writer.bound(MIB / 16, Millis(0)).unwrap();
+        }
+        node.begin(n);
+        let bytes: u64 = node.files().iter().map(|it| fs::metadata(it).unwrap().len()).sum();
+        assert!(bytes <= MIB / 16 && bytes == node.writer.bytes(), "{bytes}");
+    }
+    assert_eq!(["491", "49299", "+49399"].map(|it| node.find(it).summaries.len()), [0, 1, 1]);
+    assert!(node.find("491").since > Some(Millis(1_100)));
+    let all = TraceQuestion::SearchTraces(TraceSearch { limit: 9, ..TraceSearch::default() });
+    assert_eq!(node.reader.answer(&all, node.now).unwrap().summaries.len(), 1);
+    node.writer.bound(MIB, node.now.plus_ms(700_000)).unwrap();
+    assert!(node.files().is_empty());
+}
+
+#[test]
+fn blocks_are_sealed_and_a_search_opens_only_its_own() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    (0..10).for_each(|n| node.begin(n));
+    let [data, index] = &node.files()[..] else { panic!() };
+    let [mut blocks, lines] = [data, index].map(|it| fs::read(it).unwrap());
+    assert!(![&blocks, &lines].iter().any(|it| String::from_utf8_lossy(it).contains("alice")));
+    blocks[..1_000].fill(0);
+    fs::write(data, blocks).unwrap();
+    fs::write(index, &lines[..lines.len() - 3]).unwrap();
+    let found = |node: &TracingNode, it| (node.find(it).summaries.len(), node.find(it).is_damaged);
+    assert_eq!(
+        ["490", "498", "499"].map(|it| found(&node, it)),
+        [(0, true), (1, false), (0, false)]
+    );
+    node.reader.keys.sealing = vec![[3; 32], [2; 32]];
+    assert_eq!(found(&node, "498"), (1, false));
+    node.reader.keys.sealing.pop();
+    assert_eq!(found(&node, "498"), (0, true));
+}
+
+#[test]
+fn pages_have_each_call_once_with_its_end() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    (0..10).for_each(|n| node.begin(n));
+    (0..10).rev().for_each(|n| node.end(n, 486, "Busy"));
+    let mut found: Vec<CallSummary> = Vec::new();
+    for _ in 0..5 {
+        let before = found.last().map(CallSummary::position);
+        found.extend(
+            node.search(TraceSearch { before, limit: 3, ..TraceSearch::default() }).summaries,
+        );
+    }
+    assert!(
+        found.iter().map(|it| (it.id(), it.status)).eq((0..10).rev().map(|n| (id(n), Some(486))))
+    );
+}
+
+#[test]
+fn what_was_dropped_is_a_gap_of_the_calls_of_that_time() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    (1..3).for_each(|n| node.begin(n));
+    node.end(1, 486, "Busy");
+    node.round([]);
+    node.writer.write_loss(node.now, TraceLoss { from: node.now, until: node.now }).unwrap();
+    node.begin(3);
+    assert_eq!([1, 2, 3].map(|n| texts(&ladder(&[&node], n), RowKind::Gap).len()), [0, 1, 0]);
+}
+
+#[test]
+fn text_from_the_network_steers_no_terminal() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    node.begin(1);
+    node.end(1, 500, "\u{1b}[2J\u{9b}\u{202e}");
+    let ladder = ladder(&[&node], 1);
+    let file = String::from_utf8_lossy(&ladder.pcapng().unwrap()).into_owned();
+    for text in [file, texts(&ladder, RowKind::Message).concat(), ladder.verdict.unwrap().text] {
+        assert!(text.contains(r"\u{1b}[2J\u{9b}\u{202e}") && !text.contains("\u{1b}["), "{text}");
+    }
+}
