@@ -15,6 +15,7 @@ mod clocks;
 mod configuration;
 mod connections_at_scale;
 mod decks;
+mod diagnostics;
 mod disk;
 mod edges;
 mod encryption;

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Runs a command until it says all of these.
-async fn says(cluster: &Cluster, command: &str, parts: &[&str]) -> String {
+pub(crate) async fn says(cluster: &Cluster, command: &str, parts: &[&str]) -> String {
     let until = Instant::now() + LIMIT;
     loop {
         let output = cluster.operator(&command.split(' ').collect::<Vec<_>>()).output().unwrap();

@@ -10,6 +10,7 @@ mod cdrs;
 mod config;
 mod consistency;
 mod deck;
+mod diagnostics;
 mod error;
 mod facts;
 mod key;
@@ -34,6 +35,7 @@ pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
 pub use consistency::ConsistencyApi;
 pub use deck::{ActiveDecks, DeckApi, DeckFacts, DeckUpload, ImportedRates};
+pub use diagnostics::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 pub use error::ClusterApiError;
 pub use facts::{
     ChangeFacts, ClusterFacts, ListenerFacts, LocalFacts, LostMessages, MemberFacts,
@@ -58,6 +60,7 @@ pub trait ClusterApi:
     + CdrApi
     + ConfigApi
     + DeckApi
+    + DiagnosticsApi
     + RouteApi
     + BackupApi
     + ConsistencyApi

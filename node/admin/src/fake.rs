@@ -6,6 +6,7 @@ mod access;
 mod cdrs;
 mod config;
 mod deck;
+mod diagnostics;
 mod local;
 mod protection;
 mod routes;

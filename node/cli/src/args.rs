@@ -116,6 +116,13 @@ pub(super) enum CliCommand {
     Status(WaitArgs),
     /// Ask each node what is wrong with it, its host and the cluster
     Doctor,
+    /// Place a call through every node and trunk group
+    Selftest(crate::command::selftest::SelftestArgs),
+    /// Write one file for whoever is to help, without personal data
+    SupportBundle {
+        #[arg(default_value = "holdline-support.json")]
+        file: PathBuf,
+    },
     /// Print what completes these commands in a shell: source <(holdline completion bash)
     Completion { shell: clap_complete::Shell },
     /// Write the man pages into a folder, such as /usr/local/share/man/man1

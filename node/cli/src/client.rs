@@ -294,7 +294,11 @@ impl AdminClient {
         } else {
             String::new()
         };
-        let request = Request::builder().method(method).uri(format!("{url}{path}{wanted}"));
+        let mut request = Request::builder().method(method).uri(format!("{url}{path}{wanted}"));
+        // As OpenTelemetry hands a trace to a child process.
+        if let Ok(traceparent) = std::env::var("TRACEPARENT") {
+            request = request.header("traceparent", encoded(&traceparent));
+        }
         match self.credentials.token(url) {
             Some(token) => request.header("authorization", format!("Bearer {token}")),
             None => request,

@@ -11,7 +11,7 @@
 //! | 2 | the command line or a configuration file is wrong |
 //! | 3 | no node could be reached |
 //! | 4 | what was asked for does not exist |
-//! | 5 | `status`: red; `doctor` has found something |
+//! | 5 | `status`: red; `doctor` or `selftest` has found something |
 //! | 6 | `cdr list`, `cdr export`: records after the one that was named are gone; standard error says which |
 //! | 7 | `--wait`: the time is over |
 

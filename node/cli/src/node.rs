@@ -64,7 +64,7 @@ pub(super) fn run(
 }
 
 fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError> {
-    telemetry::init_log(&config.log)?;
+    telemetry::init_log(&config)?;
     panic_hook::install();
     let metrics = telemetry::install_metrics()?;
     for warning in &config.warnings {

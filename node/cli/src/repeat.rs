@@ -69,7 +69,7 @@ pub(crate) fn watch(
 }
 
 /// Whether the same question may get an answer later.
-const fn may_pass(error: &ClientError) -> bool {
+pub(crate) const fn may_pass(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { .. })
         || matches!(error, ClientError::Refused(problem) if matches!(problem.status, 429 | 503 | 504))
 }

@@ -50,6 +50,11 @@ impl Clock {
         self.is_set.load(Ordering::Acquire)
     }
 
+    /// How far the host's clock is ahead of it.
+    pub(crate) fn machine_ahead_ms(&self) -> i64 {
+        wall_ms().wrapping_sub(self.now().0).cast_signed()
+    }
+
     /// Waits until it shows the cluster's time. Cancel-safe.
     pub async fn wait_until_set(&self) {
         while !self.is_set() {

@@ -5,10 +5,13 @@
 //! each crate counts its own.
 
 pub mod catalog;
+mod events;
 mod log;
 mod metrics;
+mod otlp;
 pub mod panic_hook;
 pub mod process;
 
+pub use events::recent_events;
 pub use log::{LogSetupError, init as init_log};
 pub use metrics::{MetricsError, install as install_metrics, upkeep};

@@ -5,7 +5,7 @@ use axum::extract::State;
 
 use crate::cluster_api::NodeCertificate;
 use crate::view::{ClusterHealthView, days_left};
-use crate::{AdminOptions, Problem};
+use crate::{AdminOptions, ClusterApi, Problem};
 
 /// How the cluster is, and why: green, yellow or red
 #[utoipa::path(
@@ -17,10 +17,14 @@ use crate::{AdminOptions, Problem};
 pub(crate) async fn cluster_health(
     State(options): State<AdminOptions>,
 ) -> Result<Json<ClusterHealthView>, Problem> {
-    let facts = options.api.cluster().await?;
-    let now = options.api.now();
-    let all = options.api.certificates();
+    health_of(&*options.api).await.map(Json)
+}
+
+pub(super) async fn health_of(api: &dyn ClusterApi) -> Result<ClusterHealthView, Problem> {
+    let facts = api.cluster().await?;
+    let now = api.now();
+    let all = api.certificates();
     let days = |each: &NodeCertificate| (each.path.display().to_string(), days_left(each, now));
     let certificates: Vec<_> = all.iter().map(days).collect();
-    Ok(Json(ClusterHealthView::new(&facts, &options.api.local(), &certificates)))
+    Ok(ClusterHealthView::new(&facts, &api.local(), &certificates))
 }

@@ -19,6 +19,7 @@ mod config_change;
 mod config_things;
 pub(super) mod deck_import;
 mod decks;
+mod doctor;
 mod drain;
 mod key;
 mod limits;
@@ -35,6 +36,7 @@ mod registrations;
 mod route_tests;
 mod slots;
 pub(super) mod snapshot;
+mod test_calls;
 mod tokens;
 mod top;
 mod trunk;
@@ -45,11 +47,13 @@ pub use cdr_keeping::{CdrKeepingView, CdrSinkView, PurgedView};
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 pub use config_things::ThingView;
 pub use deck_import::DeckChangedView;
+pub use doctor::{DoctorView, FindingView, NodeReportView};
 pub use key::KeyView;
 pub use listeners::ListenerView;
 pub use members::{ChangedView, MemberChangeView, MemberView, MembersView, ToleranceView};
 pub use pops::{PopView, PopsView, RoundTripView};
 pub use route_tests::{RouteTargetView, RouteTestBody, RouteTestView};
+pub use test_calls::{TestCallBody, TestCallView};
 pub use tokens::{IdentityView, TokenView};
 pub use trunk::TrunkDetailView;
 
@@ -79,6 +83,9 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(openapi::openapi))
         .routes(routes!(cluster_health::cluster_health))
         .routes(routes!(nodes::list))
+        .routes(routes!(doctor::doctor))
+        .routes(routes!(doctor::report))
+        .routes(routes!(test_calls::show, test_calls::place))
         .routes(routes!(tokens::whoami))
         .routes(routes!(members::list, members::expect))
         .routes(routes!(members::remove))

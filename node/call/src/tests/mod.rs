@@ -34,6 +34,7 @@ mod setup;
 mod shedding;
 mod strangers;
 mod streams;
+mod test_call;
 #[path = "../../tests/crash_points/topology.rs"]
 mod topology;
 mod transfer;

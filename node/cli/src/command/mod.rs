@@ -25,8 +25,10 @@ mod pop;
 mod protection;
 mod registration;
 mod route;
+pub(super) mod selftest;
 pub(super) mod snapshot;
 mod status;
+mod support_bundle;
 mod top;
 mod trunk;
 mod user;
@@ -75,6 +77,8 @@ pub(super) fn run(
         }
         CliCommand::Status(wait) => status::run(&target, wait, output),
         CliCommand::Doctor => doctor::run(&target, output),
+        CliCommand::Selftest(args) => selftest::run(&target, &args, output),
+        CliCommand::SupportBundle { file } => support_bundle::run(&target, &file, output),
         CliCommand::Completion { shell } => manual::completion(shell, output),
         CliCommand::Man { folder } => manual::man(&folder, output),
         CliCommand::Member { command } => member::run(&target, &command, output),

@@ -59,8 +59,8 @@ fn what_became_of_a_change_of_the_members_can_be_asked() {
 fn doctor_names_an_address_that_is_on_two_hosts() {
     let (well, ill) = (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
     let (well, ill) = (serve(well), serve(ill));
-    assert_eq!(shown(&well, &["doctor"]), "1 of 3 nodes were asked, and find nothing wrong\n");
-    let ran = holdline(&["doctor", "--url", &format!("{},{}", well.url, ill.url)]);
+    assert!(shown(&well, &["doctor"]).ends_with(": nothing to mend\n"));
+    let ran = holdline(&["doctor", "--url", &ill.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
     assert!(ran.out.contains("floating addresses are on another host, too"), "{}", ran.out);
 }

@@ -1,17 +1,17 @@
 //! The routing of a test call: through one trunk group, whatever the number, and never for long.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdline_model::Name;
 
-use super::{ResolvedRoute, Route, Routing};
+use super::{EMERGENCY_NUMBERS, ResolvedRoute, Route, Routing};
 
 impl Routing {
-    /// The trunk groups that routes lead to.
+    /// Whether a number is one of emergency for any caller.
     #[must_use]
-    pub fn routed_groups(&self) -> BTreeSet<&Name> {
-        self.routes.iter().filter_map(|it| it.route.group.as_ref()).collect()
+    pub fn may_be_emergency(&self, number: &str) -> bool {
+        EMERGENCY_NUMBERS.contains(&number)
+            || self.routes_of(number).any(|it| it.route.is_emergency(number))
     }
 
     /// The same, but every number goes to this group: by the group's own routes, with their rules, where one fits.

@@ -16,6 +16,7 @@ use super::config_api::InForceQuestion;
 use crate::active_config::ActiveConfig;
 use crate::bootstrap::key_exchange::KeyExchange;
 use crate::clock::Clock;
+use crate::diagnostics::Diagnostics;
 use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
 
@@ -23,6 +24,7 @@ use crate::switch::shard_of;
 #[derive(Clone, Debug)]
 pub(crate) struct HangUps {
     pub(crate) me: NodeId,
+    pub(crate) diagnostics: Diagnostics,
     pub(crate) state: StateReader,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) lease: Lease,
@@ -64,6 +66,9 @@ impl PeerRequests for HangUps {
     }
 
     async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal> {
+        if let Ok(question) = serde_json::from_slice(&question) {
+            return Ok(self.diagnostics.answer(self.me, question).await);
+        }
         if let Ok(question) = serde_json::from_slice::<InForceQuestion>(&question) {
             return question.answer(&self.config).await;
         }

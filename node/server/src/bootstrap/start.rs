@@ -40,6 +40,7 @@ use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
+use crate::diagnostics::Diagnostics;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -207,7 +208,7 @@ impl RunningNode {
 impl NodeShared<'_> {
     /// Shows the machine the node that was started, and listens for administrators if it is to.
     async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
-        let api: Arc<dyn ClusterApi> = Arc::new(api);
+        let api: Arc<dyn ClusterApi> = Diagnostics::attach(api, &self.context.metrics);
         if machine.started(&self.raft, &api) {
             admin::start(self.context, api, &self.keys.keyring, self.halt).await?;
         }
@@ -224,6 +225,7 @@ impl NodeShared<'_> {
             config: self.active.subscribe(),
             me: self.config().node.id,
             state: self.raft.state(),
+            diagnostics: Diagnostics::default(),
             shards: self.shards.clone(),
             lease: self.raft.lease(),
             clock: self.context.clock.clone(),

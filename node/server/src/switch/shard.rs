@@ -46,6 +46,8 @@ use crate::protect::pressure::{QueueWatch, nanos};
 pub(crate) enum ToShard {
     /// Something for the engine.
     Engine(Input),
+    /// The INVITE of a test call.
+    TestCall(Box<holdline_call::TestInvite>),
     /// What listens at the cluster's addresses, from now on.
     Listeners(Arc<Listeners>),
     /// Slots of this shard are ours; their calls follow.
@@ -307,6 +309,10 @@ impl Shard {
                     self.engine(input);
                     self.parts.lookups.forget();
                 }
+            }
+            ToShard::TestCall(invite) => {
+                self.parts.engine.test_call(now, *invite);
+                self.drain(now);
             }
             ToShard::Expect(slots) => self.expected.expect(slots),
             ToShard::Listeners(listeners) => self.parts.engine.set_listeners(listeners),

@@ -19,4 +19,11 @@ pub(super) const METRICS: &[Metric] = &[
         &[],
         "File descriptors that may be open.",
     ),
+    metric(
+        "process",
+        MetricKind::Counter,
+        "holdline_otlp_dropped_total",
+        &[],
+        "Lines of the log that the collector of log.otlp did not get.",
+    ),
 ];

@@ -1,6 +1,6 @@
 //! The list against the source, the document and the exposition format.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -11,9 +11,9 @@ fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-/// The names in the source of all crates that the binary is made of, tests aside.
-fn names_in_source() -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
+/// The source of all crates that the binary is made of, tests aside.
+fn sources() -> Vec<String> {
+    let mut sources = Vec::new();
     let mut folders: Vec<_> = ["raft", "storage", "node"].map(|name| workspace().join(name)).into();
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).unwrap() {
@@ -27,11 +27,11 @@ fn names_in_source() -> BTreeSet<String> {
             {
                 let text = std::fs::read_to_string(&path).unwrap();
                 let source = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
-                names.extend(quoted(source));
+                sources.push(source.to_owned());
             }
         }
     }
-    names
+    sources
 }
 
 fn quoted(source: &str) -> impl Iterator<Item = String> + '_ {
@@ -71,7 +71,7 @@ fn document() -> String {
 fn every_metric_in_the_source_is_listed_and_every_listed_one_is_in_the_source() {
     let listed: BTreeSet<_> = all().map(|metric| metric.name.to_owned()).collect();
     assert_eq!(listed.len(), all().count(), "a name stands twice");
-    let source = names_in_source();
+    let source: BTreeSet<_> = sources().iter().flat_map(|source| quoted(source)).collect();
     let unlisted: Vec<_> = source.difference(&listed).collect();
     let gone: Vec<_> = listed.difference(&source).collect();
     assert!(
@@ -82,11 +82,42 @@ fn every_metric_in_the_source_is_listed_and_every_listed_one_is_in_the_source() 
 
 #[test]
 fn the_metrics_document_is_made_from_the_list() {
-    let path = workspace().join("docs/metrics.md");
-    if std::env::var_os("HOLDLINE_WRITE_DOCS").is_some() {
-        std::fs::write(&path, document()).unwrap();
+    assert_written("docs/metrics.md", &document());
+}
+
+#[test]
+fn every_line_of_the_log_has_a_name_that_the_events_document_lists() {
+    let mut names = BTreeMap::<_, BTreeSet<_>>::new();
+    let sources = sources();
+    for (source, level) in
+        sources.iter().flat_map(|it| ["info!(", "warn!(", "error!("].map(|level| (it, level)))
+    {
+        for line in source.split(level).skip(1) {
+            let mut parts = line.split('"');
+            let (before, name) = (parts.next().unwrap(), parts.next().unwrap());
+            assert!(before.ends_with("event = "), "no event name in: {before}{name}");
+            let (noun, verb) = name.split_once('.').expect(name);
+            names.entry(noun).or_default().insert(verb);
+        }
     }
-    assert_eq!(std::fs::read_to_string(&path).unwrap_or_default(), document());
+    let mut text = "# Events\n\nThe field `event` of [the log](troubleshooting.md#the-log): `call.failed`, and so on. \
+        A name that is listed here stays.\n\n| before the dot | after it |\n|---|---|\n".to_owned();
+    for (noun, verbs) in names {
+        writeln!(text, "| {noun} | {} |", Vec::from_iter(verbs).join(", ")).unwrap();
+    }
+    assert_written("docs/events.md", &text);
+}
+
+fn assert_written(page: &str, text: &str) {
+    let path = workspace().join(page);
+    if std::env::var_os("HOLDLINE_WRITE_DOCS").is_some() {
+        std::fs::write(&path, text).unwrap();
+    }
+    assert_eq!(
+        std::fs::read_to_string(&path).unwrap_or_default(),
+        text,
+        "HOLDLINE_WRITE_DOCS=1 writes {page}"
+    );
 }
 
 #[test]

@@ -1,0 +1,129 @@
+//! `selftest`, `doctor`, `support-bundle` and the log's export, against real nodes.
+
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::sipp::{Scenario, SippPlan};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+
+use crate::routing::says;
+
+const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
+
+/// Runs a command once: its exit code, and all that it says.
+fn run(cluster: &Cluster, command: &str) -> (i32, String) {
+    let mut command = cluster.operator(&command.split(' ').collect::<Vec<_>>());
+    let output =
+        command.env("TRACEPARENT", format!("00-{TRACE}-b7ad6b7169203331-01")).output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    println!("{said}");
+    (output.status.code().unwrap(), said)
+}
+
+#[tokio::test]
+async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_names_nobody() {
+    let more = "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
+    let mut cluster =
+        Cluster::start(&ClusterOptions { more, ..ClusterOptions::default() }).await.unwrap();
+    says(&cluster, "doctor", &["3 of 3 nodes", "nothing to mend"]).await;
+    let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
+    let _callee =
+        SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.folder(), "a").unwrap();
+    let text = format!(
+        "[[trunk]]\nname = 'a'\naddress = '{a}'\ncredentials = {{ username = 'ursula', password = 'sesame-sesame' }}\n\
+         [[trunk]]\nname = 'b'\naddress = '{b}'\n\
+         [[trunk_group]]\nname = 'good'\npolicy = 'in_order'\nmembers = [{{ trunk = 'a' }}]\n\
+         [[trunk_group]]\nname = 'bad'\npolicy = 'in_order'\nmembers = [{{ trunk = 'b' }}]\n\
+         [[route]]\nprefix = '+4930555'\ngroup = 'good'\n[[route]]\nprefix = '+33'\ngroup = 'bad'\n"
+    );
+    let file = cluster.folder().join("cluster.toml");
+    std::fs::write(&file, text).unwrap();
+    says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
+    assert_eq!(run(&cluster, "trunk disable b").0, 0);
+
+    // No route leads to this number.
+    let (code, said) = run(&cluster, "selftest --to +44777123");
+    let count = |parts: [&str; 2]| {
+        said.lines().filter(|it| parts.iter().all(|part| it.contains(part))).count()
+    };
+    let lines = [
+        ["ok ", "loopback"],
+        ["ok ", "group good → a"],
+        ["as routed", "404"],
+        ["group bad", "503"],
+    ];
+    assert_eq!((code, lines.map(count)), (5, [3; 4]));
+    let cdrs = cluster.admin(1).document("/v1/cdrs?account=selftest").await.unwrap();
+    assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
+    assert!(run(&cluster, "selftest --to 112").1.contains("that is an emergency number"));
+    let place = async |via| {
+        cluster.admin(via).put("/v1/nodes/3/test-calls/twice", &json!({})).await.unwrap()
+    };
+    let call_id = |body: &str| {
+        serde_json::from_str::<Value>(body).unwrap()["call_id"].as_str().unwrap().to_owned()
+    };
+    assert_eq!(call_id(&place(1).await.body), call_id(&place(2).await.body));
+
+    assert_eq!(run(&cluster, "trunk add c address=sip.ursula.invalid").0, 0);
+    cluster.kill(3).unwrap();
+    let found =
+        ["dns, seen at node 1, 2", "trunk c leads nowhere", "node 3 is down", "2 of 3 nodes"];
+    println!("{}", says(&cluster, "doctor", &found).await);
+    says(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
+
+    cluster.kill(2).unwrap();
+    let file = cluster.folder().join("bundle.json");
+    assert_eq!(run(&cluster, &format!("support-bundle {}", file.display())).0, 0);
+    let bundle = std::fs::read_to_string(file).unwrap();
+    for wanted in ["selftest.ended", "holdline_commit_seconds", "in_order", "nodes/3/report"] {
+        assert!(bundle.contains(wanted), "{wanted} is missing");
+    }
+    let token = cluster.admin(1).token().unwrap();
+    for private in ["44777123", "4930555", "ursula", "sesame", &a.ip().to_string(), &token] {
+        assert_eq!(bundle.lines().find(|line| line.contains(private)), None);
+    }
+    cluster.pass().unwrap();
+}
+
+#[tokio::test]
+async fn a_collector_that_hung_and_then_refused_gets_the_line_of_a_test_call_with_its_trace() {
+    let collector = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
+    let file = cluster.node(1).unwrap().config.clone();
+    let log = format!("[log]\notlp = 'http://{}'", collector.local_addr().unwrap());
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("[log]", &log)).unwrap();
+    cluster.start_all().await.unwrap();
+    assert_eq!(run(&cluster, "selftest").0, 0);
+    let collect = async {
+        let refused = take(&collector, 503).await;
+        assert_eq!(take(&collector, 200).await, refused);
+        loop {
+            let mut records = take(&collector, 200).await.into_iter();
+            if let Some(record) = records.find(|it| it["eventName"] == "selftest.ended") {
+                return record;
+            }
+        }
+    };
+    let record = tokio::time::timeout(Duration::from_secs(60), collect).await.unwrap();
+    assert_eq!(record["traceId"], TRACE);
+    let status = json!({ "key": "status", "value": { "intValue": "200" } });
+    assert!(record["attributes"].as_array().unwrap().contains(&status), "{record}");
+    cluster.pass().unwrap();
+}
+
+/// The records of one request.
+async fn take(collector: &TcpListener, status: u16) -> Vec<Value> {
+    let (mut stream, mut head) =
+        (BufReader::new(collector.accept().await.unwrap().0), String::new());
+    while stream.read_line(&mut head).await.unwrap() > 2 {}
+    assert!(head.starts_with("POST /v1/logs "), "{head}");
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
+    let mut body = vec![0; length.parse().unwrap()];
+    stream.read_exact(&mut body).await.unwrap();
+    let answer = format!("HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+    let _gone = stream.write_all(answer.as_bytes()).await;
+    let body: Value = serde_json::from_slice(&body).unwrap();
+    body["resourceLogs"][0]["scopeLogs"][0]["logRecords"].as_array().unwrap().clone()
+}

@@ -1,0 +1,149 @@
+//! `PUT` and `GET /v1/nodes/{id}/test-calls/{name}`: a node places a real call and hangs up.
+//!
+//! The client names the call, so a request that is repeated places no second one.
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use holdline_model::NodeId;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::cluster_api::TestCallOrder;
+use crate::params::{PathParams, RequestBody};
+use crate::problem::kind::{BadRequest, ChangeRefused, NotFound};
+use crate::{AdminOptions, Caller, Problem};
+
+/// Where a test call goes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TestCallBody {
+    /// The number, as routes know it. Without it the node calls itself, and no trunk is used.
+    pub to: Option<String>,
+    /// The calling number.
+    pub from: Option<String>,
+    /// Through this trunk group, wherever routes would send the number.
+    pub group: Option<String>,
+}
+
+/// How a test call stands.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct TestCallView {
+    /// `null` while it is under way. It passes if it was answered, rang or found the callee busy, and has its record.
+    pub passed: Option<bool>,
+    /// What happened, in words.
+    pub detail: String,
+    /// Its Call-ID, by which its trace is found.
+    pub call_id: String,
+    /// The trunk that was tried last.
+    pub trunk: Option<String>,
+    /// The final answer to its INVITE.
+    pub status: Option<u16>,
+    /// From the INVITE to the first answer but 100.
+    pub pdd_ms: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct TestCallPath {
+    /// The node that places it
+    #[param(minimum = 1, example = 2)]
+    id: u64,
+    /// A name of the client's choice: up to 64 letters, digits and hyphens
+    #[param(example = "monday")]
+    name: String,
+}
+
+/// Have a node place a test call; `traceparent` gives its lines in the log a `trace_id`
+#[utoipa::path(
+    put, path = "/v1/nodes/{id}/test-calls/{name}", operation_id = "placeTestCall", tag = "node",
+    params(TestCallPath), request_body(content = TestCallBody, example = json!({})),
+    responses(
+        (status = 202, description = "It is tried; GET says how it went", body = TestCallView),
+        BadRequest, NotFound, ChangeRefused,
+    ),
+)]
+pub(crate) async fn place(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(TestCallPath { id, name }): PathParams<TestCallPath>,
+    headers: HeaderMap,
+    RequestBody(body): RequestBody,
+) -> Result<(StatusCode, Json<TestCallView>), Problem> {
+    let example = "send {}, or {\"to\": \"+4969123\", \"group\": \"carriers\"}";
+    let call: TestCallBody = serde_json::from_slice(&body).map_err(|error| {
+        BadRequest::problem(format!("the body names no call: {error}"), example)
+    })?;
+    if !is_made_of(&name, |byte| byte.is_ascii_alphanumeric() || byte == b'-') {
+        let next_step = "use up to 64 letters, digits and hyphens";
+        return Err(BadRequest::problem("that is no name for a test call", next_step));
+    }
+    let is_number = |text: &String| {
+        is_made_of(text.strip_prefix('+').unwrap_or(text), |byte| byte.is_ascii_digit())
+    };
+    if !call.to.iter().chain(&call.from).all(is_number) {
+        return Err(BadRequest::problem("that is no number", "write digits only, as in +4969123"));
+    }
+    if call.group.is_some() && call.to.is_none() {
+        return Err(BadRequest::problem("a call through a group needs a number", example));
+    }
+    let called = call.to.clone().unwrap_or_else(|| "loopback".to_owned());
+    let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
+    let order = TestCallOrder { call, trace_id: traceparent.and_then(trace_id) };
+    let view = options.api.test_call(NodeId(id), name, Some(order)).await?;
+    caller.changed("test_call.to", &None, &Some(called));
+    Ok((StatusCode::ACCEPTED, Json(view)))
+}
+
+/// How a test call stands; a node remembers its last 256
+#[utoipa::path(
+    get, path = "/v1/nodes/{id}/test-calls/{name}", operation_id = "showTestCall", tag = "node",
+    params(TestCallPath),
+    responses((status = 200, description = "The test call", body = TestCallView), BadRequest, NotFound),
+)]
+pub(crate) async fn show(
+    State(options): State<AdminOptions>,
+    PathParams(TestCallPath { id, name }): PathParams<TestCallPath>,
+) -> Result<Json<TestCallView>, Problem> {
+    Ok(Json(options.api.test_call(NodeId(id), name, None).await?))
+}
+
+fn is_made_of(text: &str, allowed: impl Fn(u8) -> bool) -> bool {
+    (1..=64).contains(&text.len()) && text.bytes().all(allowed)
+}
+
+/// The trace of a `traceparent`. One that is malformed is ignored (W3C Trace Context, section 3.2).
+fn trace_id(traceparent: &str) -> Option<String> {
+    let mut parts = traceparent.split('-');
+    let mut hex = |digits| {
+        let is_hex =
+            |part: &str| is_made_of(part, |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        parts.next().filter(|part| part.len() == digits && is_hex(part))
+    };
+    let (version, trace, parent, _flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+    let is_whole = version != "ff" && (version != "00" || parts.next().is_none());
+    let are_set = [trace, parent].iter().all(|id| id.bytes().any(|digit| digit != b'0'));
+    (is_whole && are_set).then(|| trace.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_valid_traceparent_names_a_trace() {
+        let (trace, parent) = ("ab".repeat(16), "cd".repeat(8));
+        for valid in [format!("00-{trace}-{parent}-01"), format!("01-{trace}-{parent}-00-more")] {
+            assert_eq!(trace_id(&valid).as_ref(), Some(&trace));
+        }
+        for invalid in [
+            format!("ff-{trace}-{parent}-01"),
+            format!("00-{trace}-{parent}-01-more"),
+            format!("00-{trace}-{parent}"),
+            format!("00-{}-{parent}-01", trace.to_uppercase()),
+            format!("00-{:032}-{parent}-01", 0),
+        ] {
+            assert_eq!(trace_id(&invalid), None, "{invalid}");
+        }
+    }
+}

@@ -1,0 +1,52 @@
+use holdline_model::{HangupBy, Hop};
+use holdline_sip::message::Message;
+
+use super::driver::*;
+use crate::{Input, TestInvite};
+
+fn place(world: &mut World) {
+    let (hop, message) =
+        (Hop::udp(switch(), caller()), Message::parse(invite("1").into()).unwrap());
+    let routing = (*routing()).clone();
+    world
+        .engine
+        .test_call(world.now, TestInvite { hop, message, slot: SLOT, routing, is_loopback: false });
+    world.input(Input::Tick);
+}
+
+#[test]
+fn a_test_call_says_nothing_before_its_commit_and_is_not_placed_without_a_lease() {
+    let mut world = World::new();
+    world.decide = Decide::Withhold;
+    world.input(Input::Suspended(true));
+    place(&mut world);
+    assert_eq!(world.held.len(), 0);
+    world.input(Input::Suspended(false));
+    place(&mut world);
+    assert_eq!((world.sent().len(), world.held.len()), (0, 1));
+}
+
+#[test]
+fn a_test_call_ends_wherever_its_caller_dies_with_its_owner() {
+    for steps in 0..=3 {
+        let mut world = World::new();
+        place(&mut world);
+        let ours = world.the("INVITE > target0").message();
+        for status in [180, 200].into_iter().take(steps) {
+            world.receive(target(0), response(&ours, status, SDP));
+        }
+        if steps == 3 {
+            let answer = world.the("200 INVITE > caller").message();
+            world.receive(caller(), request_from_caller("ACK", 1, &answer, ""));
+            world.pass(1_000);
+        }
+        world.take_over();
+        world.pass(35_000);
+        let cdr = world.cdr();
+        assert_eq!(
+            (cdr.tenant.as_str(), cdr.hangup_by),
+            (TestInvite::TENANT, HangupBy::Timer),
+            "{steps}"
+        );
+    }
+}

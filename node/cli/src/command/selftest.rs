@@ -1,0 +1,133 @@
+//! `holdline selftest`: a real call through every node, and from every node through every trunk group.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use holdline_admin::view::{ClusterHealthView, ConfigView, TestCallBody, TestCallView};
+use serde_json::json;
+
+use crate::args::{ClusterTarget, OutputFormat};
+use crate::client::AdminClient;
+use crate::output::Console;
+use crate::{CliError, RED, confirmed, repeat};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SelftestArgs {
+    /// Also call this number, as it is routed and through every trunk group; GROUP=NUMBER: through that group.
+    /// Carriers charge for these calls
+    #[arg(long, value_name = "[GROUP=]NUMBER")]
+    to: Vec<String>,
+    /// The calling number that carriers are shown
+    #[arg(long, value_name = "NUMBER")]
+    from: Option<String>,
+}
+
+pub(crate) fn run(
+    target: &ClusterTarget,
+    args: &SelftestArgs,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let client = AdminClient::new(target)?;
+    let health: ClusterHealthView = client.get("/v1/cluster/health", &[])?.read()?;
+    let groups = routed_groups(&client.get("/v1/config", &[])?.read::<ConfigView>()?.text);
+    let calls = args.calls(&groups);
+    let (nodes, idle): (Vec<_>, Vec<_>) =
+        health.members.iter().partition(|node| !node.alive || node.slots_owned > 0);
+    if let count @ 1.. = (calls.len() - 1) * nodes.len() {
+        confirmed(target, output, &format!("Place {count} calls that carriers may charge for?"))?;
+    }
+    let (mut items, mut failed) = (Vec::new(), Vec::new());
+    for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
+        let result = place(&client, node, call)?;
+        if target.output == OutputFormat::Table {
+            output.line(&line(node, call, &result))?;
+        }
+        items.push(json!({ "node": node, "to": call.to, "group": call.group, "result": result }));
+        failed.extend((result.passed != Some(true)).then_some(result.call_id));
+    }
+    output.line(&match target.output {
+        OutputFormat::Json => json!({ "items": items }).to_string(),
+        OutputFormat::Table => {
+            format!("{} of {} calls passed", items.len() - failed.len(), items.len())
+        }
+    })?;
+    for node in idle {
+        output.note(&format!("not tested: node {}, which takes no calls now", node.id));
+    }
+    if args.to.is_empty() {
+        output.note("not tested: trunks; name a number that may ring, with --to NUMBER");
+    } else {
+        for group in
+            groups.iter().filter(|it| calls.iter().all(|call| call.group.as_ref() != Some(it)))
+        {
+            output.note(&format!("not tested: group {group}; add --to {group}=NUMBER"));
+        }
+    }
+    Ok(if failed.is_empty() && !items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(RED) })
+}
+
+impl SelftestArgs {
+    /// What each node calls; first itself.
+    fn calls(&self, groups: &BTreeSet<String>) -> Vec<TestCallBody> {
+        let call = |group: Option<&str>, to: &str| TestCallBody {
+            to: Some(to.to_owned()),
+            from: self.from.clone(),
+            group: group.map(str::to_owned),
+        };
+        let named: Vec<_> = self.to.iter().filter_map(|to| to.split_once('=')).collect();
+        let others = groups.iter().filter(|group| named.iter().all(|(name, _)| name != group));
+        let mut calls = vec![TestCallBody::default()];
+        for number in self.to.iter().filter(|to| !to.contains('=')) {
+            calls.push(call(None, number));
+            calls.extend(others.clone().map(|group| call(Some(group), number)));
+        }
+        calls.extend(named.iter().map(|(group, number)| call(Some(group), number)));
+        calls
+    }
+}
+
+fn routed_groups(config: &str) -> BTreeSet<String> {
+    let config: toml::Table = config.parse().unwrap_or_default();
+    let routes = config.get("route").and_then(toml::Value::as_array).into_iter().flatten();
+    routes.filter_map(|route| Some(route.get("group")?.as_str()?.to_owned())).collect()
+}
+
+/// A node that does not answer has failed. A request that is refused ends the test.
+fn place(client: &AdminClient, node: u64, call: &TestCallBody) -> Result<TestCallView, CliError> {
+    let name = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()))?;
+    let path = format!("/v1/nodes/{node}/test-calls/{name:016x}");
+    let mut answer = client.put(&path, &json!(call).to_string());
+    let mut view = TestCallView::default();
+    loop {
+        match answer {
+            Ok(answer) => view = answer.read()?,
+            Err(error) if view.call_id.is_empty() && !repeat::may_pass(&error) => {
+                return Err(error.into());
+            }
+            Err(error) => (view.passed, view.detail) = (Some(false), error.to_string()),
+        }
+        if view.passed.is_some() {
+            return Ok(view);
+        }
+        repeat::pause(Duration::from_millis(100));
+        answer = client.get(&path, &[]);
+    }
+}
+
+fn line(node: u64, call: &TestCallBody, result: &TestCallView) -> String {
+    let way = match (&call.group, &call.to) {
+        (Some(group), _) => format!("group {group}"),
+        (None, Some(_)) => "as routed".to_owned(),
+        (None, None) => "loopback".to_owned(),
+    };
+    let way = result.trunk.iter().fold(way, |way, trunk| format!("{way} → {trunk}"));
+    let pdd = result.pdd_ms.map(|ms| format!("{ms} ms")).unwrap_or_default();
+    let detail = result.detail.replace(char::is_control, "\u{fffd}");
+    let line = format!("node {node}  {way:<28} {pdd:>8}  {detail}");
+    match (result.passed, result.call_id.as_str()) {
+        (Some(true), _) => format!("ok      {line}"),
+        (_, "") => format!("FAILED  {line}"),
+        (_, call_id) => format!("FAILED  {line}\n        why: holdline call trace {call_id}"),
+    }
+}

@@ -1,0 +1,96 @@
+//! `holdline support-bundle`: one file of JSON with what somebody needs who is to help.
+//!
+//! Invariant: it holds no numbers, users, calls, records, secrets or addresses of peers. Of documents that could, a
+//! text is kept only if its key is listed here: a key that is added elsewhere is left out.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use holdline_admin::view::ClusterHealthView;
+use serde_json::{Value, json};
+
+use crate::CliError;
+use crate::args::ClusterTarget;
+use crate::client::AdminClient;
+use crate::output::Console;
+
+pub(crate) fn run(
+    target: &ClusterTarget,
+    file: &Path,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    // It is needed most when there is no majority.
+    let mut target = target.clone();
+    target.stale = true;
+    let client = AdminClient::new(&target)?;
+    let health: ClusterHealthView = client.get("/v1/cluster/health", &[])?.read()?;
+    let mut missing = Vec::new();
+    let mut part = |path: &str| {
+        let answer = client.get(&format!("/v1/{path}"), &[]).and_then(|it| it.read::<Value>());
+        answer.map_err(|error| missing.push(format!("{path}: {error}"))).unwrap_or_default()
+    };
+    let mut bundle = json!({ "holdline": env!("CARGO_PKG_VERSION"), "health": health });
+    for path in ["doctor", "members", "pops", "slots", "listeners"] {
+        bundle[path] = part(path);
+    }
+    // These quote the names of peers' hosts.
+    let findings = bundle["doctor"]["items"].as_array_mut().into_iter().flatten();
+    findings.filter(|it| it["check"] == "dns").for_each(|it| it["detail"] = LEFT_OUT.into());
+    for node in &health.members {
+        bundle["nodes"][node.id.to_string()] = part(&format!("nodes/{}/report", node.id));
+    }
+    for path in ["trunks", "alarms", "config"] {
+        let mut document = part(path);
+        if let Some(text) = document.get_mut("text") {
+            *text = json!(text.as_str().and_then(|text| text.parse::<toml::Table>().ok()));
+        }
+        redact(path, &mut document);
+        bundle[path] = document;
+    }
+    bundle["missing"] = json!(missing);
+    let unwritten = |error| CliError::KeyFile { path: file.to_owned(), error };
+    std::fs::write(file, format!("{bundle:#}\n")).map_err(unwritten)?;
+    missing.iter().for_each(|part| output.note(&format!("left out: {part}")));
+    output.line(&format!("{} is written. {CONTENTS}", file.display()))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// `path`: the keys that lead to the value, with dots between.
+fn redact(path: &str, value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.iter_mut().for_each(|(key, it)| redact(&format!("{path}.{key}"), it))
+        }
+        Value::Array(items) => items.iter_mut().for_each(|item| redact(path, item)),
+        Value::String(_) if !KEPT.iter().any(|end| path.ends_with(end)) => *value = LEFT_OUT.into(),
+        Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => {}
+    }
+}
+
+/// Names of trunks, groups and tenants; times; words of ours.
+const KEPT: [&str; 19] = [
+    ".trunk.name",
+    ".trunk_group.name",
+    "trunks.items.name",
+    ".trunk",
+    ".trunks",
+    ".group",
+    ".tenant",
+    ".transit",
+    ".at",
+    "_at",
+    ".transport",
+    ".policy",
+    ".when_down",
+    ".trunk.auth",
+    ".redirect",
+    ".state",
+    ".standing",
+    ".kind",
+    ".severity",
+];
+
+const LEFT_OUT: &str = "…";
+
+const CONTENTS: &str = "It names the nodes' addresses, and your trunks, tenants and limits.\n\
+    It holds no phone numbers, users, calls, secrets or addresses of peers.";

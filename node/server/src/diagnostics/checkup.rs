@@ -1,0 +1,235 @@
+//! The doctor's checks of one host: clock, ports, DNS, MTU, floating addresses.
+//!
+//! They change nothing, and send only to the cluster's own addresses.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use holdline_admin::ClusterApi as _;
+use holdline_admin::cluster_api::{Checkup, ListenerFacts, TrunkFacts};
+use holdline_admin::view::{FindingView, TrunkView};
+use holdline_config::FloatingConfig;
+use holdline_model::{Listener, Transport};
+use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
+use rustix::thread::{CapabilitySet, capabilities};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::user_agent::UserAgent;
+use crate::admin_backend::api::NodeApi;
+
+/// Takes [`PROBE_TIMEOUT`] if a port is filtered.
+pub(super) async fn run(api: &NodeApi) -> Checkup {
+    let config = &api.of_node;
+    // A witness need not be in the network of calls.
+    let takes_calls = !config.sip.addresses.is_empty();
+    let listeners = if takes_calls { api.listeners() } else { Vec::new() };
+    let (mut findings, ports) =
+        join(FindingView::of_health(api), join_all(listeners.iter().map(port))).await;
+    findings.extend(clock(api.clock.machine_ahead_ms()));
+    findings.extend(ports.into_iter().flatten());
+    if takes_calls {
+        let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
+        findings.extend(floating(&config.sip.floating, &addresses, config.cluster.rpc.ip()));
+        findings.extend(api.trunks().await.iter().flatten().filter_map(trunk));
+    }
+    let members = api.raft.status().members;
+    let mtu = members.iter().filter_map(|(node, it)| Some((node.0, path_mtu(it.rpc).ok()?)));
+    let ours = api.certificates().into_iter().find(|it| it.trunk.is_none());
+    let names = ours.map(|it| [it.facts.names.clone(), it.facts.sip_domains.clone()].concat());
+    let certified = takes_calls.then(|| names.unwrap_or_default());
+    Checkup { findings, mtu: mtu.collect(), certified }
+}
+
+fn clock(ahead_ms: i64) -> Option<FindingView> {
+    let (seconds, way) =
+        (ahead_ms.unsigned_abs() / 1_000, if ahead_ms < 0 { "behind" } else { "ahead of" });
+    let detail = format!("the host's clock is {seconds} s {way} the cluster's time");
+    let next_step = "run NTP on all hosts: timedatectl set-ntp true";
+    (seconds > 0).then(|| FindingView::new("clock", detail, next_step))
+}
+
+/// Whether a listener answers from here. Over UDP a refusal is an answer, too.
+async fn port(facts: &ListenerFacts) -> Option<FindingView> {
+    let (Listener { transport, addr, .. }, holder) = (facts.listener, facts.holder?);
+    let probe = async {
+        match transport {
+            Transport::Udp => UserAgent::new(socket_to(addr)?, "doctor")?.ping().await,
+            _ => TcpStream::connect(addr).await.map(drop),
+        }
+    };
+    let error = timeout(PROBE_TIMEOUT, probe)
+        .await
+        .map_or(Some(io::ErrorKind::TimedOut), |it| it.err().map(|error| error.kind()))?;
+    Some(FindingView::new(
+        "ports",
+        format!(
+            "SIP at {addr} ({}), held by node {holder}, does not answer: {error}",
+            transport.param()
+        ),
+        "look at the route to that address, and at the firewall, unless that is to let only peers through",
+    ))
+}
+
+/// Whether this host could take these addresses over. `own`: where other nodes reach it.
+fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
+    let mut found = Vec::new();
+    let mut say = |detail, next_step| found.push(FindingView::new("floating", detail, next_step));
+    if addresses.len() > 1 && addresses.contains(&own) && !own.is_loopback() {
+        say(
+            format!(
+                "{own} is both a SIP address and the host's own (cluster.rpc): it dies with the host"
+            ),
+            "give SIP an address of its own in sip.addresses",
+        );
+    }
+    match how {
+        FloatingConfig::Bind => {
+            for ip in addresses.iter().filter(|ip| UdpSocket::bind((**ip, 0)).is_err()) {
+                say(
+                    format!("{ip} cannot be bound here: its calls go unheard when its node dies"),
+                    "have addresses moved, by [sip.floating.netlink] or [sip.floating.command]",
+                );
+            }
+        }
+        FloatingConfig::Netlink { interface, .. } => {
+            if nix::net::if_::if_nametoindex(interface.as_str()).is_err() {
+                say(
+                    format!("there is no interface {interface} to put addresses on"),
+                    "name one of `ip link` in sip.floating.netlink.interface",
+                );
+            }
+            let needed = CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;
+            if capabilities(None).is_ok_and(|has| !has.effective.contains(needed)) {
+                say(
+                    "the process may not add and announce addresses".to_owned(),
+                    "give its unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW",
+                );
+            }
+        }
+        FloatingConfig::Command { program, .. } => {
+            if let Err(error) = rustix::fs::access(Path::new(program), rustix::fs::Access::EXEC_OK)
+            {
+                say(
+                    format!("{program}, which moves addresses, cannot be run: {error}"),
+                    "install it, and make it executable for the node's user",
+                );
+            }
+        }
+    }
+    found
+}
+
+/// Whether a trunk's name leads somewhere, and an INVITE gets there in one piece.
+fn trunk(facts: &TrunkFacts) -> Option<FindingView> {
+    let TrunkView { name, address, leads_to, lookup_error, .. } = facts.into();
+    if let Some(error) = lookup_error {
+        let next_step =
+            "check the trunk's address, and dns.servers or /etc/resolv.conf of the host";
+        return Some(FindingView::new(
+            "dns",
+            format!("trunk {name} leads nowhere: {error}"),
+            next_step,
+        ));
+    }
+    let addresses = leads_to.into_iter().flat_map(|it| it.addresses).chain(address.parse().ok());
+    way_to(&name, addresses.map(|to| path_mtu(to).ok()).max()?)
+}
+
+/// `mtu`: of the best way to a trunk; `None` if there is no way.
+fn way_to(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
+    match mtu {
+        None => Some(FindingView::new(
+            "ports",
+            format!("the host has no route to trunk {trunk}"),
+            "add one (ip route): any node may have to take its calls over",
+        )),
+        Some(mtu @ ..SIP_MTU) => Some(FindingView::new(
+            "mtu",
+            format!(
+                "the MTU to trunk {trunk} is {mtu} bytes: an INVITE over UDP is fragmented, and often dropped"
+            ),
+            &format!("raise it to {SIP_MTU} or more, unless the trunk is reached over TCP or TLS"),
+        )),
+        Some(_) => None,
+    }
+}
+
+/// As the kernel knows it; nothing is sent.
+fn path_mtu(to: SocketAddr) -> io::Result<u32> {
+    let socket = socket_to(to)?;
+    Ok(if to.is_ipv4() { ip_mtu(&socket)? } else { ipv6_mtu(&socket)? })
+}
+
+/// A UDP socket that hears only `to`.
+pub(super) fn socket_to(to: SocketAddr) -> io::Result<UdpSocket> {
+    let any: IpAddr =
+        if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(to)?;
+    Ok(socket)
+}
+
+/// Less than another node waits for the whole checkup.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The 1300 bytes that SIP sends over UDP (RFC 3261 section 18.1.1), with the headers of UDP and IPv6.
+const SIP_MTU: u32 = 1_348;
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_clock_is_wrong_from_a_second_on() {
+        assert_eq!(clock(999), None);
+        assert_eq!(
+            clock(-7_200).unwrap().detail,
+            "the host's clock is 7 s behind the cluster's time"
+        );
+    }
+
+    #[test]
+    fn a_narrow_way_to_a_trunk_is_named() {
+        assert_eq!(way_to("a", path_mtu(([127, 0, 0, 1], 5060).into()).ok()), None);
+        assert_eq!(way_to("a", Some(1_280)).unwrap().check, "mtu");
+        assert_eq!(way_to("a", None).unwrap().check, "ports");
+    }
+
+    #[test]
+    fn each_way_of_floating_is_checked() {
+        let (here, far): (IpAddr, IpAddr) = ([127, 0, 0, 1].into(), [203, 0, 113, 9].into());
+        let first = |how, own| floating(&how, &[here, far].into(), own).remove(0).detail;
+        assert_eq!(floating(&FloatingConfig::Bind, &[here].into(), here), []);
+        assert!(first(FloatingConfig::Bind, here).starts_with("203.0.113.9 cannot be bound"));
+        assert!(first(FloatingConfig::Bind, far).contains("dies with the host"));
+        let netlink = FloatingConfig::Netlink { interface: "none7".into(), prefix: None };
+        assert!(first(netlink, here).contains("no interface none7"));
+        let (program, args, timeout) = ("/none".into(), Vec::new(), Duration::ZERO);
+        assert!(
+            first(FloatingConfig::Command { program, args, timeout }, here)
+                .contains("cannot be run")
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_port_that_swallows_datagrams_is_named() {
+        let filtered = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let (addr, home) = (filtered.local_addr().unwrap(), NodeId(2));
+        let listener = Listener { transport: Transport::Udp, addr, advertised: None };
+        let facts = ListenerFacts {
+            listener,
+            home,
+            holder: Some(home),
+            is_open_here: false,
+            connections: None,
+        };
+        assert!(port(&facts).await.unwrap().detail.ends_with("node 2, does not answer: timed out"));
+    }
+}

@@ -1,0 +1,122 @@
+//! Diagnostics: the doctor's checks of this host, the report for support, test calls.
+//!
+//! Any node's admin API asks for them over the connections between nodes, so no other admin port need be open.
+
+mod checkup;
+mod test_call;
+mod user_agent;
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use holdline_admin::cluster_api::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
+use holdline_admin::view::{NodeReportView, TestCallView};
+use holdline_model::NodeId;
+use holdline_telemetry::{process, recent_events};
+use metrics_exporter_prometheus::PrometheusHandle;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::admin_backend::api::NodeApi;
+use test_call::TestCalls;
+
+/// Answers for this node, once it is started. Clones share everything.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Diagnostics {
+    node: Arc<OnceLock<(Weak<NodeApi>, PrometheusHandle)>>,
+    test_calls: TestCalls,
+}
+
+/// What a node is asked, in JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum DiagnosticQuestion {
+    Checkup,
+    SupportReport,
+    TestCall { name: String, order: Option<TestCallOrder> },
+}
+
+impl Diagnostics {
+    /// Shares a node that is started, and answers for it from now on.
+    pub(crate) fn attach(api: NodeApi, metrics: &PrometheusHandle) -> Arc<NodeApi> {
+        let api = Arc::new(api);
+        api.hang_ups.diagnostics.node.get_or_init(|| (Arc::downgrade(&api), metrics.clone()));
+        api
+    }
+
+    /// A `Result` with [`DiagnosticsError`], in JSON.
+    pub(crate) async fn answer(&self, me: NodeId, question: DiagnosticQuestion) -> Bytes {
+        fn json<T: Serialize>(answer: &Result<T, DiagnosticsError>) -> Bytes {
+            serde_json::to_vec(answer).unwrap_or_default().into()
+        }
+        let node = self.node.get().and_then(|(api, metrics)| Some((api.upgrade()?, metrics)));
+        let Some((api, metrics)) = node else {
+            return json::<()>(&Err(DiagnosticsError::Silent(me, "it starts or stops".to_owned())));
+        };
+        match question {
+            DiagnosticQuestion::Checkup => json(&Ok(checkup::run(&api).await)),
+            DiagnosticQuestion::SupportReport => json(&Ok(report(metrics))),
+            DiagnosticQuestion::TestCall { name, order } => {
+                json(&self.test_calls.find_or_place(&api, &name, order))
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl DiagnosticsApi for NodeApi {
+    async fn checkup(&self, node: NodeId) -> Result<Checkup, DiagnosticsError> {
+        ask(self, node, DiagnosticQuestion::Checkup).await
+    }
+
+    async fn report(&self, node: NodeId) -> Result<NodeReportView, DiagnosticsError> {
+        ask(self, node, DiagnosticQuestion::SupportReport).await
+    }
+
+    async fn test_call(
+        &self,
+        node: NodeId,
+        name: String,
+        order: Option<TestCallOrder>,
+    ) -> Result<TestCallView, DiagnosticsError> {
+        ask(self, node, DiagnosticQuestion::TestCall { name, order }).await
+    }
+}
+
+async fn ask<T: DeserializeOwned>(
+    api: &NodeApi,
+    node: NodeId,
+    question: DiagnosticQuestion,
+) -> Result<T, DiagnosticsError> {
+    let silent = |cause: String| DiagnosticsError::Silent(node, cause);
+    let answer = if node == api.me {
+        api.hang_ups.diagnostics.answer(node, question).await
+    } else if api.raft.status().members.contains_key(&node) {
+        let question = serde_json::to_vec(&question).unwrap_or_default();
+        api.forwarder.ask(node, question.into()).await.map_err(|error| silent(error.to_string()))?
+    } else {
+        return Err(DiagnosticsError::UnknownNode(node));
+    };
+    serde_json::from_slice(&answer).map_err(|error| silent(error.to_string()))?
+}
+
+fn report(metrics: &PrometheusHandle) -> NodeReportView {
+    let first_line = |file| {
+        let text = std::fs::read_to_string(format!("/proc/{file}")).ok()?;
+        Some(text.lines().next()?.to_owned())
+    };
+    let host = [
+        ("kernel", first_line("sys/kernel/osrelease")),
+        ("memory", first_line("meminfo")),
+        ("load", first_line("loadavg")),
+        ("rmem_max", first_line("sys/net/core/rmem_max")),
+        ("processors", std::thread::available_parallelism().ok().map(|count| count.to_string())),
+    ];
+    let text = metrics.render() + &process::render();
+    let samples = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    NodeReportView {
+        host: host.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect(),
+        metrics: samples.map(str::to_owned).collect(),
+        events: recent_events(),
+    }
+}

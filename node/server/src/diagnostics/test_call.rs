@@ -1,0 +1,153 @@
+//! Test calls: placed by this node's user agent, and judged by what that hears and by the call's record.
+//!
+//! The INVITE is handed to its shard, which is what spares it credentials. All else goes through the sockets.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use holdline_admin::cluster_api::{CdrApi as _, DiagnosticsError, TestCallOrder};
+use holdline_admin::view::{TestCallBody, TestCallView};
+use holdline_call::{TestInvite, USERS};
+use holdline_model::{CallToken, Cdr, TokenKind, Transport};
+use holdline_routing::Routing;
+use holdline_sip::message::{Message, reason_phrase};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::info;
+
+use super::checkup::socket_to;
+use super::user_agent::UserAgent;
+use crate::admin_backend::api::NodeApi;
+use crate::switch::shard::ToShard;
+use crate::switch::shard_of;
+
+/// The latest test calls of this node, oldest first. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct TestCalls(Arc<Mutex<VecDeque<NamedTest>>>);
+
+type NamedTest = (String, watch::Receiver<TestCallView>);
+
+impl TestCalls {
+    pub(super) fn find_or_place(
+        &self,
+        api: &Arc<NodeApi>,
+        name: &str,
+        order: Option<TestCallOrder>,
+    ) -> Result<TestCallView, DiagnosticsError> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, view)) = all.iter().find(|(known, _)| known == name) {
+            return Ok(view.borrow().clone());
+        }
+        let TestCallOrder { call, trace_id } =
+            order.ok_or(DiagnosticsError::UnknownTest(api.me))?;
+        let is_over = |(_, view): &NamedTest| view.borrow().passed.is_some();
+        if all.iter().filter(|test| !is_over(test)).count() >= MAX_UNDER_WAY {
+            return Err(DiagnosticsError::Busy(api.me));
+        }
+        let agent = place(api, call)?;
+        let call_id = agent.call_id.clone();
+        info!(event = "selftest.began", trace_id, call_id, "a test call is placed");
+        let begun =
+            TestCallView { call_id, detail: "under way".to_owned(), ..TestCallView::default() };
+        let (tell, view) = watch::channel(begun.clone());
+        if let Some(oldest) = all.iter().position(is_over).filter(|_| all.len() >= MAX_KEPT) {
+            all.remove(oldest);
+        }
+        all.push_back((name.to_owned(), view));
+        let node = Arc::clone(api);
+        api.tasks.spawn(async move {
+            let view = judge(&node, agent).await;
+            let TestCallView { call_id, passed, status, trunk, .. } = &view;
+            info!(
+                event = "selftest.ended",
+                trace_id, call_id, passed, status, trunk, "a test call is over"
+            );
+            tell.send_replace(view);
+        });
+        Ok(begun)
+    }
+}
+
+fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsError> {
+    let mut routing = Routing::clone(&api.config.borrow().routing);
+    let is_listed = |number| api.protection.is_emergency(&format!("tel:{number}"));
+    if call.to.as_ref().is_some_and(|number| routing.may_be_emergency(number) || is_listed(number))
+    {
+        return Err(DiagnosticsError::Emergency);
+    }
+    if let Some(group) = call.group {
+        let through = routing.only_through(&group.as_str().into());
+        routing = through.ok_or(DiagnosticsError::UnknownGroup(group))?;
+    }
+    let (table, is_loopback) = (api.table.load(), call.to.is_none());
+    let addresses = table.addresses_of(api.me).into_iter();
+    let open = addresses.filter(|address| api.ports.is_open(Transport::Udp, *address));
+    // An address may have slots of other nodes, too: Call-IDs are drawn until one falls to ours.
+    let mut draws = open.cycle().take(MAX_DRAWS);
+    let drawn = draws.find_map(|address| {
+        let mut agent = UserAgent::new(socket_to(address).ok()?, TestInvite::TENANT).ok()?;
+        agent.from = call.from.clone().unwrap_or(agent.from);
+        agent.to = call.to.clone().unwrap_or(agent.to);
+        let slot = table.slot_for(address, agent.call_id.as_bytes())?;
+        table.ownership(slot).filter(|it| it.owner == api.me)?;
+        Some((Message::parse(agent.invite()).ok()?, slot, agent))
+    });
+    let (message, slot, agent) = drawn.ok_or(DiagnosticsError::NoAddress(api.me))?;
+    let invite = TestInvite { hop: agent.hop(), message, slot, routing, is_loopback };
+    let shards = &api.hang_ups.shards;
+    let sent = shards[shard_of(slot, shards.len())].try_send(ToShard::TestCall(Box::new(invite)));
+    sent.map(|()| agent).map_err(|_| DiagnosticsError::Busy(api.me))
+}
+
+async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
+    let began = Instant::now();
+    let followed = timeout(PATIENCE + GRACE, agent.follow(PATIENCE)).await;
+    let (heard, status) = (&agent.heard, agent.heard.status());
+    let cdr = timeout(GRACE, record(api, heard.tag())).await.ok().flatten();
+    let (passed, detail) = match (followed, status, &cdr) {
+        (Ok(Err(error)), ..) => (false, format!("the node's SIP address is gone: {error}")),
+        (_, None, _) => (false, "no final answer: has the node a majority?".to_owned()),
+        (Err(_), ..) => (false, "answered, but its BYE did not get through".to_owned()),
+        (_, Some(..300), None) => (false, "answered, but no record was written".to_owned()),
+        (_, Some(..300), Some(_)) => (true, "answered, hung up, recorded".to_owned()),
+        (_, Some(487), Some(_)) if heard.has_rung => {
+            (true, "rang, was cancelled, recorded".to_owned())
+        }
+        (_, Some(487), _) => (false, format!("nothing rang within {} s", PATIENCE.as_secs())),
+        (_, Some(486 | 600), Some(cdr)) if cdr.trunk_out.is_some() => {
+            (true, "busy, recorded".to_owned())
+        }
+        (_, Some(status), Some(cdr)) => (false, format!("{status}: {}", cdr.cause.text)),
+        (_, Some(status), None) => (false, format!("{status}: {}", reason_phrase(status))),
+    };
+    let trunk = cdr.and_then(|cdr| cdr.trunk_out).filter(|trunk| trunk.as_str() != USERS);
+    TestCallView {
+        passed: Some(passed),
+        detail,
+        trunk: trunk.map(|trunk| trunk.to_string()),
+        status,
+        pdd_ms: heard.first_at.and_then(|at| (at - began).as_millis().try_into().ok()),
+        call_id: agent.call_id,
+    }
+}
+
+/// Waits for the record of the call with this tag; `None` if that was never admitted.
+async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
+    let call =
+        CallToken::from_tag(tag?.as_bytes()).filter(|it| it.kind != TokenKind::Stateless)?.call;
+    loop {
+        if let Ok(Some(cdr)) = api.cdr_of(call).await {
+            return Some(cdr);
+        }
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// How long an answer is waited for.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// How long hanging up may take, and then the record.
+const GRACE: Duration = Duration::from_secs(5);
+const MAX_UNDER_WAY: usize = 8;
+const MAX_KEPT: usize = 256;
+const MAX_DRAWS: usize = 64;

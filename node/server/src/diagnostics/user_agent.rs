@@ -1,0 +1,183 @@
+//! The user agent of test calls and probes (RFC 3261 section 8): one call over UDP, to a switch of ours and nobody else.
+//!
+//! It is the callee, too, of a call that comes back to it. It has no audio.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdline_model::Hop;
+use holdline_sip::message::{Builder, HeaderName, Message, Method};
+use tokio::net::UdpSocket;
+use tokio::time::{Instant, timeout, timeout_at};
+
+#[derive(Debug)]
+pub(super) struct UserAgent {
+    socket: UdpSocket,
+    ours: SocketAddr,
+    switch: SocketAddr,
+    pub(super) call_id: String,
+    /// The calling number.
+    pub(super) from: String,
+    /// The called number.
+    pub(super) to: String,
+    pub(super) heard: CallProgress,
+}
+
+/// What a caller has heard.
+#[derive(Debug, Default)]
+pub(super) struct CallProgress {
+    /// When the first answer but 100 came.
+    pub(super) first_at: Option<Instant>,
+    pub(super) has_rung: bool,
+    /// The final answer to its INVITE.
+    pub(super) answer: Option<Message>,
+    /// It has answered as the callee, and heard no BYE.
+    is_called: bool,
+    /// Its BYE or OPTIONS was answered.
+    is_done: bool,
+}
+
+impl UserAgent {
+    /// `socket`: connected to the switch.
+    pub(super) fn new(socket: std::net::UdpSocket, user: &str) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        let random = getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(Self {
+            ours: socket.local_addr()?,
+            switch: socket.peer_addr()?,
+            socket: UdpSocket::from_std(socket)?,
+            call_id: format!("{user}-{random:016x}"),
+            from: user.to_owned(),
+            to: "loopback".to_owned(),
+            heard: CallProgress::default(),
+        })
+    }
+
+    /// As the switch sees it.
+    pub(super) fn hop(&self) -> Hop {
+        Hop::udp(self.switch, self.ours)
+    }
+
+    pub(super) fn invite(&self) -> Bytes {
+        self.with_session(self.request(&Method::Invite, 1, "invite"))
+    }
+
+    /// Sends OPTIONS until anything answers.
+    pub(super) async fn ping(mut self) -> io::Result<()> {
+        let options = self.request(&Method::Options, 1, "options").finish();
+        self.until(Some(options), |heard| heard.is_done).await
+    }
+
+    /// Follows the INVITE, which the switch has got: hangs up at an answer, cancels after `patience`.
+    pub(super) async fn follow(&mut self, patience: Duration) -> io::Result<()> {
+        let is_final = |heard: &CallProgress| heard.answer.is_some();
+        match timeout(patience, self.until(None, is_final)).await {
+            Ok(outcome) => outcome?,
+            Err(_) => {
+                let cancel = self.request(&Method::Cancel, 1, "invite").finish();
+                self.until(Some(cancel), is_final).await?;
+            }
+        }
+        if self.heard.status().is_some_and(|status| status < 300) {
+            let bye = self.request(&Method::Bye, 2, "bye").finish();
+            self.until(Some(bye), |heard| heard.is_done && !heard.is_called).await?;
+        }
+        Ok(())
+    }
+
+    /// Listens until something is so, and meanwhile sends a request every T1.
+    async fn until(
+        &mut self,
+        request: Option<Bytes>,
+        is_so: fn(&CallProgress) -> bool,
+    ) -> io::Result<()> {
+        let (mut buffer, mut due) = (vec![0; 1 << 16], Instant::now());
+        while !is_so(&self.heard) {
+            let reply = match timeout_at(due, self.socket.recv(&mut buffer)).await {
+                Ok(length) => {
+                    let message = Message::parse(Bytes::copy_from_slice(&buffer[..length?]));
+                    message.ok().and_then(|message| self.reply(message))
+                }
+                Err(_) => {
+                    due += T1;
+                    request.clone()
+                }
+            };
+            if let Some(reply) = reply {
+                self.socket.send(&reply).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn reply(&mut self, message: Message) -> Option<Bytes> {
+        let ok = || Builder::response_to(&message, 200, "").to_tag("callee");
+        match (message.cseq().method, message.status()) {
+            (Method::Invite, None) => {
+                self.heard.is_called |= message.to().tag.is_none();
+                Some(self.with_session(ok()))
+            }
+            (Method::Ack, None) | (Method::Cancel, Some(_)) | (_, Some(100)) => None,
+            (method, None) => {
+                self.heard.is_called &= *method != Method::Bye;
+                Some(ok().finish())
+            }
+            (Method::Invite, Some(status)) => {
+                self.heard.first_at.get_or_insert_with(Instant::now);
+                self.heard.has_rung |= matches!(status, 180 | 183);
+                if status < 200 {
+                    return None;
+                }
+                self.heard.answer = Some(message);
+                let branch = if status < 300 { "ack" } else { "invite" };
+                Some(self.request(&Method::Ack, 1, branch).finish())
+            }
+            (_, Some(_)) => {
+                self.heard.is_done = true;
+                None
+            }
+        }
+    }
+
+    fn request(&self, method: &Method, cseq: u32, branch: &str) -> Builder {
+        let Self { ours, switch, call_id, from, to, .. } = self;
+        let tag = self.heard.tag().map(|tag| format!(";tag={tag}")).unwrap_or_default();
+        Builder::request(method, &format!("sip:{to}@{switch}"))
+            .header(
+                HeaderName::Via,
+                format!("SIP/2.0/UDP {ours};rport;branch=z9hG4bK{call_id}-{branch}"),
+            )
+            .header(HeaderName::MaxForwards, "70")
+            .header(HeaderName::From, format!("<sip:{from}@{switch}>;tag=caller"))
+            .header(HeaderName::To, format!("<sip:{to}@{switch}>{tag}"))
+            .header(HeaderName::CallId, call_id)
+            .header(HeaderName::CSeq, format!("{cseq} {}", method.as_str()))
+    }
+
+    /// G.711 to the discard port.
+    fn with_session(&self, message: Builder) -> Bytes {
+        let host = format!("IN IP{} {}", if self.ours.is_ipv4() { 4 } else { 6 }, self.switch.ip());
+        let sdp = format!(
+            "v=0\r\no=- 1 1 {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\nm=audio 9 RTP/AVP 8 0\r\n"
+        );
+        message
+            .header(HeaderName::Contact, format!("<sip:{}>", self.ours))
+            .header(HeaderName::ContentType, "application/sdp")
+            .body(sdp.as_bytes())
+    }
+}
+
+impl CallProgress {
+    pub(super) fn status(&self) -> Option<u16> {
+        self.answer.as_ref()?.status()
+    }
+
+    /// The switch's tag, which names the call.
+    pub(super) fn tag(&self) -> Option<&str> {
+        self.answer.as_ref()?.to().tag
+    }
+}
+
+const T1: Duration = Duration::from_millis(500);

@@ -1,0 +1,135 @@
+//! Where lines of the log go besides standard error: to the ring that a support bundle gets, and to OTLP.
+//!
+//! Invariant: the ring holds no text that was made at run time, and so no personal data.
+
+use std::collections::VecDeque;
+use std::fmt::{self, Write as _};
+use std::sync::{Mutex, PoisonError};
+
+use serde_json::Value;
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
+use tracing_subscriber::layer::Context;
+
+use crate::otlp::OtlpExporter;
+
+/// The latest named events of this process, oldest first: time, level, name, and the fields that are no text.
+#[must_use]
+pub fn recent_events() -> Vec<String> {
+    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut lines: Vec<_> = recent.iter().flat_map(|(_, lines)| lines).cloned().collect();
+    lines.sort();
+    lines
+}
+
+/// By name, so that a flood of one kind evicts no other. Names are literals in the source.
+static RECENT: Mutex<Vec<(String, VecDeque<String>)>> = Mutex::new(Vec::new());
+
+#[derive(Debug)]
+pub(crate) struct EventLayer(pub(crate) Option<OtlpExporter>);
+
+/// The fields of a line.
+#[derive(Debug, Default)]
+pub(crate) struct EventFields(pub(crate) Vec<(&'static str, Value)>);
+
+impl<S: Subscriber> Layer<S> for EventLayer {
+    fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
+        // Below that are the lines of the exporter's own HTTP client.
+        let level = *event.metadata().level();
+        if level > Level::INFO {
+            return;
+        }
+        let mut fields = EventFields::default();
+        event.record(&mut fields);
+        if event.metadata().target().starts_with("holdline") {
+            fields.remember(level);
+        }
+        if let Some(exporter) = &self.0 {
+            exporter.offer(level, fields);
+        }
+    }
+}
+
+impl EventFields {
+    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(known, _)| *known == name)?.1.as_str()
+    }
+
+    fn remember(&self, level: Level) {
+        let Some(name) = self.text("event") else { return };
+        let mut line = String::new();
+        // Writing to a string cannot fail.
+        let _ = SystemTime.format_time(&mut Writer::new(&mut line));
+        let _ = write!(line, " {level} {name}");
+        for (key, value) in &self.0 {
+            let id =
+                value.as_str().filter(|_| IDS.contains(key)).and_then(|it| it.parse::<u64>().ok());
+            let id = id.map(Value::from);
+            if let Some(value) = if value.is_string() { id.as_ref() } else { Some(value) } {
+                let _ = write!(line, " {key}={value}");
+            }
+        }
+        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        match recent.iter_mut().find(|(known, _)| known == name) {
+            Some((_, lines)) => {
+                lines.push_front(line);
+                lines.truncate(KEPT_OF_EACH);
+            }
+            None => recent.push((name.to_owned(), [line].into())),
+        }
+    }
+}
+
+impl Visit for EventFields {
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.0.push((field.name(), value.into()));
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.0.push((field.name(), value.into()));
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.0.push((field.name(), value.into()));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.push((field.name(), value.into()));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0.push((field.name(), format!("{value:?}").into()));
+    }
+}
+
+/// Numbers of ours that are logged as text.
+const IDS: [&str; 4] = ["node", "leader", "slot", "epoch"];
+const KEPT_OF_EACH: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use tracing_subscriber::layer::SubscriberExt as _;
+
+    use super::*;
+
+    #[test]
+    fn the_ring_keeps_no_text_and_a_flood_evicts_only_its_own_kind() {
+        tracing::subscriber::with_default(
+            tracing_subscriber::registry().with(EventLayer(None)),
+            || {
+                let number = "4930123";
+                tracing::warn!(event = "test.rare", node = %2, status = 503, %number, "to {number}");
+                (0..100).for_each(|_| tracing::info!(event = "test.often", "again"));
+            },
+        );
+        let lines = recent_events();
+        assert!(
+            lines.iter().any(|it| it.ends_with("Z WARN test.rare node=2 status=503")),
+            "{lines:?}"
+        );
+        assert_eq!(lines.iter().filter(|it| it.contains("test.often")).count(), KEPT_OF_EACH);
+    }
+}

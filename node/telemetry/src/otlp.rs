@@ -1,0 +1,100 @@
+//! The log's export to an OpenTelemetry collector: OTLP over HTTP, in JSON.
+//!
+//! Invariant: whoever logs never waits for the collector. What finds the queue full is dropped and counted.
+
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde_json::{Value, json};
+use tracing::Level;
+use ureq::Agent;
+
+use crate::events::EventFields;
+
+#[derive(Debug)]
+pub(crate) struct OtlpExporter(SyncSender<LogRecord>);
+
+type LogRecord = (SystemTime, Level, EventFields);
+
+impl OtlpExporter {
+    /// Starts its thread. `resource`: what tells this node from others.
+    pub(crate) fn start(url: String, resource: &[(&str, Value)]) -> std::io::Result<Self> {
+        let (queue, queued) = sync_channel(QUEUE);
+        let resource = json!({ "attributes": attributes(resource.iter()) });
+        let thread = std::thread::Builder::new().name("otlp".to_owned());
+        thread.spawn(move || export(&url, &resource, &queued))?;
+        Ok(Self(queue))
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "a log has the host's time")]
+    pub(crate) fn offer(&self, level: Level, fields: EventFields) {
+        if self.0.try_send((SystemTime::now(), level, fields)).is_err() {
+            dropped(1);
+        }
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "the exporter has a thread for itself")]
+fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
+    let agent: Agent =
+        Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None).build().into();
+    let mut is_failing = false;
+    while let Ok(first) = queued.recv() {
+        let records: Vec<_> =
+            [first].into_iter().chain(queued.try_iter()).take(BATCH).map(record).collect();
+        let logs = json!([{ "scope": { "name": "holdline" }, "logRecords": records }]);
+        let body =
+            json!({ "resourceLogs": [{ "resource": resource, "scopeLogs": logs }] }).to_string();
+        let mut pause = Duration::from_secs(1);
+        loop {
+            let Err(error) = agent.post(url).content_type("application/json").send(&body) else {
+                is_failing = false;
+                break;
+            };
+            if !std::mem::replace(&mut is_failing, true) {
+                tracing::warn!(event = "otlp.failed", %error, "the collector takes no logs; see log.otlp");
+            }
+            // OTLP/HTTP, "Retryable Response Codes".
+            if matches!(error, ureq::Error::StatusCode(status) if !matches!(status, 429 | 502..=504))
+            {
+                dropped(records.len());
+                break;
+            }
+            std::thread::sleep(pause);
+            pause = (pause * 2).min(MAX_PAUSE);
+        }
+    }
+}
+
+fn record((at, level, fields): LogRecord) -> Value {
+    let others = fields.0.iter().filter(|(key, _)| !["message", "event", "trace_id"].contains(key));
+    json!({
+        "timeUnixNano": at.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().to_string(),
+        "severityNumber": match level { Level::ERROR => 17, Level::WARN => 13, _ => 9 },
+        "severityText": level.as_str(),
+        "eventName": fields.text("event").unwrap_or_default(),
+        "traceId": fields.text("trace_id").unwrap_or_default(),
+        "body": { "stringValue": fields.text("message").unwrap_or_default() },
+        "attributes": attributes(others),
+    })
+}
+
+fn attributes<'a, 'k: 'a>(pairs: impl Iterator<Item = &'a (&'k str, Value)>) -> Value {
+    let typed = |value: &Value| match value {
+        Value::Bool(_) => json!({ "boolValue": value }),
+        Value::String(_) => json!({ "stringValue": value }),
+        _ if value.is_i64() => json!({ "intValue": value.to_string() }),
+        _ => json!({ "stringValue": value.to_string() }),
+    };
+    pairs.map(|(key, value)| json!({ "key": key, "value": typed(value) })).collect()
+}
+
+fn dropped(lines: usize) {
+    metrics::counter!("holdline_otlp_dropped_total").increment(lines as u64);
+}
+
+/// Lines that may wait.
+const QUEUE: usize = 4_096;
+const BATCH: usize = 512;
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
