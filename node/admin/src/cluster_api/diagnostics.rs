@@ -54,8 +54,8 @@ pub enum DiagnosticsError {
     #[error("there is no node {0}")]
     UnknownNode(NodeId),
     /// It is down, cut off, or of an older version.
-    #[error("node {0} does not answer: {1}")]
-    Silent(NodeId, String),
+    #[error("{0}")]
+    Silent(String),
     /// It is drained, or a witness.
     #[error("node {0} holds no SIP address")]
     NoAddress(NodeId),

@@ -91,7 +91,7 @@ pub(crate) async fn place(
     let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
     let order = TestCallOrder { call, trace_id: traceparent.and_then(trace_id) };
     let view = options.api.test_call(NodeId(id), name, Some(order)).await?;
-    caller.changed("test_call.to", &None, &Some(called));
+    caller.changed("test_call.to", &(), &called);
     Ok((StatusCode::ACCEPTED, Json(view)))
 }
 

@@ -33,9 +33,13 @@ pub(crate) fn run(
     for path in ["doctor", "members", "pops", "slots", "listeners"] {
         bundle[path] = part(path);
     }
-    // These quote the names of peers' hosts.
-    let findings = bundle["doctor"]["items"].as_array_mut().into_iter().flatten();
-    findings.filter(|it| it["check"] == "dns").for_each(|it| it["detail"] = LEFT_OUT.into());
+    // These quote peers' hosts, and routes by their numbers.
+    for (part, list, kind) in [("doctor", "items", "check"), ("health", "reasons", "code")] {
+        let all = bundle[part][list].as_array_mut().into_iter().flatten();
+        for quoting in all.filter(|it| it[kind] == "dns" || it[kind] == "configurations") {
+            quoting["detail"] = LEFT_OUT.into();
+        }
+    }
     for node in &health.members {
         bundle["nodes"][node.id.to_string()] = part(&format!("nodes/{}/report", node.id));
     }

@@ -51,7 +51,9 @@ impl Diagnostics {
         }
         let node = self.node.get().and_then(|(api, metrics)| Some((api.upgrade()?, metrics)));
         let Some((api, metrics)) = node else {
-            return json::<()>(&Err(DiagnosticsError::Silent(me, "it starts or stops".to_owned())));
+            return json::<()>(&Err(DiagnosticsError::Silent(format!(
+                "node {me} starts or stops"
+            ))));
         };
         match question {
             DiagnosticQuestion::Checkup => json(&Ok(checkup::run(&api).await)),
@@ -88,7 +90,7 @@ async fn ask<T: DeserializeOwned>(
     node: NodeId,
     question: DiagnosticQuestion,
 ) -> Result<T, DiagnosticsError> {
-    let silent = |cause: String| DiagnosticsError::Silent(node, cause);
+    let silent = DiagnosticsError::Silent;
     let answer = if node == api.me {
         api.hang_ups.diagnostics.answer(node, question).await
     } else if api.raft.status().members.contains_key(&node) {
@@ -97,7 +99,8 @@ async fn ask<T: DeserializeOwned>(
     } else {
         return Err(DiagnosticsError::UnknownNode(node));
     };
-    serde_json::from_slice(&answer).map_err(|error| silent(error.to_string()))?
+    serde_json::from_slice(&answer)
+        .map_err(|error| silent(format!("node {node}'s answer: {error}")))?
 }
 
 fn report(metrics: &PrometheusHandle) -> NodeReportView {

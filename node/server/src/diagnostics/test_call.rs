@@ -81,8 +81,9 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsErro
         routing = through.ok_or(DiagnosticsError::UnknownGroup(group))?;
     }
     let (table, is_loopback) = (api.table.load(), call.to.is_none());
-    let addresses = table.addresses_of(api.me).into_iter();
-    let open = addresses.filter(|address| api.ports.is_open(Transport::Udp, *address));
+    let addresses = table.addresses_of(api.me);
+    let open =
+        addresses.iter().copied().filter(|address| api.ports.is_open(Transport::Udp, *address));
     // An address may have slots of other nodes, too: Call-IDs are drawn until one falls to ours.
     let mut draws = open.cycle().take(MAX_DRAWS);
     let drawn = draws.find_map(|address| {
