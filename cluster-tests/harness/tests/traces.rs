@@ -116,7 +116,6 @@ async fn kill_in(phases: &[StagePhase]) {
             let ladder = assert_complete(&stage, number, |at| at < written || at > dead);
             assert_eq!(ladder["participants"][1]["name"], format!("node {node}"));
             let text = trace(&stage.cluster, &[number]);
-            println!("{phase:?}\n{text}");
             let goes_on = if phase == StagePhase::Received { "100 Trying" } else { "takes over" };
             let end = if phase == StagePhase::Canceling { "gave up" } else { "the caller hung up" };
             assert_says(&text, &["INVITE", &format!("gap: node {node} failed"), goes_on, end]);
@@ -197,7 +196,8 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
         for name in [number, &id] {
             assert_says(&trace(&stage.cluster, &[name]), &words);
         }
-        println!("{}", trace(&stage.cluster, &[number]));
+        until("it is logged", async || stage.cluster.node(1).unwrap().log_tail(99).contains(&id))
+            .await;
         let log = stage.cluster.node(1).unwrap().log_tail(1_000).replace('"', "");
         assert_eq!(
             log.matches(&format!("event=call.failed call={id} {logged}")).count(),
@@ -250,6 +250,37 @@ async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
     call(&stage.caller, stage.cluster.sip(1), "500077705").await;
     assert_says(&trace(&stage.cluster, &["500077705", "--messages"]), &["m=audio"]);
     assert!(!trace(&stage.cluster, &[]).contains(&good[0]));
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ring_that_cannot_be_written_is_a_gap_and_a_flood_has_few_lines_in_the_log() {
+    let mut stage = one_node(Site::claim(1).unwrap(), String::new()).await;
+    let (admin, ring) =
+        (stage.cluster.admin(1), stage.cluster.node(1).unwrap().data_dir.join("traces"));
+    let has = async |name: &str| admin.metrics().await.unwrap().sum(name, &[]) > 0.0;
+    trace(&stage.cluster, &[]);
+    fs::write(&ring, "no folder").unwrap();
+    let numbers = stage.bring_up(1, 1).await.unwrap();
+    until("it drops", async || has("holdline_trace_dropped_total").await).await;
+    fs::remove_file(&ring).unwrap();
+    stage.hang_up(&numbers).await.unwrap();
+    until("it writes although nobody asks", async || has("holdline_trace_bytes").await).await;
+    assert_says(
+        &trace(&stage.cluster, &[&numbers[0]]),
+        &["gap: node 1 dropped", " BYE ", "hung up"],
+    );
+
+    let (stranger, mut number) = (Agent::start(stage.cluster.site().stranger(), 7).unwrap(), 0);
+    until("lines are left out", async || {
+        for _ in 0..20 {
+            number += 1;
+            call(&stranger, stage.cluster.sip(1), &number.to_string()).await;
+        }
+        has("holdline_calls_unlogged_total").await
+    })
+    .await;
+    assert!(stage.cluster.node(1).unwrap().log_tail(9_999).matches("call.failed").count() < number);
     stage.cluster.pass().unwrap();
 }
 
@@ -346,8 +377,8 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     let (address, file) = (site.address(200, 9060), |name: &str| folder.path().join(name));
     fs::write(file("rc"), "set eep.listen.pass sesame\nset eep.listen.uuid on\n").unwrap();
     let mut sngrep = Command::new("sngrep");
-    sngrep.current_dir(folder.path()).args("-F -f rc -N -q -d lo -O collected.pcap -L".split(' '));
-    sngrep.arg(format!("udp:{address}")).args(["port", "9"]);
+    sngrep.current_dir(folder.path()).args("-F -f rc -N -q -O collected.pcap -L".split(' '));
+    sngrep.arg(format!("udp:{address}"));
     let _sngrep = Program::start("sngrep", "sngrep", &mut sngrep, &file("log")).unwrap();
     let sockets = || done(Command::new("ss").arg("-Hlun"));
     until("sngrep listens", async || sockets().contains(&address.to_string())).await;

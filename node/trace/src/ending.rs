@@ -52,6 +52,7 @@ impl CallEnding {
         };
         let cause = match (phase, end.by, end.cause.status) {
             (_, HangupBy::Admin, _) => "admin",
+            (_, HangupBy::Switch, 503) if end.cause.text.starts_with("restored") => "restored",
             (Answered, HangupBy::Caller, 200) => "caller_hung_up",
             (Answered, HangupBy::Callee, 200) => "callee_hung_up",
             (Answered, _, 200) => "max_duration",

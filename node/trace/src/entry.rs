@@ -61,6 +61,8 @@ pub enum TraceEvent {
     Forgotten,
     /// The call is over.
     Ended(Box<CallEnding>),
+    /// The trace is as long as it may be.
+    Truncated,
 }
 
 /// A message, redacted.

@@ -75,12 +75,18 @@ fn datagram(message: &CapturedMessage) -> Vec<u8> {
     ip
 }
 
-/// Viewers show header fields in terminals. The body stays as it is, and so its length.
+/// Viewers show messages in terminals. A body keeps its length; one that is no text stays as it is.
 fn escaped(message: &[u8]) -> Vec<u8> {
     let (head, body) = message.split_at(message.len() - MessageHead::read(message).body.len());
     let head: String =
         String::from_utf8_lossy(head).lines().map(|it| printable(it) + "\r\n").collect();
-    head.bytes().chain(body.iter().copied()).take(MAX_PAYLOAD_BYTES).collect()
+    let is_text =
+        body.starts_with(b"v=0") || std::str::from_utf8(body).is_ok() && !body.contains(&0);
+    let steers = |byte: u8| is_text && byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    head.bytes()
+        .chain(body.iter().map(|byte| if steers(*byte) { b'?' } else { *byte }))
+        .take(MAX_PAYLOAD_BYTES)
+        .collect()
 }
 
 /// RFC 1071; only the last part may have an odd length.

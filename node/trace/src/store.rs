@@ -34,7 +34,7 @@ pub struct NodeTraces {
     pub losses: Vec<TraceLoss>,
     /// Blocks were unreadable.
     pub is_damaged: bool,
-    /// Older entries had no room in the answer.
+    /// There was no time or no room for what is older.
     pub is_cut: bool,
 }
 
@@ -136,11 +136,16 @@ impl TraceWriter {
 }
 
 impl TraceReader {
-    /// Answers from what was written since `oldest`. Blocks on the disk.
+    /// Answers from what was written since `oldest`, the newest first, until it `is_late`. Blocks on the disk.
     ///
     /// # Errors
     /// The folder or an index cannot be read.
-    pub fn answer(&self, question: &TraceQuestion, oldest: Millis) -> io::Result<NodeTraces> {
+    pub fn answer(
+        &self,
+        question: &TraceQuestion,
+        oldest: Millis,
+        is_late: impl Fn() -> bool,
+    ) -> io::Result<NodeTraces> {
         let segments = Segment::list(&self.folder)?;
         let since = segments.first().map(|segment| segment.first.max(oldest));
         let (terms, mut not_before) = match question {
@@ -152,19 +157,27 @@ impl TraceReader {
         };
         let terms: Vec<u32> = terms.into_iter().map(|term| self.keys.term(term)).collect();
         let mut found = NodeTraces { since, ..NodeTraces::default() };
+        let mut bytes = 0;
         for segment in segments.iter().rev() {
-            if segment.last() < not_before {
+            found.is_cut |= is_late();
+            if found.is_cut || segment.last() < not_before {
                 break;
             }
             for place in segment.find(&terms)?.into_iter().rev() {
                 if place.at < not_before {
                     continue;
                 }
+                found.is_cut = bytes > ANSWER_BYTES || is_late();
+                if found.is_cut {
+                    break;
+                }
+                let known = found.entries.len();
                 let plain = segment.read(place, &self.keys.sealing);
                 match plain.and_then(|plain| holdline_codec::decode_message(&plain).ok()) {
                     Some(block) => not_before = not_before.max(found.take(question, block)),
                     None => found.is_damaged = true,
                 }
+                bytes += found.entries[known..].iter().map(TraceEntry::bytes).sum::<usize>();
             }
         }
         found.entries.reverse();
@@ -190,11 +203,7 @@ impl NodeTraces {
                 self.summaries = newest_first(self.summaries.drain(..).chain(more));
             }
             (TraceQuestion::ReadTrace(trace, _), RingBlock::Entries(more)) => {
-                self.is_cut |=
-                    self.entries.iter().map(TraceEntry::bytes).sum::<usize>() > ANSWER_BYTES;
-                if !self.is_cut {
-                    self.entries.extend(more.into_iter().rev().filter(|it| it.trace == *trace));
-                }
+                self.entries.extend(more.into_iter().rev().filter(|it| it.trace == *trace));
             }
             (TraceQuestion::ReadTrace(_, started), RingBlock::Loss(loss)) => {
                 // The earliest tell whether the call was touched.
@@ -234,9 +243,9 @@ impl GatheredTraces {
             (true, _) => {
                 Some(format!("node {node} cannot read a part: it is damaged, or its key is gone"))
             }
-            (_, true) => Some(format!(
-                "node {node} has more than 1 MiB of this call: the newest part is shown"
-            )),
+            (_, true) => {
+                Some(format!("node {node} had too much to read: older parts are left out"))
+            }
             (false, false) => None,
         });
         silent.chain(partial).collect()
@@ -259,5 +268,5 @@ fn newest_first(summaries: impl Iterator<Item = CallSummary>) -> Vec<CallSummary
 
 /// Another node may have seen a trace's INVITE so much earlier: before a redirection, at worst.
 const EARLIER_MS: u64 = 600_000;
-const ANSWER_BYTES: usize = 1 << 20;
+const ANSWER_BYTES: usize = 2 << 20;
 const MAX_LOSSES: usize = 8;

@@ -67,7 +67,10 @@ impl CallSummary {
 
     /// Takes in another summary of the same trace: the newer one counts.
     pub(crate) fn merge(&mut self, mut other: Self) {
-        if other.updated > self.updated {
+        // An owner that was cut off does not know that its call has ended.
+        let is_same = self.id() == other.id();
+        let rank = |it: &Self| (is_same && it.status.is_some(), it.updated);
+        if rank(&other) > rank(self) {
             std::mem::swap(self, &mut other);
         }
         self.started = self.started.min(other.started);

@@ -102,7 +102,7 @@ impl TracingNode {
     }
 
     fn search(&self, search: TraceSearch) -> NodeTraces {
-        self.reader.answer(&TraceQuestion::SearchTraces(search), Millis(0)).unwrap()
+        self.reader.answer(&TraceQuestion::SearchTraces(search), Millis(0), || false).unwrap()
     }
 
     fn find(&self, text: &str) -> NodeTraces {
@@ -124,7 +124,8 @@ impl TracingNode {
 fn ladder(nodes: &[&TracingNode], n: u64) -> Ladder {
     let found = nodes.iter().find_map(|it| it.find(&format!("call-{n}")).summaries.pop()).unwrap();
     let question = TraceQuestion::ReadTrace(found.trace, found.started);
-    let answers = nodes.iter().map(|node| node.reader.answer(&question, Millis(0)).unwrap());
+    let answers =
+        nodes.iter().map(|node| node.reader.answer(&question, Millis(0), || false).unwrap());
     Ladder::new(&GatheredTraces {
         nodes: (1..).map(NodeId).zip(answers).collect(),
         silent: Vec::new(),
@@ -221,7 +222,9 @@ fn the_ring_keeps_to_its_bytes_and_its_time_across_restarts() {
     assert_eq!(["491", "49299", "+49399"].map(|it| node.find(it).summaries.len()), [0, 1, 1]);
     assert!(node.find("491").since > Some(Millis(1_100)));
     let all = TraceQuestion::SearchTraces(TraceSearch { limit: 9, ..TraceSearch::default() });
-    assert_eq!(node.reader.answer(&all, node.now).unwrap().summaries.len(), 1);
+    assert_eq!(node.reader.answer(&all, node.now, || false).unwrap().summaries.len(), 1);
+    let late = node.reader.answer(&all, node.now, || true).unwrap();
+    assert!(late.is_cut && late.summaries.is_empty());
     node.writer.bound(MIB, node.now.plus_ms(700_000)).unwrap();
     assert!(node.files().is_empty());
 }
@@ -285,4 +288,51 @@ fn text_from_the_network_steers_no_terminal() {
     for text in [file, texts(&ladder, RowKind::Message).concat(), ladder.verdict.unwrap().text] {
         assert!(text.contains(r"\u{1b}[2J\u{9b}\u{202e}") && !text.contains("\u{1b}["), "{text}");
     }
+}
+
+#[test]
+fn one_stranger_cannot_fill_the_ring() {
+    let mut node = TracingNode::new(TraceOptions::default());
+    (0..50).for_each(|_| node.refuse(1, 403, "unknown_source"));
+    let bytes = node.writer.bytes();
+    (0..50).for_each(|_| node.refuse(1, 403, "unknown_source"));
+    assert_eq!(node.writer.bytes(), bytes);
+    assert_eq!(texts(&ladder(&[&node], 1), RowKind::Gap).len(), 1);
+}
+
+/// The callee says one thing, and the caller gives up after a while.
+fn canceled(heard: &str, after_ms: u64) -> Ladder {
+    let mut node = TracingNode::new(TraceOptions::default());
+    let tag = CallTokens { call: id(1), seal: None }.callee_tag();
+    let of_leg =
+        |start| format!("{start}\r\nf: <sip:secret>;tag={tag}\r\nCSeq: 1 INVITE\r\n\r\n").into();
+    node.begin(1);
+    node.round([
+        Observation::Sent(hop(8), of_leg("INVITE sip:1 SIP/2.0")),
+        Observation::Received(hop(8), of_leg(heard)),
+    ]);
+    node.now = node.now.plus_ms(after_ms);
+    let ended = TraceEvent::Ended(Box::new(CallEnding::refused(487, "canceled", "".into())));
+    let committed = TraceEvent::Committed { change: "Cancel".into(), took_us: 1 };
+    node.round([committed, ended].map(|event| Observation::Call(id(1), event)));
+    ladder(&[&node], 1)
+}
+
+#[test]
+fn a_trunk_that_never_rings_is_at_fault_when_the_caller_gives_up() {
+    let cases = [("SIP/2.0 100 X", 20_000), ("SIP/2.0 100 X", 900), ("SIP/2.0 180 X", 20_000)];
+    let blamed = cases.map(|(heard, after_ms)| canceled(heard, after_ms).verdict.unwrap().blame);
+    assert_eq!(blamed, [Blame::Trunk, Blame::Nobody, Blame::Nobody]);
+}
+
+#[test]
+fn a_tenant_sees_only_the_arrows_of_the_callee_s_leg() {
+    let shows = |it: &Ladder| {
+        ["180 X", "secret", "192.0.2.8", "leads to"].map(|word| format!("{it:?}").contains(word))
+    };
+    let ladder = canceled("SIP/2.0 180 X", 0);
+    assert_eq!(
+        [shows(&ladder), shows(&ladder.for_tenant())],
+        [[true; 4], [true, false, false, false]]
+    );
 }

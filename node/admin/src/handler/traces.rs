@@ -111,11 +111,13 @@ async fn ladder(options: &AdminOptions, caller: &Caller, call: CallId) -> Result
     let question = TraceQuestion::ReadTrace(summary.trace, summary.started);
     let read = options.api.traces(&question, &found.silent).await;
     let is_seen = |ladder: &Ladder| caller.sees(ladder.call.tenant.as_deref().unwrap_or_default());
-    Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))
+    let ladder = Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))?;
+    Ok(if caller.tenant.is_some() { ladder.for_tenant() } else { ladder })
 }
 
 fn no_trace(call: CallId, gathered: &GatheredTraces) -> Problem {
     let nodes = gathered.nodes.iter().map(|(node, traces)| match traces.since {
+        _ if !traces.losses.is_empty() => format!("node {node} drops traces: look at its disk"),
         Some(since) => format!("node {node} has traces since {}", time::format(since)),
         None => format!("node {node} has none"),
     });

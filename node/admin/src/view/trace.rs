@@ -77,7 +77,7 @@ pub struct TraceRowView {
     pub retransmission: bool,
     /// Transport and addresses of a message: `UDP 192.0.2.7:5060 → 192.0.2.1:5060`.
     pub hop: Option<String>,
-    /// The message as it is kept, with `\n` between its lines.
+    /// The message as it is kept, with `\n` between its lines. A tenant's token gets none of the callee's leg.
     pub message: Option<String>,
 }
 

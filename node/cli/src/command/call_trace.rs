@@ -27,6 +27,7 @@ pub(super) fn run(
     let path = format!("/v1/traces/{}", find(&client, args, wanted, output)?);
     let mut drawing = LadderDrawing { has_messages: args.messages, ..LadderDrawing::default() };
     let mut answer = client.get(&path, &[])?;
+    let mut misses = 0;
     let verdict = loop {
         let trace: TraceView = answer.read()?;
         let lines = drawing.news(&trace);
@@ -40,9 +41,11 @@ pub(super) fn run(
         }
         pause(POLL);
         match client.get(&path, &[]) {
-            Ok(newer) => answer = newer,
+            Ok(newer) => (answer, misses) = (newer, 0),
             // Its owner has died, and the next one has nothing yet.
-            Err(error) if may_pass(&error) || error.is_not_found() => {}
+            Err(error) if misses < MAX_MISSES && (may_pass(&error) || error.is_not_found()) => {
+                misses += 1
+            }
             Err(error) => return Err(error.into()),
         }
     };
@@ -203,4 +206,5 @@ fn arrow(row: &TraceRowView, to: usize) -> String {
 /// From one column to the next: room for `503 Service Unavailable`.
 const WIDTH: usize = 27;
 const POLL: Duration = Duration::from_millis(500);
+const MAX_MISSES: u32 = 120;
 const NOT_OVER: &str = "No end is traced yet: --follow waits for it.";

@@ -320,6 +320,8 @@ impl Shard {
                 }
             }
             ToShard::TestCall(invite) => {
+                let (hop, message, slot) = (invite.hop, invite.message.clone(), invite.slot);
+                self.parts.tap.input(now, &Input::Sip { hop, message, slot });
                 self.parts.engine.test_call(now, *invite);
                 self.drain(now);
             }

@@ -7,11 +7,15 @@ use std::collections::VecDeque;
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{CallId, Millis, Name};
 use holdline_trace::CallEnding;
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tracing::info;
 
 /// Of one shard.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct FailureLog {
+    lines: mpsc::Sender<FailedCall>,
     known: Meter,
     strangers: Meter,
     /// An INVITE that is sent again is refused again.
@@ -19,7 +23,20 @@ pub(super) struct FailureLog {
     suppressed: u64,
 }
 
+#[derive(Debug)]
+pub(super) struct FailedCall {
+    call: CallId,
+    from: Option<Name>,
+    ending: CallEnding,
+    suppressed: u64,
+}
+
 impl FailureLog {
+    pub(super) fn new(lines: mpsc::Sender<FailedCall>) -> Self {
+        let (known, strangers) = Default::default();
+        Self { lines, known, strangers, recent: VecDeque::new(), suppressed: 0 }
+    }
+
     pub(super) fn ended(
         &mut self,
         now: Millis,
@@ -35,28 +52,47 @@ impl FailureLog {
             Some(_) => self.known.take(now_ns, KNOWN),
             None => self.strangers.take(now_ns, STRANGERS),
         };
-        if !may_tell {
+        let Some(Ok(line)) = may_tell.then(|| self.lines.try_reserve()) else {
             self.suppressed += 1;
             metrics::counter!("holdline_calls_unlogged_total").increment(1);
             return;
-        }
+        };
         self.recent.truncate(RECENT - 1);
         self.recent.push_front(call);
-        let suppressed = Some(std::mem::take(&mut self.suppressed)).filter(|count| *count > 0);
-        info!(
-            event = "call.failed",
-            %call,
-            trunk_in = from.map(Name::as_str),
-            trunk_out = ending.trunk.as_deref(),
-            status = ending.status,
-            cause = &*ending.cause,
-            phase = ending.phase.as_str(),
-            suppressed,
-            "a call failed"
-        );
+        let suppressed = std::mem::take(&mut self.suppressed);
+        line.send(FailedCall { call, from: from.cloned(), ending: ending.clone(), suppressed });
     }
 }
 
+/// Writes the lines of all shards until `stop` is cancelled.
+pub(super) fn start(tasks: &TaskTracker, stop: CancellationToken) -> mpsc::Sender<FailedCall> {
+    let ((lines, mut queued), blocking) = (mpsc::channel(QUEUE), tasks.clone());
+    tasks.spawn(stop.run_until_cancelled_owned(async move {
+        let mut calls = Vec::new();
+        while queued.recv_many(&mut calls, QUEUE).await > 0 {
+            let calls = std::mem::take(&mut calls);
+            let _or_stopping =
+                holdline_raft::offload(&blocking, move || calls.iter().for_each(write)).await;
+        }
+    }));
+    lines
+}
+
+fn write(FailedCall { call, from, ending, suppressed }: &FailedCall) {
+    info!(
+        event = "call.failed",
+        %call,
+        trunk_in = from.as_deref(),
+        trunk_out = ending.trunk.as_deref(),
+        status = ending.status,
+        cause = &*ending.cause,
+        phase = ending.phase.as_str(),
+        suppressed = (*suppressed > 0).then_some(*suppressed),
+        "a call failed"
+    );
+}
+
+const QUEUE: usize = 1_024;
 const KNOWN: MeterRate = MeterRate::new(100, 500);
 const STRANGERS: MeterRate = MeterRate::new(2, 20);
 const RECENT: usize = 128;

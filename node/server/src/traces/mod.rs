@@ -3,7 +3,7 @@
 //! | part | what it does | runs on |
 //! |---|---|---|
 //! | [`tap`] | copies what a shard sees and decides | the shard |
-//! | [`failure_log`] | one line for each failed call | the shard |
+//! | [`failure_log`] | one line for each failed call | a task, since the log may block |
 //! | [`recording`] | runs the recorder five times a second | one task |
 //! | [`disk`] | writes the ring | a thread, so that a disk that hangs holds up nothing |
 //! | [`collector`] | sends HEP3 | a task each |
@@ -55,6 +55,7 @@ pub(crate) struct Traces {
     /// Has everything written that was observed so far.
     flush: mpsc::Sender<oneshot::Sender<()>>,
     readers: Arc<Semaphore>,
+    failed: mpsc::Sender<failure_log::FailedCall>,
 }
 
 /// What waits for the recorder. It is no channel, so that a shard wakes nobody.
@@ -88,6 +89,7 @@ impl Traces {
             queue: Mutex::default(),
             loss: Arc::default(),
             flush,
+            failed: failure_log::start(&context.tasks, stop.clone()),
             readers: Arc::new(Semaphore::new(READERS)),
         });
         let recording = recording::Recording::new(Arc::clone(&traces), &context.config);
@@ -100,6 +102,7 @@ impl Traces {
         if self.fill.is_none() {
             return Ok(NodeTraces::default());
         }
+        let (clock, until) = (self.clock.clone(), self.clock.monotonic() + SEARCH_WITHIN);
         let read = async {
             let permit =
                 Arc::clone(&self.readers).acquire_owned().await.map_err(io::Error::other)?;
@@ -108,7 +111,8 @@ impl Traces {
             let _or_dropped = written.await;
             let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
             let loss = *lock(&self.loss.0);
-            let answer = move || (reader.answer(&question, oldest), permit).0;
+            let answer =
+                move || (reader.answer(&question, oldest, || clock.monotonic() > until), permit).0;
             let mut found = holdline_raft::offload(&self.tasks, answer).await??;
             found.losses.extend(loss);
             Ok(found)
@@ -174,3 +178,4 @@ const READERS: usize = 2;
 
 /// As long as another node waits for an answer.
 const READ_WITHIN: Duration = Duration::from_secs(3);
+const SEARCH_WITHIN: Duration = Duration::from_millis(2_500);

@@ -45,7 +45,7 @@ impl TraceTap {
             turn: Vec::new(),
             has_message: false,
             refusal: None,
-            failures: FailureLog::default(),
+            failures: FailureLog::new(traces.failed.clone()),
         }
     }
 

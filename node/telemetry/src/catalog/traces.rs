@@ -9,7 +9,7 @@ pub(super) const METRICS: &[Metric] = &[
         MetricKind::Counter,
         "holdline_trace_dropped_total",
         &["reason"],
-        "Rows of traces that had no room (queue, memory, disk), and calls of strangers.",
+        "Rows of traces that had no room (queue, memory, length, disk), and calls of strangers.",
     ),
     metric(
         "traces",

@@ -66,6 +66,10 @@ struct LadderBuilder<'a> {
     /// The column of the callee that was invited or has answered last, and its last status.
     callee: Option<usize>,
     heard: Option<u16>,
+    /// When it was invited, as long as it is known not to have rung.
+    silent_since: Option<Millis>,
+    /// How long that had lasted when the call was given up.
+    silent_ms: u64,
     ending: Option<&'a CallEnding>,
 }
 
@@ -92,7 +96,9 @@ impl Ladder {
             gaps.push("the call's beginning was not written, or is not kept any more".to_owned());
         }
         let until = call.status.and(entries.last()).map_or(Millis(u64::MAX), |(_, it)| it.at);
-        for (node, traces) in gathered.nodes.iter().filter(|(node, _)| nodes.contains(node)) {
+        for (node, traces) in
+            gathered.nodes.iter().filter(|(node, _)| call.status.is_none() || nodes.contains(node))
+        {
             if traces.losses.iter().any(|it| it.from <= until && it.until >= call.started) {
                 gaps.push(format!("node {node} dropped parts of traces during this call: it was too busy, or its disk slow or full"));
             }
@@ -103,8 +109,25 @@ impl Ladder {
             builder.node = 1 + nodes.iter().position(|it| *it == node)?;
             builder.event(node, &entry.event);
         }
-        let LadderBuilder { participants, rows, ending, heard, .. } = builder;
-        Some(Self { call, participants, rows, verdict: ending.map(|it| verdict::of(it, heard)) })
+        let LadderBuilder { participants, rows, ending, heard, silent_ms, .. } = builder;
+        Some(Self {
+            call,
+            participants,
+            rows,
+            verdict: ending.map(|it| verdict::of(it, heard, silent_ms)),
+        })
+    }
+
+    /// For the caller's tenant: without routes and limits, and of the callee's leg, which is a carrier's or another
+    /// tenant's, only the arrows.
+    #[must_use]
+    pub fn for_tenant(mut self) -> Self {
+        self.rows.retain(|row| row.kind != RowKind::Decision);
+        for row in &mut self.rows {
+            row.message.take_if(|message| message.leg == Side::Callee);
+        }
+        self.participants.iter_mut().skip(1).for_each(|it| it.address = None);
+        self
     }
 }
 
@@ -136,6 +159,9 @@ impl<'a> LadderBuilder<'a> {
             }),
             TraceEvent::Routed(route) => self.routed(route),
             TraceEvent::Committed { change, took_us } => {
+                if change == "Cancel" {
+ self.silent_ms = self.silent_since.map_or(0, |since| self.at.since(since));
+}
                 let (ms, tenths) = (took_us / 1_000, took_us % 1_000 / 100);
                 self.note(RowKind::Commit, &format!("{change} committed in {ms}.{tenths} ms"));
             }
@@ -151,6 +177,7 @@ impl<'a> LadderBuilder<'a> {
                 RowKind::Gap,
                 &format!("node {failed} failed just before: if the INVITE went there first, it may not have written that"),
             ),
+            TraceEvent::Truncated => self.note(RowKind::Gap, "the trace is too long: no more is kept"),
             TraceEvent::Forgotten => {
                 self.note(RowKind::Gap, &format!("node {node} had no room to hold earlier rows"));
             }
@@ -174,6 +201,11 @@ impl<'a> LadderBuilder<'a> {
         let is_response = !message.is_sent && status.is_some() && method == "INVITE";
         if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
             (self.callee, self.heard) = (Some(peer), status);
+            match status {
+                None => self.silent_since = Some(self.at),
+                Some(101..=299) => self.silent_since = None,
+                _ => {}
+            }
         }
         let text = match head.status_line().map(String::from_utf8_lossy) {
             Some(line) if method == "INVITE" => line.into_owned(),
@@ -292,6 +324,7 @@ impl<'a> LadderBuilder<'a> {
     }
 
     fn note(&mut self, kind: RowKind, text: &str) {
+        self.silent_since.take_if(|_| kind == RowKind::Gap);
         self.rows.push(self.row(kind, text));
     }
 

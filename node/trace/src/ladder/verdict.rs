@@ -7,13 +7,20 @@ use super::parts::TraceVerdict;
 use super::{MAX_TEXT_BYTES, printable};
 use crate::CallEnding;
 
-/// `heard`: the last status of the last callee.
-pub(super) fn of(ending: &CallEnding, heard: Option<u16>) -> TraceVerdict {
+/// `heard`: the last status of the last callee. `silent_ms`: how long that had not rung when the call was given up.
+pub(super) fn of(ending: &CallEnding, heard: Option<u16>, silent_ms: u64) -> TraceVerdict {
     let trunk = ending.trunk.as_deref().filter(|trunk| *trunk != "users");
     let (blame, sentence) = match &*ending.cause {
         "rejected" if matches!(heard, Some(401 | 407)) && trunk.is_some() => (
             Configuration,
             "{peer} asked for a password and took none of ours; check its `credentials`",
+        ),
+        "rejected" if matches!(heard, Some(300..=399)) && ending.status == 480 => {
+            (Configuration, "{peer} redirected it to where this caller may not be sent; see {show}")
+        }
+        "canceled" | "no_answer" if silent_ms >= RINGS_WITHIN_MS => (
+            Trunk,
+            "{peer} had not rung when the call was given up; check that it is reached, see {show}",
         ),
         "rejected" => rejected(ending.status),
         "session_lost" if ending.detail.contains("caller") => (Caller, PEER_GONE),
@@ -52,9 +59,10 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         "callee_hung_up" => (Nobody, "the callee hung up"),
         "max_duration" => (Nobody, "it was ended at its maximum duration"),
         "admin" => (Nobody, "an administrator hung up; `holdline audit list` says who"),
-        "canceled" => (Nobody, "the caller gave up before an answer; if it never rang, see {show}"),
+        "canceled" => (Nobody, "the caller gave up before an answer; there is nothing to do"),
         "busy" => (Nobody, "the callee was busy or declined ({status}); try again later"),
         "no_answer" => (Nobody, "nobody picked up in time; try again later"),
+        "restored" => (Switch, "the cluster was restored from a backup; call again"),
         "redirected" => (Nobody, "it was {detail}; trace that number"),
         "no_response" => (
             Trunk,
@@ -78,7 +86,7 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         ),
         "trunk_full" => (
             Configuration,
-            "the last trunk had too many calls up; raise its cap, see `holdline call cap list`",
+            "{peer} did not take it, and the next had too many calls up; raise its cap, see `holdline call cap list`",
         ),
         _ => return None,
     })
@@ -155,6 +163,9 @@ fn refused(cause: &str) -> (Blame, &'static str) {
         ),
     }
 }
+
+/// The post-selection delay that ITU-T E.721 allows an international call on average.
+const RINGS_WITHIN_MS: u64 = 8_000;
 
 const PEER_GONE: &str =
     "the call was cut off ({detail}); check whether that end restarted or lost its network";

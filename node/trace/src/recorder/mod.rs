@@ -104,8 +104,11 @@ impl Recorder {
     /// Ends a round: what is to be kept of it.
     pub fn finish(&mut self, now: Millis) -> Vec<TraceBatch> {
         let (mut batches, mut batch) = (Vec::new(), TraceBatch::default());
+        let is_flooded = self.traces.len() > self.calls.len() + MAX_REFUSED;
+        let mut refused = Vec::new();
         for entry in self.round.drain(..) {
             let Some(trace) = self.traces.get_mut(&entry.trace) else { continue };
+            refused.extend((is_flooded && trace.summary.calls.is_empty()).then_some(entry.trace));
             let has_changed = trace.decide(entry.at, &self.options, &mut self.strangers);
             if trace.fate == TraceFate::Open {
                 trace.hold(entry, &mut self.held_bytes);
@@ -115,10 +118,11 @@ impl Recorder {
             if trace.fate == TraceFate::Dropped {
                 continue;
             }
-            if has_changed {
+            if has_changed && !(trace.is_full() && trace.summary.calls.is_empty()) {
                 batch.summaries.push(CallSummary { updated: now, ..trace.summary.clone() });
             }
             for entry in held.into_iter().chain([entry]) {
+                let Some(entry) = trace.keep(entry) else { continue };
                 if !self.options.collectors.is_empty() {
                     batch.call_ids.push(trace.summary.call_id.clone());
                 }
@@ -129,7 +133,12 @@ impl Recorder {
                 }
             }
         }
-        batches.extend((batch.bytes > 0).then_some(batch));
+        batches.extend((batch.bytes + batch.summaries.len() > 0).then_some(batch));
+        for trace in refused {
+            if let Some(mut trace) = self.traces.remove(&trace) {
+                trace.release(&mut self.held_bytes);
+            }
+        }
         self.sweep(now);
         batches
     }
@@ -284,6 +293,9 @@ const BATCH_BYTES: usize = 256 << 10;
 
 /// Calls that are up, tombstones and refusals together; further ones are not traced.
 const MAX_TRACES: usize = 400_000;
+
+/// Traces without a call; further ones are closed after their first round.
+const MAX_REFUSED: usize = 20_000;
 const SWEEP_EVERY_MS: u64 = 10_000;
 
 /// An INVITE that went to a node as it failed has come again by then (RFC 3261 section 17.1.1.2).

@@ -7,7 +7,7 @@ use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use crate::{
-    CallEnding, CallFacts, CallSummary, TraceEntry, TraceEvent, TraceId, TraceOptions,
+    CallEnding, CallFacts, CallSummary, EndingPhase, TraceEntry, TraceEvent, TraceId, TraceOptions,
     count_dropped,
 };
 
@@ -26,6 +26,7 @@ pub(super) struct OpenTrace {
     first_message: Option<Bytes>,
     held: Vec<TraceEntry>,
     last_entry: Millis,
+    kept_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -122,6 +123,28 @@ impl OpenTrace {
         true
     }
 
+    /// Whether only the end of its call is still kept, so that one peer cannot push all others out of the ring.
+    pub(super) const fn is_full(&self) -> bool {
+        self.kept_bytes > if self.summary.trunk.is_some() { TRACE_BYTES } else { STRANGER_BYTES }
+    }
+
+    /// What is kept of an entry.
+    pub(super) fn keep(&mut self, entry: TraceEntry) -> Option<TraceEntry> {
+        if matches!(&entry.event, TraceEvent::Ended(it) if it.phase != EndingPhase::Admission) {
+            return Some(entry);
+        }
+        if self.is_full() {
+            count_dropped("length", 1);
+            return None;
+        }
+        self.kept_bytes += entry.bytes();
+        Some(if self.is_full() {
+            TraceEntry { event: TraceEvent::Truncated, ..entry }
+        } else {
+            entry
+        })
+    }
+
     /// Has an entry wait. Calls that are being set up, where most failures are, have half of the room to themselves.
     pub(super) fn hold(&mut self, mut entry: TraceEntry, held_bytes: &mut usize) {
         self.is_answered |=
@@ -152,6 +175,8 @@ fn shortened(call_id: Name) -> Name {
 
 /// Traces of calls from no trunk and no user, so that a scanner cannot push the others out of the ring.
 const STRANGERS: MeterRate = MeterRate::new(10, 200);
+const STRANGER_BYTES: usize = 8 << 10;
+const TRACE_BYTES: usize = 1 << 20;
 const HELD_BYTES: usize = 64 << 20;
 const MAX_CALLS: usize = 16;
 const MAX_CALL_ID_BYTES: usize = 256;
