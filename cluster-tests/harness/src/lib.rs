@@ -26,3 +26,4 @@ pub mod relay;
 pub mod sipp;
 pub mod stage;
 pub mod ua;
+pub mod webhook;

@@ -25,19 +25,19 @@ fn done(command: &mut Command) -> String {
 }
 
 /// Runs a command as it is typed.
-fn say(cluster: &Cluster, line: &str) -> String {
+pub(crate) fn say(cluster: &Cluster, line: &str) -> String {
     done(cluster.operator(&line.split(' ').collect::<Vec<_>>()).current_dir(cluster.folder()))
 }
 
 /// Sees that a command is refused, and why.
-fn refused(cluster: &Cluster, line: &str, why: &str) {
+pub(crate) fn refused(cluster: &Cluster, line: &str, why: &str) {
     let mut command = cluster.operator(&line.split(' ').collect::<Vec<_>>());
     let output = command.current_dir(cluster.folder()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains(why), "{line}: {said}");
 }
 
-fn write(cluster: &Cluster, name: &str, text: &str) {
+pub(crate) fn write(cluster: &Cluster, name: &str, text: &str) {
     let path = cluster.folder().join(name);
     std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
@@ -412,4 +412,19 @@ async fn a_cluster_of_format_5_gets_a_configuration_with_calls_up_when_no_node_i
     let verdict = stage.judge_answered(calls).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
     stage.cluster.pass().unwrap();
+}
+
+/// Gossip tells of a version later than the log does.
+#[tokio::test]
+async fn nodes_that_share_a_configuration_are_never_said_to_differ() {
+    let mut cluster = start().await;
+    let (_, text) = import(&mut cluster);
+    for prefix in 770..780 {
+        let text = format!("{text}[[route]]\nprefix = \"{prefix}\"\ntrunks = [\"callee\"]\n");
+        let answer = cluster.admin(1).put("/v1/config", &json!({ "text": text })).await.unwrap();
+        assert_eq!(answer.status, 200, "{}", answer.body);
+        let health = cluster.admin(1).document("/v1/cluster/health").await.unwrap();
+        assert!(!health.to_string().contains("configured differently"), "{}", health["reasons"]);
+    }
+    cluster.pass().unwrap();
 }

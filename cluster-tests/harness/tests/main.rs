@@ -5,6 +5,7 @@
 mod access;
 mod agents;
 mod agents_on_sockets;
+mod alarms;
 mod attacks;
 mod backup;
 mod bit_rot;

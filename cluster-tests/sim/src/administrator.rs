@@ -10,6 +10,7 @@ use holdline_admin::cluster_api::{ConfigChange, NewConfig};
 use holdline_storage::StateReader;
 
 use crate::host::Host;
+use crate::invariants::alarms::Pager;
 
 /// Remembers what it was answered: versions with their marks.
 #[derive(Debug, Default)]
@@ -76,7 +77,8 @@ impl Administrator {
 fn marked(mark: u64) -> String {
     format!(
         "{MARKED}[[route]]\nprefix = \"77{mark}\"\ntrunks = [\"backup\"]\n\
-         [[limits.cap]]\nname = \"all\"\ncalls = {mark}\n[retention]\ncdrs = \"{mark}h\"\n"
+         [[limits.cap]]\nname = \"all\"\ncalls = {mark}\n[retention]\ncdrs = \"{mark}h\"\n{}",
+        Pager::config(mark)
     )
 }
 

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::disk::Disk;
+use crate::invariants::alarms::Pager;
 use crate::machine::{SimMachine, Started};
 use crate::net::{HostId, Net};
 use crate::os::{self, Reading};
@@ -106,7 +107,7 @@ impl Host {
     ///
     /// # Errors
     /// The runtime cannot be made.
-    pub fn boot(&mut self, now_ms: u64) -> anyhow::Result<()> {
+    pub fn boot(&mut self, now_ms: u64, pager: Arc<Pager>) -> anyhow::Result<()> {
         if self.run.is_some() {
             bail!("{} runs already", self.id);
         }
@@ -121,6 +122,7 @@ impl Host {
         let machine = SimMachine {
             place: self.net.boot(self.id),
             disk: self.disk.clone(),
+            pager,
             hosts: Arc::clone(&self.hosts),
             started: Arc::clone(&started),
         };

@@ -11,7 +11,7 @@ use holdline_config::Config;
 use holdline_model::GroupId;
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
-use holdline_server::bootstrap::{Machine, NodeError};
+use holdline_server::bootstrap::{AlarmSender, Machine, NodeError};
 use holdline_storage::{DataDir, LogOptions, LogStore, SnapshotStore, StateStore};
 use holdline_transport::{Datagram, SocketOptions, Sockets};
 use http::Uri;
@@ -22,6 +22,7 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::disk::Disk;
+use crate::invariants::alarms::Pager;
 use crate::net::{Acceptor, HostId, Place, SimStream};
 
 /// What one run of a node stands on.
@@ -31,6 +32,8 @@ pub struct SimMachine {
     pub place: Place,
     /// Its disk.
     pub disk: Disk,
+    /// Who hears of its alarms.
+    pub pager: Arc<Pager>,
     /// Which machine has which address for other nodes.
     pub hosts: Arc<BTreeMap<SocketAddr, HostId>>,
     /// The node, once it has started.
@@ -109,6 +112,10 @@ impl Machine for SimMachine {
 
     fn simulated_links(&self) -> Option<Connect> {
         Some(Connect::new(self.dial()))
+    }
+
+    fn alarm_sender(&self) -> Arc<dyn AlarmSender> {
+        self.pager.clone()
     }
 
     fn gossip(&self) -> GossipNetwork {

@@ -171,7 +171,20 @@ impl Run {
         self.world.heal()?;
         self.converge("heal")?;
         self.fresh_calls()?;
-        self.settle()
+        self.settle()?;
+        self.settle_alarms()
+    }
+
+    /// Waits until the alarms say what is so, and all is delivered.
+    fn settle_alarms(&mut self) -> anyhow::Result<()> {
+        let deadline = self.world.now_ms() + CONVERGE_MS;
+        while let Some(missing) = self.world.pager.missing()?.filter(|_| !self.failed()) {
+            if self.world.now_ms() >= deadline {
+                self.world.judge.fault(missing);
+            }
+            self.until(self.world.now_ms() + 50)?;
+        }
+        Ok(())
     }
 
     fn failed(&self) -> bool {

@@ -16,6 +16,7 @@ use crate::disk::Disk;
 use crate::far_end::FarEnd;
 use crate::faults::Fault;
 use crate::host::{Clocks, Host};
+use crate::invariants::alarms::Pager;
 use crate::invariants::leader::Leaders;
 use crate::invariants::owner::{self, Acting};
 use crate::judge::{Judge, OnTheWire};
@@ -31,6 +32,8 @@ pub struct World {
     pub net: Net,
     /// Who judges.
     pub judge: Judge,
+    /// Who hears of alarms.
+    pub pager: Arc<Pager>,
     /// The nodes.
     pub hosts: Vec<Host>,
     /// Who calls.
@@ -93,6 +96,7 @@ impl World {
         let (caller, callees) = (far_end(CALLER, 0), [far_end(CALLEE, 1), far_end(BACKUP, 2)]);
         Ok(Self {
             net,
+            pager: Arc::new(Pager::new(judge.clone())),
             judge,
             hosts,
             caller,
@@ -162,7 +166,7 @@ impl World {
             return Ok(());
         };
         self.net.note(format_args!("{} is started", host.id));
-        host.boot(self.now_ms)
+        host.boot(self.now_ms, Arc::clone(&self.pager))
     }
 
     /// The invariants of every step.

@@ -6,6 +6,7 @@
 //! or unknown, and every checker that the run names has an opinion: unknown is not passed.
 
 mod acting;
+mod alarms;
 mod cdr_cursor;
 mod cdr_once;
 mod configuration;
@@ -78,7 +79,7 @@ pub struct Checker {
 }
 
 /// All checkers.
-pub const ALL: [Checker; 20] = [
+pub const ALL: [Checker; 21] = [
     effect::CHECKER,
     ledgers::CHECKER,
     known::CHECKER,
@@ -99,6 +100,7 @@ pub const ALL: [Checker; 20] = [
     restored::CHECKER,
     window::CHECKER,
     configuration::CHECKER,
+    alarms::CHECKER,
 ];
 
 impl Checker {

@@ -36,6 +36,7 @@ fn write(out: &mut String, place: &Place) -> std::fmt::Result {
         "  {:22} calls, and administrators who change the configuration",
         "configuration"
     )?;
+    writeln!(out, "  {:22} calls, and alarms with a webhook", "alarms")?;
     let phases: Vec<&str> = workload::Kind::PHASES.iter().map(|kind| kind.phase).collect();
     writeln!(out, "\nPhases in which every fault strikes: {}", phases.join(", "))?;
     writeln!(out, "(and admin writes, with --workload admin)\n")?;

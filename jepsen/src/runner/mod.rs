@@ -24,7 +24,7 @@ use crate::fact::Converged;
 use crate::history::{History, Recorder};
 use crate::workload::{
     ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, WorkloadDice, administer, consume,
-    final_states, limit, resources, storm,
+    final_states, limit, page, resources, storm,
 };
 use crate::world::{DRAINED, Needs, Place, World};
 
@@ -97,6 +97,9 @@ impl Run<'_> {
         observers.spawn(async move { calls.watch().await });
         let (no_more, last) = watch::channel(false);
         let mut consumer = JoinSet::new();
+        if self.plan.workload == Workload::Alarms {
+            consumer.spawn(self.pager(last.clone()));
+        }
         consumer.spawn(consume(self.world.admins(), recorder.clone(), last));
         let mut traffic = JoinSet::new();
         traffic.spawn(background(
@@ -143,13 +146,25 @@ impl Run<'_> {
         // Nobody will hear anything more: let it be written down before the ledgers are closed.
         observers.abort_all();
         no_more.send_replace(true);
-        if tokio::time::timeout(END_LIMIT, consumer.join_next()).await.is_err() {
-            (self.say)("the consumer of records has not come to an end");
+        if tokio::time::timeout(END_LIMIT, consumer.join_all()).await.is_err() {
+            (self.say)("a consumer of records or alarms has not come to an end");
         }
         resources(&mut self.world, "after").await;
         final_states(&self.world, SAME_LIMIT).await?;
         self.calls.testify();
         Ok(())
+    }
+
+    /// The workload of alarms, with its webhook on the callee's host.
+    fn pager(&mut self, last: watch::Receiver<bool>) -> impl Future<Output = ()> + use<> {
+        let at = (self.world.cluster.site().callee().ip(), 8080).into();
+        let paged =
+            page(at, self.world.admins(), self.world.recorder.clone(), self.dice.fork(), last);
+        async move {
+            if let Err(error) = paged.await {
+                eprintln!("jepsen: the workload of alarms has ended: {error:#}");
+            }
+        }
     }
 
     /// The address of each node's calls.

@@ -26,6 +26,8 @@ pub enum Workload {
     Limits,
     /// Calls, and administrators who write and read the cluster's configuration all the time.
     Configuration,
+    /// Calls, and alarms that begin and end all the time, with a webhook.
+    Alarms,
 }
 
 /// What is asked of a run.
@@ -131,12 +133,16 @@ impl Plan {
             Workload::Calls => (names(&["calls", "cdr-consumer"]), names(&CHECKERS)),
             Workload::Admin => (names(&["calls", "cdr-consumer", "admin"]), names(&CHECKERS)),
             Workload::Limits => (names(&["calls", "cdr-consumer", "limits"]), names(&CHECKERS)),
+            Workload::Alarms => (names(&["calls", "cdr-consumer", "alarms"]), names(&CHECKERS)),
             Workload::Configuration => {
                 (names(&["calls", "cdr-consumer", "configuration"]), names(&CHECKERS))
             }
         };
         if self.workload == Workload::Configuration {
             checkers.push("configuration".into());
+        }
+        if self.workload == Workload::Alarms {
+            checkers.push("alarms".into());
         }
         if self.workload == Workload::Admin {
             checkers.extend(names(&["linearizable", "log-index"]));
@@ -174,6 +180,7 @@ impl Plan {
             Workload::Calls => "calls",
             Workload::Admin => "admin",
             Workload::Limits => "limits",
+            Workload::Alarms => "alarms",
             Workload::Configuration => "configuration",
         };
         let faults = self.request.faults.join(",");

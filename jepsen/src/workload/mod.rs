@@ -1,6 +1,7 @@
 //! What the cluster is asked to do meanwhile, and who watches it.
 
 mod admin;
+mod alarms;
 mod calls;
 mod cdrs;
 mod configuration;
@@ -9,6 +10,7 @@ mod limits;
 mod probe;
 
 pub use admin::Registers;
+pub use alarms::page;
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};

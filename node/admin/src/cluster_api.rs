@@ -5,6 +5,7 @@
 //! look like outside is in [`super::view`], what they mean for health in [`super::health`].
 
 mod access;
+mod alarm;
 mod backup;
 mod cdrs;
 mod config;
@@ -29,6 +30,7 @@ use holdline_storage::CdrQuery;
 use holdline_raft::{ChangedMembership, MemberChange};
 
 pub use access::AccessApi;
+pub use alarm::AlarmApi;
 pub use backup::{BackupApi, BackupStream};
 pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
@@ -54,6 +56,7 @@ pub use routes::RouteApi;
 #[async_trait]
 pub trait ClusterApi:
     AccessApi
+    + AlarmApi
     + ProtectionApi
     + CdrApi
     + ConfigApi

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+pub mod alarm;
 mod cdrs;
 mod config;
 mod deck;
@@ -46,6 +47,7 @@ pub const START: Millis = Millis(1_795_392_000_000);
 #[derive(Debug, Default)]
 pub struct Fake {
     pub access: access::FakeAccess,
+    pub alarms: alarm::FakeAlarms,
     pub calls: BTreeMap<CallId, CallRecord>,
     pub cdrs: BTreeMap<CdrId, Cdr>,
     pub keeping: Mutex<CdrKeeping>,
@@ -84,6 +86,7 @@ impl Fake {
             let record = call(n);
             fake.calls.insert(record.call, record);
         }
+        fake.alarms.populate();
         let alice = user();
         fake.users.lock().unwrap().insert(alice.aor.clone(), alice);
         for n in 0..3 {

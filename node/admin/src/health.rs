@@ -1,5 +1,7 @@
 //! The verdict on the cluster: green, yellow or red, with reasons and next steps. Pure.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -26,10 +28,18 @@ pub struct Reason {
     pub status: HealthStatus,
     /// The kind, for programs.
     pub code: String,
+    /// The node that it is about; `null`: the cluster.
+    pub node: Option<u64>,
     /// What is the case.
     pub detail: String,
     /// What to do about it.
     pub next_step: String,
+}
+
+impl Reason {
+    fn about(self, node: NodeId) -> Self {
+        Self { node: Some(node.0), ..self }
+    }
 }
 
 /// The verdict.
@@ -93,7 +103,7 @@ fn majority(facts: &ClusterFacts, alive: usize, quorum: usize, reasons: &mut Vec
                 "node {answers} sees {alive} of the {quorum} voters needed and {} in term {term}",
                 if facts.leader.is_some() { "a leader" } else { "no leader" }
             ),
-            "start the members that are down, and look at the network between the members",
+            REGAIN_MAJORITY,
         ));
     } else if !facts.formed {
         reasons.push(reason(
@@ -155,29 +165,40 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
         if let Some(lost) = member.lost {
             reasons.push(unheard(facts.answered_by, member, lost));
         } else if !member.alive {
-            reasons.push(reason(
-                HealthStatus::Yellow,
-                "node_down",
-                format!("node {node} is down"),
-                "start it, and look into its log for why it ended",
-            ));
+            reasons.push(
+                reason(
+                    HealthStatus::Yellow,
+                    "node_down",
+                    format!("node {node} is down"),
+                    "start it, and look into its log for why it ended",
+                )
+                .about(node),
+            );
         } else if is_draining(member) {
-            reasons.push(reason(
-                HealthStatus::Yellow,
-                "draining",
-                format!("node {node} is drained"),
-                &format!("undrain it when the work on it is done: holdline node undrain {node}"),
-            ));
+            reasons.push(
+                reason(
+                    HealthStatus::Yellow,
+                    "draining",
+                    format!("node {node} is drained"),
+                    &format!(
+                        "undrain it when the work on it is done: holdline node undrain {node}"
+                    ),
+                )
+                .about(node),
+            );
         }
         if let (true, Some(lag)) = (member.alive, member.log_lag)
             && lag > MAX_LOG_LAG
         {
-            reasons.push(reason(
-                HealthStatus::Yellow,
-                "lag",
-                format!("node {node} lags behind by {lag} entries"),
-                "look at its disk (holdline_log_sync_seconds) and its network",
-            ));
+            reasons.push(
+                reason(
+                    HealthStatus::Yellow,
+                    "lag",
+                    format!("node {node} lags behind by {lag} entries"),
+                    "look at its disk (holdline_log_sync_seconds) and its network",
+                )
+                .about(node),
+            );
         }
     }
     for member in facts.members.iter().filter(|member| !member.differs_in.is_empty()) {
@@ -191,12 +212,15 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
             "make their files alike, and restart them one after the other",
         ));
     }
-    let mut versions: Vec<_> =
-        facts.members.iter().filter_map(|member| Some(&member.record.as_ref()?.version)).collect();
-    versions.sort();
-    versions.dedup();
+    let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for record in facts.members.iter().filter_map(|member| member.record.as_ref()) {
+        versions.entry(&record.version).or_default().push(format!("node {}", record.node));
+    }
     if versions.len() > 1 {
-        let versions: Vec<_> = versions.iter().map(|version| version.as_str()).collect();
+        let versions: Vec<_> = versions
+            .iter()
+            .map(|(version, nodes)| format!("{version} ({})", nodes.join(", ")))
+            .collect();
         reasons.push(reason(
             HealthStatus::Yellow,
             "versions",
@@ -218,7 +242,7 @@ fn unheard(here: NodeId, member: &MemberFacts, lost: LostMessages) -> Reason {
         "node {node} is up, but its {what} ({way} port {port}) does not arrive at node {here}"
     );
     let next_step = format!("let {way} port {port} through between all nodes, in both directions");
-    reason(HealthStatus::Yellow, code, detail, &next_step)
+    reason(HealthStatus::Yellow, code, detail, &next_step).about(node)
 }
 
 fn expiring(facts: &ClusterFacts, certificates: &[(String, i64)], reasons: &mut Vec<Reason>) {
@@ -228,12 +252,8 @@ fn expiring(facts: &ClusterFacts, certificates: &[(String, i64)], reasons: &mut 
             ..0 => format!("the certificate {file} of node {node} is over: no TLS peer accepts it"),
             _ => format!("the certificate {file} of node {node} is good for {days} more days"),
         };
-        reasons.push(reason(
-            HealthStatus::Yellow,
-            "certificate_expires",
-            detail,
-            "put a new one in its place: it is read within seconds, and connections stay",
-        ));
+        reasons
+            .push(reason(HealthStatus::Yellow, "certificate_expires", detail, RENEW).about(node));
     }
 }
 
@@ -242,14 +262,20 @@ fn is_draining(member: &MemberFacts) -> bool {
 }
 
 fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> Reason {
-    Reason { status, code: code.to_owned(), detail, next_step: next_step.to_owned() }
+    Reason { status, code: code.to_owned(), node: None, detail, next_step: next_step.to_owned() }
 }
+
+/// Next steps that alarms name, too.
+pub(super) const RENEW: &str =
+    "put a new one in its place: it is read within seconds, and connections stay";
+pub(super) const REGAIN_MAJORITY: &str =
+    "start the members that are down, and look at the network between the members";
 
 /// With less left it is time to replace a certificate.
 const DAYS_BEFORE_EXPIRY: i64 = 14;
 
 /// More entries than a busy follower has in flight.
-const MAX_LOG_LAG: u64 = 10_000;
+pub(super) const MAX_LOG_LAG: u64 = 10_000;
 
 #[cfg(test)]
 mod tests {

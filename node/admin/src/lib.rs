@@ -8,6 +8,7 @@
 //! step; nothing but probes is answered without a token (and metrics on a loopback address); requests,
 //! connections, bodies and pages are bounded by the constants of [`AdminLimits`].
 
+pub mod alarm;
 mod auth;
 pub mod cluster_api;
 mod consistency;

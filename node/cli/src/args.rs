@@ -1,6 +1,7 @@
 //! The command line's grammar.
 
 pub(super) mod access;
+pub(super) mod alarm;
 mod cdr;
 mod config;
 mod deck;
@@ -185,6 +186,9 @@ pub(super) enum CliCommand {
         #[command(subcommand)]
         command: BanCommand,
     },
+    /// List, acknowledge and silence alarms
+    #[command(subcommand)]
+    Alarm(alarm::AlarmArgs),
     #[command(flatten)]
     Access(access::AccessArgs),
     /// Show who comes most often

@@ -208,6 +208,9 @@ pub enum CliError {
         /// Which line, from 1.
         line: usize,
     },
+    /// An alarm that was named does not last.
+    #[error("alarm {0} has ended, or never began; see: holdline alarm list")]
+    NoAlarm(u64),
     /// `--watch` would repeat a change.
     #[error("--watch is for commands that only look: {}", repeat::LOOKING.join(", "))]
     NotWatchable,
@@ -250,7 +253,7 @@ impl CliError {
             {
                 USAGE
             }
-            Self::UnknownConfigVersion(_) => NOT_FOUND,
+            Self::UnknownConfigVersion(_) | Self::NoAlarm(_) => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => MISSED,
             Self::Snapshot(
                 command::snapshot::BackupCommandError::NoKey

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use holdline_model::Format;
 use toml::de::DeTable;
 use toml_edit::visit_mut::{self, VisitMut};
 use toml_edit::{DocumentMut, Item, TableLike, value};
@@ -17,6 +18,15 @@ use super::{Config, ConfigError, SharedConfig};
 pub fn is_of_node(text: &str) -> bool {
     let (table, _) = DeTable::parse_recoverable(text);
     ["node", "cluster"].iter().any(|it| table.get_ref().contains_key(*it))
+}
+
+/// The format from which on all nodes can read a text as the cluster's configuration.
+#[must_use]
+pub fn format_of(text: &str) -> Format {
+    let (table, _) = DeTable::parse_recoverable(text);
+    let newer = [("alarms", Format::ALARMS), ("trace", Format::TRACES)].into_iter();
+    let used = newer.filter(|(section, _)| table.get_ref().contains_key(*section));
+    used.map(|(_, format)| format).max().unwrap_or(Format::SHARED_CONFIG)
 }
 
 /// The part of a node's file that all nodes are to have in common.

@@ -11,6 +11,7 @@
 //! contradicts another is refused at start with both values named, never corrected in silence.
 
 mod admin;
+mod alarms;
 mod barring;
 mod calls;
 mod changes;
@@ -50,6 +51,7 @@ mod trunk_policy;
 mod trunk_tls;
 
 pub use admin::{AdminConfig, AdminPlace, AdminToken};
+pub use alarms::{AlarmReceiver, AlarmsConfig, ReceiverFormat};
 pub use cluster::{ClusterConfig, ConfiguredMember, cluster_id};
 pub use cluster_key::ClusterKey;
 pub use deck::{DeckConfig, DeckFault};
@@ -59,7 +61,7 @@ pub use error::{ConfigError, ConfigFault, LocatedFault};
 pub use example::{CLUSTER_EXAMPLE, EXAMPLE};
 pub use floating::FloatingConfig;
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
-pub use import::{is_of_node, shared_part};
+pub use import::{format_of, is_of_node, shared_part};
 pub use limits::Quotas;
 pub use log::{LogConfig, LogFormat};
 pub use node::NodeConfig;

@@ -173,7 +173,7 @@ fn look(place: &str, key: &str, value: &Spanned<DeValue<'_>>, found: &mut Vec<Fo
 pub const UNCHANGED: &str = "<unchanged>";
 
 /// The keys of secrets.
-pub(super) const NAMES: [&str; 4] = ["token", "password", "ha1_md5", "ha1_sha256"];
+pub(super) const NAMES: [&str; 5] = ["token", "secret", "password", "ha1_md5", "ha1_sha256"];
 
 /// The permission bits of users who are neither the owner nor in the group.
 pub(super) const READABLE_BY_ALL: u32 = 0o007;

@@ -16,6 +16,7 @@ use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::alarms::{AlarmsConfig, RawAlarms};
 use super::barring::RawBarring;
 use super::calls::RawCalls;
 use super::deck::{self, DeckConfig, RawDeck};
@@ -54,6 +55,8 @@ pub struct SharedConfig {
     pub registrar: RegistrarOptions,
     /// What each node does against noisy neighbours and overload.
     pub protection: ProtectionConfig,
+    /// When alarms begin and end, and who is notified.
+    pub alarms: AlarmsConfig,
     /// Limits and retention.
     pub quotas: Quotas,
     /// What carriers charge.
@@ -85,6 +88,8 @@ pub(super) struct RawShared {
     pub(super) registrar: RawRegistrar,
     #[serde(default)]
     pub(super) protection: RawProtection,
+    #[serde(default)]
+    pub(super) alarms: RawAlarms,
     pub(super) limits: Option<Spanned<LimitConfig>>,
     #[serde(default)]
     pub(super) emergency: RawEmergency,
@@ -236,6 +241,7 @@ impl RawShared {
             calls,
             registrar,
             protection,
+            alarms: self.alarms.build(check),
             quotas,
             decks,
         }

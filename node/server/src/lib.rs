@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `active_config` | the configuration by which the node acts |
 //! | `admin_backend` | what the admin API asks of a node |
+//! | `alarms` | finds what is wrong, and notifies |
 //! | `controller` | what the leader has the cluster do |
 //! | [`clock`] | the process's one clock |
 //! | [`bootstrap`] | makes a running node of all the parts |
@@ -18,6 +19,7 @@
 
 mod active_config;
 mod admin_backend;
+mod alarms;
 mod audit_trail;
 pub mod bootstrap;
 pub mod clock;

@@ -5,6 +5,7 @@
 //! the configuration bounds.
 
 mod admin;
+mod alarms;
 mod buckets;
 mod calls;
 mod connections;
@@ -471,6 +472,7 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         calls::METRICS,
         sockets::METRICS,
         admin::METRICS,
+        alarms::METRICS,
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,

@@ -21,6 +21,7 @@
 mod access;
 mod admit;
 mod admit_node;
+mod alarm;
 mod answer;
 mod attempt;
 mod branch_over;
@@ -140,6 +141,7 @@ pub fn apply<S: LimitState>(
         Command::SetConfig(command) => config::set(state, position, command, actions)?,
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,
+        Command::Alarm(command) => alarm::apply(state, position, command)?,
         Command::Deck(command) => deck::apply(state, position, command, actions)?,
     };
     Ok(outcome.unwrap_or_else(Reply::Rejected))

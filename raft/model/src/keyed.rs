@@ -31,6 +31,10 @@ pub enum Keyspace {
     IdempotencyKeys = 5,
     /// When that is forgotten.
     IdempotencyExpiry = 6,
+    /// [`crate::alarm::AlarmTable`], under the empty key.
+    Alarms = 7,
+    /// [`crate::alarm::AlarmEvent`], by number.
+    AlarmEvents = 8,
 }
 
 /// Records with their keys, as a scan finds them.

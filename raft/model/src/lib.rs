@@ -9,6 +9,7 @@
 //! the end; a changed field is a new format version with an upgrade file in `storage`.
 
 pub mod access;
+pub mod alarm;
 mod aor;
 mod certified;
 mod cidr;

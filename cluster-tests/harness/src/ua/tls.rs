@@ -86,7 +86,7 @@ impl UaCertificates {
         TlsConnector::from(Arc::clone(&self.client)).connect(name, stream).await
     }
 
-    pub(super) async fn accept(
+    pub(crate) async fn accept(
         &self,
         stream: TcpStream,
     ) -> io::Result<server::TlsStream<TcpStream>> {

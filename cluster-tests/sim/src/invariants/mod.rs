@@ -7,11 +7,13 @@
 //! | `committed` | what is applied is durable on a majority and stays; equal applied index, equal state | every write |
 //! | `rule_one` | nothing is said before what it rests on is committed; what is said again is the same | every datagram |
 //! | `sequence` | CSeq and SDP versions never go back | every datagram |
+//! | `alarms` | only what is committed is notified, in order; all of it in the end | every notification |
 //! | `ledgers` | every call ends; one CDR per answered call; nothing acknowledged is lost | at the end |
 //! | `convergence` | after healing: one leader, equal states, all slots owned, fresh calls | at the end |
 //!
 //! Caps and buckets have no file: the switch has no limits yet. [`LEFT_OUT`] says so in every run.
 
+pub mod alarms;
 pub mod committed;
 pub mod convergence;
 pub mod leader;

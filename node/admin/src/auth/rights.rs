@@ -124,6 +124,12 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change),
     // It can tell of an old call.
     ("POST", "/v1/route-tests", OPERATOR, AllTenants, Read),
+    // Alarms.
+    ("GET", "/v1/alarms", VIEWER, AllTenants, Never),
+    ("GET", "/v1/alarms/history", VIEWER, AllTenants, Never),
+    ("POST", "/v1/alarms/{id}/ack", OPERATOR, AllTenants, Change),
+    ("POST", "/v1/silences", OPERATOR, AllTenants, Change),
+    ("DELETE", "/v1/silences/{id}", OPERATOR, AllTenants, Change),
     // What carriers charge.
     ("GET", "/v1/decks", ANY, AllTenants, Never),
     ("GET", "/v1/decks/{name}", ANY, AllTenants, Never),

@@ -4,6 +4,7 @@
 //! also named in `routes::PROBES`. What only its
 //! own file answers lies in that file; what several answer with is in [`crate::view`].
 
+mod alarms;
 mod audit;
 mod bans;
 mod call;
@@ -79,6 +80,7 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(openapi::openapi))
         .routes(routes!(cluster_health::cluster_health))
         .routes(routes!(nodes::list))
+        .routes(routes!(alarms::list))
         .routes(routes!(tokens::whoami))
         .routes(routes!(members::list, members::expect))
         .routes(routes!(members::remove))
@@ -130,6 +132,10 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(users::show, users::put, users::remove))
         .routes(routes!(registrations::list))
         .routes(routes!(registrations::show, registrations::remove))
+        .routes(routes!(alarms::history))
+        .routes(routes!(alarms::acknowledge))
+        .routes(routes!(alarms::silence))
+        .routes(routes!(alarms::unsilence))
         .routes(routes!(bans::list))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::renew))

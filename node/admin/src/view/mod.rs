@@ -2,6 +2,7 @@
 //!
 //! Times are RFC 3339 in UTC with milliseconds; durations are `…_ms`; absent values are `null`.
 
+mod alarm;
 mod audit;
 mod call;
 mod cdr;
@@ -20,6 +21,7 @@ mod user;
 pub(crate) mod words;
 
 pub use super::handler::*;
+pub use alarm::{AcknowledgementView, AlarmReceiverView, AlarmView, AlarmsView, SilenceView};
 pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
 pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView};
 pub use cdr::CdrView;

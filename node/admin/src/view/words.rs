@@ -2,6 +2,7 @@
 
 use holdline_guard::{BanReason, ShieldCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
+use holdline_model::alarm::Severity;
 use holdline_model::limit::Dimension;
 use holdline_model::{
     CancelCause, Disposition, HangupBy, NodeRole, Phase, TransferReason, Transport,
@@ -28,6 +29,7 @@ macro_rules! words {
 }
 
 words! {
+    AlarmSeverity = [Severity::Warning, Severity::Critical].map(Severity::as_str);
     AuditEntryKind = AuditKind::ALL.map(AuditKind::as_str);
     TokenRole = AccessRole::ALL.map(AccessRole::as_str);
     BanCause = [

@@ -1,6 +1,7 @@
 //! The commands that ask a cluster or look at a file, one a file, and which one a command line means.
 
 pub(super) mod access;
+mod alarm;
 mod ban;
 mod call;
 mod call_cap;
@@ -95,6 +96,7 @@ pub(super) fn run(
         CliCommand::User { command } => user::run(&target, &command, output),
         CliCommand::Registration { command } => registration::run(&target, &command, output),
         CliCommand::Access(command) => access::run(&target, &command, output),
+        CliCommand::Alarm(command) => alarm::run(&target, &command, output),
         CliCommand::Ban { command } => ban::run(&target, &command, output),
         CliCommand::Top(args) => top::run(&target, &args, output),
         CliCommand::Protection => protection::run(&target, output),

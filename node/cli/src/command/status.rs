@@ -73,6 +73,7 @@ fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Rea
         differences.push(Reason {
             status: HealthStatus::Yellow,
             code: "leader".to_owned(),
+            node: Some(node),
             detail: format!(
                 "node {node} of cluster {} follows node {} in term {}",
                 other.cluster,

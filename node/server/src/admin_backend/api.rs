@@ -3,7 +3,6 @@
 //! Reads come from this node's own copy of the state, off the async threads. Who is there is found out by
 //! [`super::presence`].
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -118,61 +117,13 @@ impl ClusterApi for NodeApi {
 
     async fn cluster(&self) -> Result<ClusterFacts, ClusterApiError> {
         let counts = self.read(|state| state.count_calls()).await?;
-        let status = self.raft.status();
-        let slots = self.state.slots();
-        let mut calls: BTreeMap<NodeId, u64> = BTreeMap::new();
-        for slot in &slots {
-            let up = counts.get(&slot.slot).map_or(0, |counts| counts.up());
-            *calls.entry(slot.owner).or_default() += up;
+        let (mut facts, slots) = (self.facts_without_calls(), self.state.slots());
+        for member in &mut facts.members {
+            let owned = slots.iter().filter(|slot| slot.owner == member.node);
+            let up: u64 = owned.filter_map(|slot| Some(counts.get(&slot.slot)?.up())).sum();
+            member.calls = usize::try_from(up).unwrap_or(usize::MAX);
         }
-        let (presence, now) = (self.presence(), self.clock.now());
-        let ours = self.state.node(self.me);
-        let (safe, heard) = (self.safe(&status), Arc::clone(&self.heard.borrow()));
-        let reads = formats::readers(&status.members, &self.state, &self.view.borrow());
-        let member = |(node, member): (&NodeId, &holdline_raft::Member)| MemberFacts {
-            node: *node,
-            pop: member.pop.clone(),
-            voter: status.voters.contains(node),
-            role: member.role,
-            rpc: member.rpc,
-            safe: safe(*node),
-            alive: presence.is_alive(*node),
-            lost: presence.lost(ours.as_ref(), self.state.node(*node).as_ref(), now),
-            differs_in: self.differs_in(ours.as_ref(), *node, &heard),
-            record: self.state.node(*node),
-            reads: reads.get(node).copied().flatten(),
-            log_lag: if *node == self.me {
-                Some(status.last_log.unwrap_or(0).saturating_sub(status.applied.unwrap_or(0)))
-            } else {
-                status.lag.get(node).copied()
-            },
-            slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
-            slots_home: slots.iter().filter(|slot| slot.home == *node).count(),
-            calls: calls.get(node).map_or(0, |up| usize::try_from(*up).unwrap_or(usize::MAX)),
-        };
-        let members = status.members.iter().map(member).collect();
-        Ok(ClusterFacts {
-            cluster: self.cluster.clone(),
-            format: self.state.format(),
-            answered_by: self.me,
-            leader: status.leader,
-            term: status.term,
-            committed_index: status.committed.unwrap_or(0),
-            // Read last: what is shown is not newer than that.
-            applied_index: self.raft.applied_index().unwrap_or(0),
-            formed: self.state.cluster().is_some(),
-            slots: slots.len(),
-            members,
-            refused_moves: self.refused.borrow().clone(),
-            roster: self.state.cluster().map(|record| record.roster).unwrap_or_default(),
-            round_trips: round_trips::matrix(
-                self.me,
-                &self.raft.round_trips(),
-                &self.heard.borrow(),
-            ),
-            times: self.fit.facts(),
-            changes: self.changes.all(),
-        })
+        Ok(facts)
     }
 
     async fn calls(&self, query: &CallQuery) -> Result<Page<CallRecord, CallId>, ClusterApiError> {
@@ -388,6 +339,59 @@ impl ClusterApi for NodeApi {
 }
 
 impl NodeApi {
+    /// The whole cluster from memory: no calls are counted.
+    pub(crate) fn facts_without_calls(&self) -> ClusterFacts {
+        let (status, slots) = (self.raft.status(), self.state.slots());
+        let (presence, now) = (self.presence(), self.clock.now());
+        let ours = self.state.node(self.me);
+        let (safe, heard) = (self.safe(&status), Arc::clone(&self.heard.borrow()));
+        let reads = formats::readers(&status.members, &self.state, &self.view.borrow());
+        let member = |(node, member): (&NodeId, &holdline_raft::Member)| MemberFacts {
+            node: *node,
+            pop: member.pop.clone(),
+            voter: status.voters.contains(node),
+            role: member.role,
+            rpc: member.rpc,
+            safe: safe(*node),
+            alive: presence.is_alive(*node),
+            lost: presence.lost(ours.as_ref(), self.state.node(*node).as_ref(), now),
+            differs_in: self.differs_in(ours.as_ref(), *node, &heard),
+            record: self.state.node(*node),
+            reads: reads.get(node).copied().flatten(),
+            log_lag: if *node == self.me {
+                Some(status.last_log.unwrap_or(0).saturating_sub(status.applied.unwrap_or(0)))
+            } else {
+                status.lag.get(node).copied()
+            },
+            slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
+            slots_home: slots.iter().filter(|slot| slot.home == *node).count(),
+            calls: 0,
+        };
+        let members = status.members.iter().map(member).collect();
+        ClusterFacts {
+            cluster: self.cluster.clone(),
+            format: self.state.format(),
+            answered_by: self.me,
+            leader: status.leader,
+            term: status.term,
+            committed_index: status.committed.unwrap_or(0),
+            // Read last: what is shown is not newer than that.
+            applied_index: self.raft.applied_index().unwrap_or(0),
+            formed: self.state.cluster().is_some(),
+            slots: slots.len(),
+            members,
+            refused_moves: self.refused.borrow().clone(),
+            roster: self.state.cluster().map(|record| record.roster).unwrap_or_default(),
+            round_trips: round_trips::matrix(
+                self.me,
+                &self.raft.round_trips(),
+                &self.heard.borrow(),
+            ),
+            times: self.fit.facts(),
+            changes: self.changes.all(),
+        }
+    }
+
     /// Where a trunk's name leads, or why nowhere; `None` if it has none.
     fn leads_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
         let TrunkAddress::Name(asked) = trunk.next().0 else { return None };

@@ -137,6 +137,9 @@ impl NodeApi {
             self.count_rerouted(routing, &mut outcome).await;
         }
         if outcome.version > current {
+            if self.state.format() < Format::NEWEST {
+                self.wait_for_format(holdline_config::format_of(&plan.command.config.text)).await?;
+            }
             let named = plan.shared.decks.iter().filter_map(|deck| deck.rates);
             let new: Vec<_> = named.filter(|id| !kept.contains(id)).collect();
             self.pin_rates(new, outcome.version).await?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use holdline_admin::alarm::NodeReport;
 use holdline_call::Input;
 use holdline_cluster::forward::{AskRefusal, HangUpOutcome, PeerRequests};
 use holdline_model::{CallId, Certified, NodeId, Phase};
@@ -26,6 +27,8 @@ pub(crate) struct HangUps {
     pub(crate) state: StateReader,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) lease: Lease,
+    /// What this node has found wrong, for the leader.
+    pub(crate) alarm_report: watch::Sender<Option<NodeReport>>,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
     /// What else other nodes ask for.
@@ -64,6 +67,9 @@ impl PeerRequests for HangUps {
     }
 
     async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal> {
+        if question == crate::alarms::REPORT_QUESTION {
+            return Ok(serde_json::to_vec(&*self.alarm_report.borrow()).unwrap_or_default().into());
+        }
         if let Ok(question) = serde_json::from_slice::<InForceQuestion>(&question) {
             return question.answer(&self.config).await;
         }

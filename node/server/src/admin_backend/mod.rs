@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `access_api` | tokens and the audit log |
+//! | `alarm_api` | alarms and silences |
 //! | `api` | the cluster as this node knows it; changes that the cluster agrees on |
 //! | `api_protection` | the same for bans, heavy hitters and overload |
 //! | `backup_api` | streams a backup |
@@ -17,6 +18,7 @@
 //! | `hang_up` | ends a call for an administrator, here or through its owner |
 
 mod access_api;
+mod alarm_api;
 pub(crate) mod api;
 mod api_protection;
 mod backup_api;

@@ -1,6 +1,7 @@
 //! The admin port: its first token, its certificate, its server.
 
 use std::error::Error;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
@@ -13,17 +14,18 @@ use super::tls::CERTIFICATES_EVERY;
 use crate::node_runner::NodeContext;
 use crate::trust::{ClusterKeyring, admin_identity};
 
-/// Listens for administrators.
+/// Listens for administrators. Its certificate and that file, if one is configured.
 pub(super) async fn start(
     context: &NodeContext,
     api: Arc<dyn ClusterApi>,
     keyring: &ClusterKeyring,
     halt: &CancellationToken,
-) -> Result<(), NodeError> {
+) -> Result<Option<(PathBuf, Tls)>, NodeError> {
     let (admin, folder) = (&context.config.admin, &context.config.node.data_dir);
     let token = token::publish(folder, admin.token.as_ref())
         .map_err(|cause| NodeError::Note { path: folder.join(token::TOKEN_FILE), cause })?;
     let tls = Tls::told_as("holdline_admin_certificate_expiry_seconds");
+    let certificate = admin.tls.as_ref().map(|files| (files.certificate.clone(), tls.clone()));
     match &admin.tls {
         Some(files) => {
             tls.load(files).map_err(NodeError::AdminTls)?;
@@ -44,7 +46,7 @@ pub(super) async fn start(
         limits: AdminLimits::default(),
     };
     AdminServer::start(admin.listen, options, &context.tasks, halt.clone()).await?;
-    Ok(())
+    Ok(certificate)
 }
 
 /// Makes the certificate from the cluster's key, now and when that is exchanged.

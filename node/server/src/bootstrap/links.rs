@@ -1,7 +1,7 @@
 //! How this node is connected with others: over TLS, with certificates that follow from the cluster's key or
 //! are configured.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdline_config::Config;
@@ -62,6 +62,12 @@ impl PeerLinks {
             });
         }
         Ok(Self { keyring, connect: trust.connect(), trust: Some((trust, Some(files.clone()))) })
+    }
+
+    /// This node's certificate and its file, if one is configured.
+    pub(super) fn certificate(&self) -> Option<(PathBuf, Tls)> {
+        let (trust, files) = self.trust.as_ref()?;
+        Some((files.as_ref()?.certificate.clone(), trust.tls.clone()))
     }
 
     /// What ends connections.

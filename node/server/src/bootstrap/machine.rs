@@ -38,6 +38,7 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::server::Connected;
 
 use super::{NodeError, raft_timing, rpc, sip_probe, store};
+use crate::alarms::{AlarmSender, HttpSender};
 use crate::trust::is_clear;
 
 /// What a node runs on.
@@ -94,6 +95,9 @@ pub trait Machine: Debug + Send + Sync + 'static {
     fn simulated_links(&self) -> Option<Connect> {
         None
     }
+
+    /// How notifications of alarms leave it.
+    fn alarm_sender(&self) -> Arc<dyn AlarmSender>;
 
     /// Where gossip's socket comes from.
     fn gossip(&self) -> GossipNetwork;
@@ -235,6 +239,10 @@ impl Machine for RealMachine {
 
     fn is_clear(connection: &Self::Connection) -> BoxFuture<'_, bool> {
         Box::pin(is_clear(connection.socket()))
+    }
+
+    fn alarm_sender(&self) -> Arc<dyn AlarmSender> {
+        Arc::new(HttpSender)
     }
 
     fn gossip(&self) -> GossipNetwork {

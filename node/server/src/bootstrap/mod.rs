@@ -47,6 +47,7 @@ mod start;
 mod store;
 pub(crate) mod tls;
 
+pub use crate::alarms::AlarmSender;
 pub use error::NodeError;
 pub use machine::{Machine, RealMachine};
 pub use machine::{OpenedEngine, open_engine};

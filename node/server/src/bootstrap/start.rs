@@ -100,6 +100,7 @@ struct NodeShared<'a> {
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
+    peer_certificate: Option<(std::path::PathBuf, Tls)>,
     active: watch::Sender<Arc<ActiveConfig>>,
     config_changed: Arc<Notify>,
     /// How full the disk is, if that is watched.
@@ -167,6 +168,7 @@ impl RunningNode {
             locator,
             tls_peers,
             tls,
+            peer_certificate: links.certificate(),
             active,
             config_changed: Arc::default(),
             fill,
@@ -207,10 +209,14 @@ impl RunningNode {
 impl NodeShared<'_> {
     /// Shows the machine the node that was started, and listens for administrators if it is to.
     async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
-        let api: Arc<dyn ClusterApi> = Arc::new(api);
+        let (node, mut certificates) =
+            (Arc::new(api), Vec::from_iter(self.peer_certificate.clone()));
+        let api: Arc<dyn ClusterApi> = node.clone();
         if machine.started(&self.raft, &api) {
-            admin::start(self.context, api, &self.keys.keyring, self.halt).await?;
+            certificates
+                .extend(admin::start(self.context, api, &self.keys.keyring, self.halt).await?);
         }
+        crate::alarms::start(&node, machine.alarm_sender(), certificates, self.halt);
         Ok(())
     }
 
@@ -226,6 +232,7 @@ impl NodeShared<'_> {
             state: self.raft.state(),
             shards: self.shards.clone(),
             lease: self.raft.lease(),
+            alarm_report: watch::Sender::default(),
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
         }

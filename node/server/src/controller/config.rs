@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use holdline_admin::cluster_api::ClusterApiError;
-use holdline_config::{ConfigHistory, NewConfig, PlanError};
-use holdline_model::{Command, Format};
+use holdline_config::{ConfigHistory, NewConfig, PlanError, format_of};
+use holdline_model::Command;
 use tracing::{error, warn};
 
 use super::leader::LeaderLoop;
@@ -13,8 +13,8 @@ use super::leader::LeaderLoop;
 impl LeaderLoop {
     /// Gives a cluster without a configuration its first one.
     pub(crate) async fn set_first_config(&self) {
-        let is_due = self.state.config().is_none() && self.state.format() >= Format::SHARED_CONFIG;
-        if self.config.bootstraps && is_due {
+        let is_due = self.config.bootstraps && self.state.config().is_none();
+        if is_due && self.state.format() >= format_of(&self.config.document) {
             self.set_config(0, ConfigHistory::first, "the cluster began with it".to_owned()).await;
         }
     }

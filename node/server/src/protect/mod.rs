@@ -37,6 +37,7 @@ pub(crate) mod token_leases;
 pub(crate) mod tops;
 
 use std::net::IpAddr;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use allowances::Allowances;
@@ -83,6 +84,8 @@ pub(crate) struct Protection {
     registered: OnceLock<Box<dyn RegisteredSources>>,
     /// Tells the tokens of calls from forged ones, once this node knows it.
     pub(crate) token_key: OnceLock<TokenKey>,
+    /// Messages that the screen has dropped.
+    pub(crate) dropped: AtomicU64,
     pub(crate) tops: TopTalkers,
     pub(crate) gate: AdmissionGate,
     pub(crate) allowances: Allowances,
@@ -118,6 +121,7 @@ impl Protection {
                 .map(|n| EmergencyCeiling::new(config.emergencies, HashSeed::new(seed ^ n))),
             registered: OnceLock::new(),
             token_key: OnceLock::new(),
+            dropped: AtomicU64::new(0),
             tops: TopTalkers::new(HashSeed::new(seed.rotate_left(32))),
             gate: AdmissionGate::new(config.retry_after_s, config.retry_after_s),
             allowances: Allowances::new(clock.clone()),

@@ -1,6 +1,7 @@
 //! What the dispatcher asks for each datagram from a socket, before it is parsed.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
@@ -60,7 +61,7 @@ impl DatagramScreen<'_> {
             None => self.limited(source, bytes),
             Some(BanScope::New) if self.is_within(bytes) => self.exempt(source),
             Some(BanScope::New) if self.is_call_for_help(source, bytes) => true,
-            Some(_) => refused("banned"),
+            Some(_) => self.refused("banned"),
         }
     }
 
@@ -74,12 +75,12 @@ impl DatagramScreen<'_> {
         }
         let (address, is_proved) = source;
         if is_proved || !peek::was_heard_at(bytes, self.now, address, &self.protection.nonces) {
-            return refused(cause.as_str());
+            return self.refused(cause.as_str());
         }
         // Somebody else may send in its name: it has room of its own.
         match self.refusal((address, true), peek::traffic(bytes)) {
             None => true,
-            Some(cause) => refused(cause.as_str()),
+            Some(cause) => self.refused(cause.as_str()),
         }
     }
 
@@ -113,6 +114,12 @@ impl DatagramScreen<'_> {
         passes
     }
 
+    fn refused(&self, reason: &'static str) -> bool {
+        counter!("holdline_shield_dropped_total", "reason" => reason).increment(1);
+        self.protection.dropped.fetch_add(1, Ordering::Relaxed);
+        false
+    }
+
     fn is_within(&self, bytes: &Bytes) -> bool {
         peek::is_within(bytes, self.protection.token_key.get())
     }
@@ -120,7 +127,7 @@ impl DatagramScreen<'_> {
     /// What is never limited has a ceiling of its own.
     fn exempt(&mut self, source: ScreenedSource) -> bool {
         if self.refusal(source, Traffic::Exempt).is_some() {
-            return refused(ShieldCause::Exempt.as_str());
+            return self.refused(ShieldCause::Exempt.as_str());
         }
         counter!("holdline_shield_exempted_total").increment(1);
         true
@@ -129,8 +136,3 @@ impl DatagramScreen<'_> {
 
 /// An address, and whether it is proved that something comes from there.
 type ScreenedSource = (IpAddr, bool);
-
-fn refused(reason: &'static str) -> bool {
-    counter!("holdline_shield_dropped_total", "reason" => reason).increment(1);
-    false
-}

@@ -35,6 +35,7 @@ pub use trunk::SetTrunk;
 use serde::{Deserialize, Serialize};
 
 use crate::access::AccessCommand;
+use crate::alarm::AlarmCommand;
 use crate::deck::DeckCommand;
 use crate::limit::LeaseTokens;
 use crate::record::CallAdditions;
@@ -96,6 +97,8 @@ pub enum Command {
     Access(Box<AccessCommand>),
     /// Changes the stored rates of rate decks.
     Deck(Box<DeckCommand>),
+    /// Changes the alarms.
+    Alarm(Box<AlarmCommand>),
 }
 
 impl Command {

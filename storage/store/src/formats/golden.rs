@@ -43,6 +43,8 @@ fn records_have_golden_bytes() {
     check("token", &super::samples::access::token(), golden("record/token"));
     check("audit_entry", &super::samples::access::audit_entry(), golden("record/audit_entry"));
     check("audit_log", &super::samples::access::audit_log(), golden("record/audit_log"));
+    check("alarms", &super::samples::alarm::table(), golden("record/alarms"));
+    check("alarm_event", &super::samples::alarm::event(), golden("record/alarm_event"));
     check("user", &user(), golden("record/user"));
     check("cdr_keeping", &cdr_keeping(), golden("record/cdr_keeping"));
     check("registrar", &RegistrarTotals { users: 3, bindings: 4 }, golden("record/registrar"));

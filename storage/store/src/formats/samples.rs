@@ -2,6 +2,7 @@
 //! that tells it from its neighbours.
 
 pub(crate) mod access;
+pub(crate) mod alarm;
 mod changes;
 mod deck;
 
@@ -477,6 +478,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     all.extend(cdr_commands(at));
     all.extend(access::commands());
     all.extend(deck::commands());
+    all.extend(alarm::commands());
     all
 }
 

@@ -1,0 +1,184 @@
+//! A receiver of webhooks, and the judge of what it has heard of alarms.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+
+use crate::cluster::Admin;
+use crate::ua::UaCertificates;
+
+/// Listens until it is dropped.
+#[derive(Debug)]
+pub struct WebhookSink {
+    state: Arc<SinkState>,
+    _listener: JoinSet<()>,
+}
+
+#[derive(Debug, Default)]
+struct SinkState {
+    refuses: AtomicBool,
+    posts: Mutex<Vec<WebhookPost>>,
+}
+
+/// One request.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebhookPost {
+    /// Its `webhook-id`.
+    pub id: String,
+    /// Its `webhook-signature`.
+    pub signature: String,
+    /// Its body.
+    pub body: String,
+    /// It was answered 204, not 503.
+    pub taken: bool,
+}
+
+/// What was heard and what is committed, at a moment when nothing was owed. There were no silences.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlarmLedger {
+    /// In the order of their arrival.
+    pub posts: Vec<WebhookPost>,
+    /// All alarms, in the JSON of the API.
+    pub alarms: Vec<String>,
+}
+
+impl WebhookSink {
+    /// Starts one; with certificates, for HTTPS.
+    ///
+    /// # Errors
+    /// The address cannot be had.
+    pub async fn start(at: SocketAddr, tls: Option<UaCertificates>) -> io::Result<Self> {
+        let (listener, state) = (TcpListener::bind(at).await?, Arc::<SinkState>::default());
+        let (mut task, shared) = (JoinSet::new(), Arc::clone(&state));
+        task.spawn(async move {
+            let mut connections = JoinSet::new();
+            while let Ok((stream, _)) = listener.accept().await {
+                let (state, tls) = (Arc::clone(&shared), tls.clone());
+                connections.spawn(tokio::time::timeout(Duration::from_secs(20), async move {
+                    match tls {
+                        Some(tls) => state.answer(tls.accept(stream).await?).await,
+                        None => state.answer(stream).await,
+                    }
+                }));
+            }
+        });
+        Ok(Self { state, _listener: task })
+    }
+
+    /// Whether it answers 503 from now on.
+    pub fn refuse(&self, refuses: bool) {
+        self.state.refuses.store(refuses, Ordering::SeqCst);
+    }
+
+    /// What it has heard.
+    #[must_use]
+    pub fn posts(&self) -> Vec<WebhookPost> {
+        self.state.posts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// `None` while something is owed or changes, or the node does not answer.
+    pub async fn ledger(&self, admin: &Admin) -> Option<AlarmLedger> {
+        let before = all_alarms(admin).await?;
+        let posts = self.posts();
+        (all_alarms(admin).await? == before).then_some(AlarmLedger { posts, alarms: before })
+    }
+}
+
+async fn all_alarms(admin: &Admin) -> Option<Vec<String>> {
+    let ended = admin.document("/v1/alarms/history?limit=1000").await.ok()?;
+    let active = admin.document("/v1/alarms").await.ok()?;
+    let all = ended["items"].as_array()?.iter().chain(active["items"].as_array()?);
+    let is_settled = active["warning"].is_null() && active["receivers"][0]["pending"] == 0;
+    is_settled.then(|| all.map(Value::to_string).collect())
+}
+
+impl SinkState {
+    async fn answer(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        while stream.read_line(&mut head).await? > 2 {}
+        let field = |name: &str| {
+            head.lines().find_map(|it| it.strip_prefix(name)).unwrap_or_default().to_owned()
+        };
+        let mut body = vec![0; field("content-length: ").parse().map_err(io::Error::other)?];
+        stream.read_exact(&mut body).await?;
+        let (id, signature) = (field("webhook-id: "), field("webhook-signature: "));
+        let taken = !self.refuses.load(Ordering::SeqCst);
+        let post =
+            WebhookPost { id, signature, body: String::from_utf8_lossy(&body).into(), taken };
+        self.posts.lock().unwrap_or_else(PoisonError::into_inner).push(post);
+        let status = if taken { 204 } else { 503 };
+        stream
+            .write_all(format!("HTTP/1.1 {status} -\r\ncontent-length: 0\r\n\r\n").as_bytes())
+            .await?;
+        stream.shutdown().await
+    }
+}
+
+impl AlarmLedger {
+    /// What must not be, a sentence each.
+    #[must_use]
+    pub fn faults(&self) -> Vec<String> {
+        let json = |text: &String| serde_json::from_str::<Value>(text).unwrap_or_default();
+        let mut alarms: Vec<_> = self.alarms.iter().map(json).collect();
+        alarms.sort_by_key(|alarm| alarm["id"].as_u64());
+        let (mut faults, mut committed, mut lasting) =
+            (Vec::new(), BTreeSet::new(), BTreeMap::new());
+        for alarm in &alarms {
+            committed.extend(STEPS.iter().filter_map(|(step, _)| event(step, alarm)));
+            let (key, end) =
+                ((alarm["kind"].as_str(), alarm["subject"].as_str()), alarm["ended_at"].as_str());
+            let earlier = lasting.insert(key, end);
+            if earlier.is_some_and(|end| end.is_none() || end > alarm["began_at"].as_str()) {
+                faults.push(format!("alarm {} doubles one that lasted", alarm["id"]));
+            }
+        }
+        let (mut first, mut taken, mut newest) = (BTreeMap::new(), BTreeSet::new(), 0);
+        for post in &self.posts {
+            let body = json(&post.body);
+            let event =
+                body["type"].as_str().and_then(|it| event(it, &body["data"])).unwrap_or_default();
+            let (seq, said) = (body["seq"].as_u64().unwrap_or(u64::MAX), (&post.id, &post.body));
+            let found = [
+                (!committed.contains(&event), "was never committed"),
+                (
+                    *first.entry(event.clone()).or_insert(said) != said,
+                    "came with another id or body",
+                ),
+                (seq > newest + 1, "overtook another"),
+            ];
+            faults.extend(found.iter().filter(|it| it.0).map(|it| format!("{event} {}", it.1)));
+            if post.taken {
+                newest = newest.max(seq);
+                taken.insert(event);
+            }
+        }
+        faults.extend(
+            committed.difference(&taken).map(|event| format!("{event} was never delivered")),
+        );
+        faults
+    }
+}
+
+/// What names an event of an alarm, if it has had that.
+fn event(step: &str, alarm: &Value) -> Option<String> {
+    let at = alarm.pointer(STEPS.iter().find(|it| it.0 == step)?.1)?.as_str()?;
+    Some(format!("{step} of {} ({} {}) at {at}", alarm["id"], alarm["kind"], alarm["subject"]))
+}
+
+/// The types of events, and where an alarm has their times.
+const STEPS: [(&str, &str); 3] = [
+    ("alarm.began", "/began_at"),
+    ("alarm.acknowledged", "/acknowledged/at"),
+    ("alarm.ended", "/ended_at"),
+];

@@ -1,0 +1,60 @@
+//! Alarms: what the webhook has heard against what the cluster has committed.
+
+use holdline_cluster_tests::webhook::AlarmLedger;
+
+use super::{Checker, Finding, Opinion};
+use crate::history::History;
+
+pub(super) const CHECKER: Checker = Checker {
+    name: "alarms",
+    about: "no alarm is doubled; each committed event is delivered, in order and under one id, and no other",
+    check,
+};
+
+fn check(history: &History) -> Opinion {
+    let ledger = history.facts::<AlarmLedger>("alarm-ledger").next();
+    let Some((op, ledger)) = ledger.filter(|(_, it)| *it != AlarmLedger::default()) else {
+        return Opinion::idle(CHECKER.name, "no alarms were seen delivered");
+    };
+    let (alarms, posts) = (ledger.alarms.len(), ledger.posts.len());
+    let refused = ledger.posts.iter().filter(|post| !post.taken).count();
+    let findings = ledger.faults().into_iter().map(|what| Finding::new(what, &[op])).collect();
+    Opinion::of(
+        CHECKER.name,
+        format!("{alarms} alarms, {posts} posts, {refused} refused"),
+        findings,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_cluster_tests::webhook::WebhookPost;
+    use serde_json::json;
+
+    use super::super::forge::Forge;
+    use super::*;
+
+    #[test]
+    fn each_anomaly_is_found() {
+        let alarm = json!({"id": 1, "began_at": "1", "ended_at": "3"});
+        let post = |(seq, step): (u64, &str)| {
+            let body = json!({"type": step, "seq": seq, "data": alarm}).to_string();
+            WebhookPost { id: seq.to_string(), body, taken: true, ..WebhookPost::default() }
+        };
+        let posts = [(1, "alarm.began"), (2, "alarm.ended"), (1, "alarm.began")].map(post);
+        for (spoil, expected) in [
+            ((|_| {}) as fn(&mut AlarmLedger), ""),
+            (|it| it.alarms.clear(), "never committed"),
+            (|it| it.posts[1].taken = false, "never delivered"),
+            (|it| it.posts[2].id.push('x'), "another id"),
+            (|it| it.posts.swap(0, 1), "overtook"),
+            (|it| it.alarms.push(r#"{"id": 2, "began_at": "2"}"#.into()), "doubles"),
+        ] {
+            let mut ledger = AlarmLedger { posts: posts.to_vec(), alarms: vec![alarm.to_string()] };
+            spoil(&mut ledger);
+            let opinion = check(&Forge::default().fact("alarm-ledger", &ledger).done());
+            let found: String = opinion.findings.into_iter().map(|it| it.what).collect();
+            assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{found}");
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Alarms that begin, are acknowledged and end all the time, and a webhook that refuses now and then.
+//!
+//! A trunk never answers; its alarm ends whenever it is disabled. The faults add alarms of their own.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use holdline_cluster_tests::cluster::Admin;
+use holdline_cluster_tests::webhook::WebhookSink;
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::dice::WorkloadDice;
+use crate::history::Recorder;
+
+/// Works until `last` is true; then waits until nothing is owed, and writes the ledger down.
+///
+/// # Errors
+/// Nothing can listen at `at`, or the configuration is refused.
+pub async fn page(
+    at: SocketAddr,
+    admins: Vec<(u64, Admin)>,
+    recorder: Recorder,
+    mut dice: WorkloadDice,
+    last: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
+    let sink = WebhookSink::start(at, None).await?;
+    configure(&admins.first().context("no node")?.1, at).await?;
+    loop {
+        tokio::time::sleep(Duration::from_millis(dice.between(100, 900))).await;
+        let (_, admin) = dice.pick(&admins).context("no node")?;
+        let is_over = *last.borrow();
+        sink.refuse(!is_over && dice.between(0, 4) == 0);
+        if !is_over {
+            // What fails is passed over: the ledger has what was committed.
+            let _outcome = operate(admin).await;
+        } else if let Some(ledger) = sink.ledger(admin).await {
+            recorder.fact("pager", "alarm-ledger", &ledger);
+            return Ok(());
+        }
+    }
+}
+
+async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
+    let config = admin.document("/v1/config").await?;
+    let text = format!(
+        "{}\n[[trunk]]\nname = \"nobody\"\naddress = \"127.0.0.1:9\"\nsources = []\nprobe = true\n\
+         [probe]\ninterval_ms = 1000\ndoubt_interval_ms = 200\ntimeout_ms = 500\n\
+         [alarms]\nbegin_after_ms = 400\nend_after_ms = 400\n\
+         [[alarms.receiver]]\nname = \"pager\"\nurl = \"http://{at}/\"\n",
+        config["text"].as_str().unwrap_or_default()
+    );
+    let answer = admin.put("/v1/config", &json!({ "text": text })).await?;
+    ensure!(answer.status == 200, "{}", answer.body);
+    Ok(())
+}
+
+/// Takes the trunk's alarm one step further.
+async fn operate(admin: &Admin) -> anyhow::Result<()> {
+    let all = admin.document("/v1/alarms").await?;
+    let alarm = all["items"].as_array().into_iter().flatten().find(|it| it["subject"] == "nobody");
+    let disable = "/v1/trunks/nobody/disable".to_owned();
+    let (method, path) = match alarm {
+        None => ("DELETE", disable),
+        Some(it) if it["acknowledged"].is_null() => {
+            ("POST", format!("/v1/alarms/{}/ack", it["id"]))
+        }
+        Some(_) => ("POST", disable),
+    };
+    admin.request(method, &path).await?;
+    Ok(())
+}

@@ -1,0 +1,132 @@
+//! The crash-point sweep: a trunk fails twice, and leaders die before every step, and every pair of steps.
+//!
+//! What a leader was about to propose or post is lost, or arrives after any number of its successor's rounds.
+
+use super::*;
+
+/// What leaves a leader.
+enum LeaderStep {
+    Propose(AlarmCommand),
+    Post(Notification),
+}
+
+/// Bugs that the sweep must find.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum KnownBug {
+    NotesBeforePosting,
+    PostsBeforeCommit,
+    NoCompareAndSet,
+}
+
+#[derive(Default)]
+struct SweptCluster {
+    leader: SteadyLeader,
+    bug: Option<KnownBug>,
+    heard: Vec<Notification>,
+    steps: usize,
+}
+
+impl SweptCluster {
+    /// One round of the leader, as the server runs it.
+    fn round(&mut self, is_down: bool) -> Vec<LeaderStep> {
+        let SteadyLeader { state, hysteresis, config, now } = &mut self.leader;
+        *now = now.plus_ms(1_000);
+        let (table, receiver, mut steps) = (state.table(), &config.receivers[0], Vec::new());
+        let noted = table.receivers.get(&receiver.name).map_or(0, |it| it.delivered);
+        let events = Delivery::new("c", receiver, &table, &state.events(noted)).events;
+        if let Some(&(up_to, _)) = events.last() {
+            steps.extend(events.into_iter().filter_map(|it| it.1).map(LeaderStep::Post));
+            let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
+            let at = if self.bug == Some(KnownBug::NotesBeforePosting) { 0 } else { steps.len() };
+            steps.insert(at, LeaderStep::Propose(note));
+        }
+        let seen = wrong(TrunkDown, if is_down { "a" } else { "" });
+        if let Some(review) = hysteresis.review(*now, &seen, &table, config) {
+            if self.bug == Some(KnownBug::PostsBeforeCommit) && table.last_event == 0 {
+                let guess = FakeAlarms::default();
+                guess.apply(AlarmCommand::Review(AlarmReview { revision: 0, ..review.clone() }));
+                let early =
+                    guess.events(0).pop().map(|it| Notification::of("c", receiver.format, &it));
+                steps.extend(early.map(LeaderStep::Post));
+            }
+            steps.push(LeaderStep::Propose(AlarmCommand::Review(review)));
+        } else if let Some(alarm) = table.active.iter().find(|it| it.acknowledged.is_none()) {
+            let note = OperatorNote { at: *now, ..OperatorNote::default() };
+            steps.push(LeaderStep::Propose(AlarmCommand::Acknowledge { id: alarm.id, note }));
+        }
+        steps
+    }
+
+    fn take(&mut self, step: LeaderStep) {
+        match step {
+            LeaderStep::Post(again) if self.heard.contains(&again) => {}
+            LeaderStep::Post(notification) => self.heard.push(notification),
+            LeaderStep::Propose(mut command) => {
+                if let (AlarmCommand::Review(it), Some(KnownBug::NoCompareAndSet)) =
+                    (&mut command, self.bug)
+                {
+                    it.revision = self.leader.state.table().revision;
+                }
+                self.leader.state.apply(command);
+            }
+        }
+    }
+
+    /// Whether there were exactly two alarms, and the receiver has heard their events, in order, and nothing else.
+    fn survives(&mut self, deaths: [usize; 2], delay: usize) -> bool {
+        let mut late = Vec::new();
+        for round in 0..ROUNDS {
+            for (_, step) in late.extract_if(.., |(at, _)| *at == round) {
+                self.take(step);
+            }
+            for step in self.round([0, 2].contains(&(round / PHASE))) {
+                self.steps += 1;
+                if deaths.contains(&self.steps) {
+                    self.leader.hysteresis = Hysteresis::default();
+                    late.push((round + delay, step));
+                    break;
+                }
+                self.take(step);
+            }
+        }
+        let (events, format) =
+            (self.leader.state.events(0), self.leader.config.receivers[0].format);
+        let life = [AlarmStep::Began, AlarmStep::Acknowledged, AlarmStep::Ended];
+        events.iter().map(|it| it.step).eq(life.repeat(2))
+            && events.iter().map(|it| Notification::of("c", format, it)).eq(self.heard.clone())
+    }
+}
+
+/// The first deaths and delay that are not survived.
+fn sweep(bug: Option<KnownBug>) -> Option<([usize; 2], usize)> {
+    let config = config(&format!("[alarms]\nbegin_after_ms = 1000\nend_after_ms = 1000\n{HOOK}"));
+    let cluster = || {
+        let leader = SteadyLeader { config: config.clone(), ..SteadyLeader::default() };
+        SweptCluster { leader, bug, ..SweptCluster::default() }
+    };
+    let mut calm = cluster();
+    assert!(calm.survives([0, 0], 0) && calm.steps >= 19, "{bug:?} shows only with a death");
+    let last = calm.steps + 2;
+    let one = (1..=last).flat_map(|at| (1..=ROUNDS).map(move |delay| ([at, at], delay)));
+    let pairs = (1..=last).flat_map(|at| (at + 1..=last).map(move |next| [at, next]));
+    let two = pairs.flat_map(|deaths| [1, 2, PHASE + 2, ROUNDS].map(|delay| (deaths, delay)));
+    one.chain(two).find(|(deaths, delay)| !cluster().survives(*deaths, *delay))
+}
+
+#[test]
+fn wherever_leaders_die_each_event_is_committed_once_and_heard() {
+    assert_eq!(sweep(None), None);
+}
+
+#[test]
+fn known_bugs_are_found() {
+    for bug in
+        [KnownBug::NotesBeforePosting, KnownBug::PostsBeforeCommit, KnownBug::NoCompareAndSet]
+    {
+        assert!(sweep(Some(bug)).is_some(), "{bug:?}");
+    }
+}
+
+/// Rounds for which the trunk is down, or up.
+const PHASE: usize = 8;
+const ROUNDS: usize = 4 * PHASE;

@@ -1,0 +1,180 @@
+//! The steps together, over the real apply.
+
+mod crash_points;
+mod observation;
+
+use std::path::Path;
+
+use holdline_config::{AlarmsConfig, SharedConfig};
+use holdline_model::alarm::*;
+use holdline_model::{Millis, Reply};
+
+use super::AlarmKind::*;
+use super::*;
+use crate::fake::alarm::FakeAlarms;
+
+/// With the secret of the test vector of Standard Webhooks.
+const HOOK: &str = "[[alarms.receiver]]\nname = \"hook\"\nurl = \"http://127.0.0.1:9\"\n\
+    secret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"\n";
+
+fn config(text: &str) -> AlarmsConfig {
+    SharedConfig::from_toml(text, Path::new("c.toml")).unwrap().0.alarms
+}
+
+fn wrong(kind: AlarmKind, subjects: &str) -> Observation {
+    let found = subjects.split_whitespace().map(|it| kind.finding(it, "cause", "step"));
+    Observation { found: found.collect(), unknown: Vec::new() }
+}
+
+/// A leader to which nothing happens.
+#[derive(Default)]
+struct SteadyLeader {
+    state: FakeAlarms,
+    hysteresis: Hysteresis,
+    config: AlarmsConfig,
+    now: Millis,
+}
+
+impl SteadyLeader {
+    fn notifying() -> Self {
+        Self { config: config(HOOK), ..Self::default() }
+    }
+
+    /// Sees the same for so many seconds; how many entries it has written.
+    fn sees(&mut self, seconds: u64, seen: &Observation) -> usize {
+        let wrote = (0..seconds).filter_map(|_| {
+            self.now = self.now.plus_ms(1_000);
+            let review =
+                self.hysteresis.review(self.now, seen, &self.state.table(), &self.config)?;
+            Some(self.state.apply(AlarmCommand::Review(review)).entry().unwrap().unwrap())
+        });
+        wrote.count()
+    }
+
+    /// What the receiver is owed.
+    fn owed(&self) -> Vec<String> {
+        let events = self.state.events(0);
+        let delivery = Delivery::new("c", &self.config.receivers[0], &self.state.table(), &events);
+        let owed = events.iter().zip(delivery.events).filter(|(_, (_, it))| it.is_some());
+        owed.map(|(it, _)| format!("{:?} {}", it.step, it.alarm.finding.key.subject)).collect()
+    }
+}
+
+#[test]
+fn what_flaps_or_stays_as_it_is_writes_nothing() {
+    let (mut leader, down, well) =
+        (SteadyLeader::default(), wrong(TrunkDown, "a a"), Observation::default());
+    for _ in 0..5 {
+        assert_eq!(leader.sees(10, &down) + leader.sees(1, &well), 0);
+    }
+    assert_eq!((leader.sees(11, &down), leader.sees(1_000, &down)), (1, 0));
+    for _ in 0..5 {
+        assert_eq!(leader.sees(30, &well) + leader.sees(1, &down), 0);
+    }
+    assert_eq!((leader.sees(31, &well), leader.sees(1_000, &well)), (1, 0));
+    assert_eq!(leader.state.events(0).len(), 2);
+    let upgrade = wrong(Versions, "cluster");
+    assert_eq!((leader.sees(600, &upgrade), leader.sees(1, &upgrade)), (0, 1));
+}
+
+#[test]
+fn what_is_not_known_neither_begins_nor_ends_and_a_pause_counts_for_little() {
+    let (mut leader, down) = (SteadyLeader::default(), wrong(TrunkDown, "a"));
+    let unknown = Observation { found: Vec::new(), unknown: vec![TrunkDown.matcher(None)] };
+    assert_eq!(leader.sees(10, &down) + leader.sees(100, &unknown), 0);
+    assert_eq!(leader.sees(1, &down), 1);
+    leader.hysteresis = Hysteresis::default();
+    assert_eq!(leader.sees(100, &unknown) + leader.sees(100, &down), 0);
+    for _ in 0..2 {
+        leader.now = leader.now.plus_ms(3_600_000);
+        assert_eq!(leader.sees(1, &Observation::default()), 0);
+    }
+}
+
+#[test]
+fn what_begins_in_a_silence_is_told_only_if_it_outlasts_it() {
+    let mut leader = SteadyLeader::notifying();
+    leader.sees(20, &wrong(TrunkDown, "before"));
+    let silence =
+        Silence { matcher: TrunkDown.matcher(None), until: Millis(100_000), ..Silence::default() };
+    leader.state.apply(AlarmCommand::Silence(silence));
+    leader.sees(20, &wrong(TrunkDown, "within beyond"));
+    leader.sees(59, &wrong(TrunkDown, "beyond"));
+    assert_eq!(leader.owed(), ["Began before", "Ended before"]);
+    leader.sees(1, &wrong(TrunkDown, "beyond"));
+    assert_eq!(leader.owed(), ["Began before", "Ended before", "Began beyond"]);
+}
+
+#[test]
+fn a_new_receiver_hears_of_what_lasts_and_is_severe_enough() {
+    let (mut leader, mut seen) = (SteadyLeader::default(), wrong(TrunkDown, "lasts"));
+    seen.found.extend(wrong(Clock, "mild").found);
+    leader.sees(20, &wrong(TrunkDown, "over lasts"));
+    leader.sees(40, &seen);
+    leader.config =
+        config(&format!("{HOOK}min_severity = \"critical\"\nformat = \"alertmanager\""));
+    assert_eq!(leader.sees(9, &seen), 1);
+    assert_eq!(leader.owed(), ["Began lasts"]);
+    let refresh = || Notification::refresh("c", &leader.config.receivers[0], &leader.state.table());
+    assert!(refresh().is_some_and(|it| it.body.contains("lasts") && !it.body.contains("mild")));
+    leader.state.apply(AlarmCommand::Silence(Silence::default()));
+    assert_eq!(refresh(), None);
+}
+
+#[test]
+fn a_storm_hides_no_other_kind_and_everything_is_bounded() {
+    let mut leader = SteadyLeader::notifying();
+    let mut storm = wrong(TrunkDown, &(0..300).map(|n| n.to_string() + " ").collect::<String>());
+    storm.found.push(DiskFull.finding("node-1", &"é\n".repeat(999), ""));
+    assert_eq!(leader.sees(20, &storm), 3);
+    assert_eq!((leader.state.table().active.len(), leader.hysteresis.without_room()), (51, 250));
+    let (begin, receivers) = (storm.found[..50].to_vec(), ["hook".into()].into());
+    let end = begin.iter().map(|it| it.key.clone()).collect();
+    let again = AlarmReview { begin, end, receivers, ..AlarmReview::default() };
+    for revision in 3..44 {
+        leader.state.apply(AlarmCommand::Review(AlarmReview { revision, ..again.clone() }));
+    }
+    let dropped = leader.state.table().receivers[&"hook".into()].dropped;
+    assert_eq!((leader.state.events(0).len(), dropped), (4_096, 4_151 - 4_096));
+    for n in (0..=100).chain([0]) {
+        let silence =
+            Silence { matcher: Flood.matcher(Some(&n.to_string())), ..Silence::default() };
+        let reply = leader.state.apply(AlarmCommand::Silence(silence));
+        assert_eq!(matches!(reply, Reply::Rejected(_)), n == 100);
+    }
+}
+
+#[test]
+fn the_signature_is_that_of_standard_webhooks() {
+    let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".into(), r#"{"test": 2432232314}"#.into());
+    let receiver = &config(&format!("{HOOK}username = \"u\"\npassword = \"p\"")).receivers[0];
+    let headers = Notification { id, body }.headers(receiver, Millis(1_614_265_330_999));
+    assert_eq!(headers[3].1, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
+    assert_eq!(headers[4].1, "Basic dTpw");
+}
+
+#[test]
+fn a_faulty_receiver_is_refused_without_its_secret() {
+    for (text, fault) in [
+        (HOOK.replace("http:", "ftp:"), "expected http://"),
+        (HOOK.replace("//", "//u:MfKQ@"), "no user or password"),
+        (HOOK.replace("LaSw", ""), "24 bytes"),
+        (format!("{HOOK}token = \"MfKQ\\r\\n\""), "c.toml:5"),
+        (format!("{HOOK}password = \"MfKQ\""), "only together"),
+        (HOOK.repeat(2), "stands twice"),
+        (HOOK.repeat(9), "9 is out of range"),
+    ] {
+        let error = SharedConfig::from_toml(&text, Path::new("c.toml")).unwrap_err().to_string();
+        assert!(error.contains(fault) && !error.contains("MfKQ"), "{error}");
+    }
+}
+
+#[test]
+fn every_kind_has_its_line_in_the_runbook() {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/alarms.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    for kind in AlarmKind::ALL {
+        let line = format!("\n| `{}` | {} |", kind.as_str(), kind.severity().as_str());
+        assert!(page.contains(&line), "{line}");
+    }
+}

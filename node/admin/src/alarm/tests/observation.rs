@@ -1,0 +1,124 @@
+//! From facts to findings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdline_model::NodeId;
+use holdline_routing::{TrunkGate, TrunkHealth, TrunkStanding, TrunkTrials};
+
+use super::*;
+use crate::cluster_api::{ClusterFacts, LocalFacts, LostMessages, TrunkFacts};
+use crate::fake;
+
+type Trouble = fn(&mut ClusterFacts, &mut LocalFacts, &mut NodeVitals);
+
+fn observed(trouble: Trouble) -> Observation {
+    let (mut facts, mut local) = (fake::cluster_facts(), fake::local_facts());
+    let (mut vitals, table) = (NodeVitals::default(), AlarmTable::default());
+    trouble(&mut facts, &mut local, &mut vitals);
+    let report = NodeReport::new((&facts, &local), &vitals, &[], &table);
+    Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table)
+}
+
+#[test]
+fn each_trouble_is_found_with_its_subject() {
+    let cases: &[(Trouble, &str)] = &[
+        (|it, _, _| it.members[1].record.as_mut().unwrap().draining = true, ""),
+        (
+            |it, _, _| it.members[2].alive = false,
+            "no_spare cluster, node_down node-3, slots_of_dead_nodes cluster",
+        ),
+        (|it, _, _| it.members[1].log_lag = Some(10_001), "lag node-2"),
+        (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_lost node-2"),
+        (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_lost node-2"),
+        (|it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'), "versions cluster"),
+        (|it, _, _| it.refused_moves = Some(String::new()), "moves_refused cluster"),
+        (|it, _, _| it.slots += 1, "slots_without_member cluster"),
+        (|_, it, _| it.disk_protected = true, "disk_full node-1"),
+        (|_, it, _| it.addresses_missing = 1, "address_missing node-1"),
+        (|_, _, it| it.is_disk_filling = true, "disk_filling node-1"),
+        (|_, _, it| it.is_overloaded = true, "overload node-1"),
+        (|_, _, it| it.is_config_behind = true, "configurations node-1"),
+        (|_, _, it| it.clock_ahead_ms = -1_001, "clock node-1"),
+        (|_, _, it| it.dropped_per_s = 100, "flood node-1"),
+        (|_, _, it| it.certificates.push(("f".into(), Millis(864_000_000))), ""),
+        (
+            |_, _, it| it.certificates.push(("f".into(), Millis(863_999_999))),
+            "certificate_expires node-1",
+        ),
+        (
+            |_, _, it| it.certificates.push(("f".into(), Millis(0))),
+            "certificate_expired node-1, certificate_expires node-1",
+        ),
+    ];
+    for (trouble, expected) in cases {
+        let keys = observed(*trouble).found.into_iter().map(|it| it.key);
+        let found: BTreeSet<_> = keys.map(|it| format!("{} {}", it.kind, it.subject)).collect();
+        assert_eq!(Vec::from_iter(found).join(", "), *expected);
+    }
+}
+
+#[test]
+fn a_silent_node_and_a_value_near_its_threshold_are_not_well() {
+    let seen = observed(|_, _, it| (it.clock_ahead_ms, it.dropped_per_s) = (900, 50));
+    let is_unknown = |kind: &str, subject: &str| {
+        seen.is_unknown(&AlarmKey { kind: kind.into(), subject: subject.into() })
+    };
+    assert!(
+        seen.found.is_empty() && is_unknown("clock", "node-1") && !is_unknown("flood", "node-1")
+    );
+    assert!(is_unknown("flood", "node-2") && is_unknown("of_a_newer_program", "cluster"));
+    assert!(!is_unknown("flood", "node-9"), "it was removed");
+}
+
+#[test]
+fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
+    let (mut leader, facts) = (SteadyLeader::default(), fake::cluster_facts());
+    leader.sees(11, &wrong(TrunkDown, "a"));
+    let table = leader.state.table();
+    let report = |state: &str| {
+        let (word, pop) = state.split_once('@').unwrap_or((state, "fra"));
+        let gate = match word {
+            "shut" => TrunkGate::Shut { until: None },
+            "trial" => TrunkGate::Trial(TrunkTrials::new(1)),
+            "disabled" => TrunkGate::Disabled,
+            _ => TrunkGate::Open,
+        };
+        let (standing, latency_ms) = (TrunkStanding::Active, (word == "heard").then_some(5));
+        let trunk = TrunkFacts {
+            name: if word == "gone" { "b" } else { "a" }.into(),
+            tenant: "t".into(),
+            address: String::new(),
+            leads_to: None,
+            is_probed: false,
+            health: Some(TrunkHealth {
+                gate,
+                standing,
+                prober: None,
+                latency_ms,
+                quality: None,
+                calls: 0,
+            }),
+            disabled_since: None,
+        };
+        let mut facts = facts.clone();
+        facts.members[0].pop = pop.into();
+        NodeReport::new((&facts, &fake::local_facts()), &NodeVitals::default(), &[trunk], &table)
+    };
+    for (nodes, is_well) in [
+        ("heard heard shut", false),
+        ("started started started", false),
+        ("heard heard", false),
+        ("heard heard trial@ams", false),
+        ("heard started trial", true),
+        ("disabled disabled disabled", true),
+        ("gone gone gone", true),
+    ] {
+        let reports: BTreeMap<_, _> = (1..).map(NodeId).zip(nodes.split(' ').map(report)).collect();
+        let seen = Observation::of_cluster(&facts, &reports, &table);
+        assert_eq!(
+            seen.found.is_empty() && !seen.is_unknown(&table.active[0].finding.key),
+            is_well,
+            "{nodes}"
+        );
+    }
+}

@@ -1,0 +1,241 @@
+//! `/v1/alarms` and `/v1/silences`: what is wrong, what was, who sees to it, and what nobody is to be told.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::StatusCode;
+use holdline_model::Format;
+use holdline_model::alarm::{
+    Alarm, AlarmCommand, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Severity, Silence,
+};
+use serde::Deserialize;
+use utoipa::IntoParams;
+
+use crate::alarm::{AlarmKind, Observation};
+use crate::cluster_api::ClusterApiError;
+use crate::params::{self, PathParams, QueryParams};
+use crate::problem::kind::{BadRequest, ChangeRefused, NotFound};
+use crate::view::{AlarmReceiverView, AlarmView, AlarmsView, PageView, SilenceView};
+use crate::{AdminOptions, Caller, Problem, health};
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct AlarmPath {
+    /// Its number
+    #[param(value_type = u64, minimum = 1, example = 1)]
+    id: String,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AlarmHistoryQuery {
+    /// How many at most
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<usize>,
+    /// The `next` of the page before
+    cursor: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct AcknowledgeQuery {
+    /// For colleagues: one line of up to 500 bytes
+    comment: Option<String>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct SilenceQuery {
+    /// Only alarms of this kind
+    kind: Option<String>,
+    /// Only alarms about this; with neither, all alarms
+    subject: Option<String>,
+    /// For how long, in seconds
+    #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
+    for_s: Option<u64>,
+    /// For colleagues: one line of up to 500 bytes
+    comment: Option<String>,
+}
+
+/// The alarms that last, with silences and receivers; also without a majority
+#[utoipa::path(
+    get, path = "/v1/alarms", operation_id = "listAlarms", tag = "alarms",
+    responses((status = 200, description = "All of them; mind `warning`", body = AlarmsView)),
+)]
+pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<AlarmsView>, Problem> {
+    let api = &options.api;
+    let is_current = api.linearize().await.is_ok();
+    let (table, facts) = (api.alarms().await?, api.cluster().await?);
+    let (node, mut items, mut found) = (facts.answered_by, Vec::new(), Vec::new());
+    let why = if is_current {
+        let (found, needed) = (facts.format, Format::ALARMS);
+        (found < needed).then(|| ClusterApiError::OldFormat { found, needed }.to_string())
+    } else {
+        let cause = format!("node {node} reaches no leader that a majority follows");
+        found.push(AlarmKind::NoMajority.finding("cluster", &cause, health::REGAIN_MAJORITY));
+        Some(cause)
+    };
+    if why.is_some() {
+        let own = api.alarm_report().map(|report| (node, report)).into_iter().collect();
+        found.extend(Observation::of_cluster(&facts, &own, &table).found);
+        let mut keys: BTreeSet<_> = table.active.iter().map(|it| &it.finding.key).collect();
+        items.extend(found.iter().filter(|it| keys.insert(&it.key)).map(AlarmView::from));
+    }
+    let view = |alarm: &Alarm| AlarmView::new(alarm, table.silenced_until(&alarm.finding.key));
+    items.extend(table.active.iter().rev().map(view));
+    items.sort_by_key(|alarm| Reverse(alarm.severity == Severity::Critical.as_str()));
+    let receivers = table.receivers.iter().map(|(name, cursor)| AlarmReceiverView {
+        name: name.to_string(),
+        pending: table.last_event.saturating_sub(cursor.delivered),
+        dropped: cursor.dropped,
+    });
+    Ok(Json(AlarmsView {
+        items,
+        next: None,
+        warning: why.map(|why| {
+            format!("{why}: alarms with a number may be out of date, and nobody was notified of the others")
+        }),
+        silences: table.silences.iter().map(|(id, it)| SilenceView::new(*id, it)).collect(),
+        receivers: receivers.collect(),
+    }))
+}
+
+/// The alarms that have ended, the last one first
+#[utoipa::path(
+    get, path = "/v1/alarms/history", operation_id = "listEndedAlarms", tag = "alarms",
+    params(AlarmHistoryQuery),
+    responses((status = 200, description = "A page", body = PageView<AlarmView>), BadRequest),
+)]
+pub(crate) async fn history(
+    State(options): State<AdminOptions>,
+    QueryParams(query): QueryParams<AlarmHistoryQuery>,
+) -> Result<Json<PageView<AlarmView>>, Problem> {
+    let limit = params::limit(query.limit)?;
+    // An alarm has up to three events, and one that lasts up to two.
+    let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
+    let mut events = options.api.alarm_events(query.cursor.unwrap_or(u64::MAX), enough).await?;
+    events.retain(|event| event.step == AlarmStep::Ended);
+    let next = events.get(limit).map(|event| (event.seq + 1).to_string());
+    let items = events.iter().take(limit).map(|event| AlarmView::new(&event.alarm, None));
+    Ok(Json(PageView { items: items.collect(), next }))
+}
+
+/// Say that you see to an alarm; it lasts until its cause is gone
+#[utoipa::path(
+    post, path = "/v1/alarms/{id}/ack", operation_id = "acknowledgeAlarm", tag = "alarms",
+    params(AlarmPath, AcknowledgeQuery),
+    responses(
+        (status = 204, description = "Acknowledged"),
+        BadRequest, NotFound, ChangeRefused,
+    ),
+)]
+pub(crate) async fn acknowledge(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(path): PathParams<AlarmPath>,
+    QueryParams(query): QueryParams<AcknowledgeQuery>,
+) -> Result<StatusCode, Problem> {
+    let (id, note) = (params::parse("id", &path.id, "7")?, note(&options, &caller, query.comment)?);
+    options.api.change_alarms(AlarmCommand::Acknowledge { id, note }).await?;
+    let table = options.api.alarms().await?;
+    let Some(alarm) = table.active.iter().find(|alarm| alarm.id == id) else {
+        return Err(NotFound::problem(format!("alarm {id} has ended, or never began"), SEE_LIST));
+    };
+    match &alarm.acknowledged {
+        Some(first) if first.by != caller.name => Err(ChangeRefused::problem(
+            format!("{} has acknowledged alarm {id} already", first.by),
+            SEE_LIST,
+        )),
+        Some(_) => {
+            caller.did([format!("acknowledged alarm {id}: {}", alarm.finding.cause)]);
+            Ok(StatusCode::NO_CONTENT)
+        }
+        None => Err(ClusterApiError::Undecided.into()),
+    }
+}
+
+/// Notify nobody of some alarms for a time; replaces a silence of the same kind and subject
+#[utoipa::path(
+    post, path = "/v1/silences", operation_id = "addSilence", tag = "alarms",
+    params(SilenceQuery),
+    responses(
+        (status = 201, description = "In force", body = SilenceView),
+        BadRequest, ChangeRefused,
+    ),
+)]
+pub(crate) async fn silence(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    QueryParams(query): QueryParams<SilenceQuery>,
+) -> Result<(StatusCode, Json<SilenceView>), Problem> {
+    let for_s = query.for_s.unwrap_or(3_600);
+    if !(1..=MAX_S).contains(&for_s) {
+        let detail = format!("for_s {for_s} is out of range");
+        return Err(BadRequest::problem(detail, format!("give 1 to {MAX_S} seconds")));
+    }
+    if let Some(word) = query.kind.as_deref().filter(|it| AlarmKind::from_word(it).is_none()) {
+        let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
+        let detail = format!("there is no kind of alarm {:?}", params::shortened(word));
+        return Err(BadRequest::problem(detail, format!("name one of {}", known.join(", "))));
+    }
+    let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
+    let note = note(&options, &caller, query.comment)?;
+    let silence = Silence { matcher, until: note.at.plus_ms(for_s * 1_000), note };
+    options.api.change_alarms(AlarmCommand::Silence(silence.clone())).await?;
+    let table = options.api.alarms().await?;
+    let kept = table.silences.iter().find(|(_, it)| it.matcher == silence.matcher);
+    let view = SilenceView::new(*kept.ok_or(ClusterApiError::Undecided)?.0, &silence);
+    caller.changed("silence", &(), &view);
+    Ok((StatusCode::CREATED, Json(view)))
+}
+
+/// End a silence; alarms that began in it and still last are notified
+#[utoipa::path(
+    delete, path = "/v1/silences/{id}", operation_id = "removeSilence", tag = "alarms",
+    params(AlarmPath),
+    responses((status = 204, description = "Ended"), BadRequest, NotFound),
+)]
+pub(crate) async fn unsilence(
+    State(options): State<AdminOptions>,
+    caller: Caller,
+    PathParams(path): PathParams<AlarmPath>,
+) -> Result<StatusCode, Problem> {
+    let id: u64 = params::parse("id", &path.id, "7")?;
+    let Some(silence) = options.api.alarms().await?.silences.remove(&id) else {
+        return Err(NotFound::problem(format!("there is no silence {id}"), SEE_LIST));
+    };
+    options.api.change_alarms(AlarmCommand::Unsilence { id, at: options.api.now() }).await?;
+    caller.changed("silence", &SilenceView::new(id, &silence), &());
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn note(
+    options: &AdminOptions,
+    caller: &Caller,
+    comment: Option<String>,
+) -> Result<OperatorNote, Problem> {
+    let comment = line("comment", comment)?.unwrap_or_default();
+    Ok(OperatorNote { by: caller.name.clone(), at: options.api.now(), comment })
+}
+
+/// A text that other people's terminals will show.
+fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
+    let max = AlarmTable::MAX_TEXT_BYTES;
+    match text {
+        Some(text) if text.len() > max || text.contains(char::is_control) => {
+            let detail = format!("{name} is too long, or has control characters");
+            Err(BadRequest::problem(detail, format!("write one line of up to {max} bytes")))
+        }
+        text => Ok(text),
+    }
+}
+
+const SEE_LIST: &str = "see holdline alarm list";
+
+/// A year.
+const MAX_S: u64 = 366 * 86_400;

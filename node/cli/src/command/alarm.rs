@@ -1,0 +1,122 @@
+//! `holdline alarm list`, `ack`, `silence` and `unsilence`.
+
+use std::process::ExitCode;
+
+use holdline_admin::view::{AlarmView, AlarmsView, SilenceView};
+
+use super::paged;
+use crate::args::alarm::{AlarmArgs, SilenceArgs};
+use crate::args::{ClusterTarget, OutputFormat};
+use crate::client::{AdminClient, query_string};
+use crate::output::Console;
+use crate::{CliError, human};
+
+pub(crate) fn run(
+    target: &ClusterTarget,
+    command: &AlarmArgs,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let client = AdminClient::new(target)?;
+    let (json, lines) = match command {
+        AlarmArgs::List { ended: true, limit, cursor } => {
+            let query = [("limit", limit.map(|it| it.to_string())), ("cursor", cursor.clone())];
+            let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "BEGAN", "ENDED", "CAUSE"];
+            paged::print(target, ("/v1/alarms/history", &query), (&header, &[0]), ended, output)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        AlarmArgs::List { .. } => list(&client)?,
+        AlarmArgs::Ack { id, comment } => {
+            let query = query_string(&[("comment", comment.clone())]);
+            client.post(&format!("/v1/alarms/{id}/ack{query}"))?;
+            (None, vec![format!("alarm {id} is acknowledged; it ends when its cause is gone")])
+        }
+        AlarmArgs::Silence(args) => silence(&client, args)?,
+        AlarmArgs::Unsilence { id } => {
+            client.delete(&format!("/v1/silences/{id}"))?;
+            (None, vec![format!("silence {id} has ended")])
+        }
+    };
+    let lines = if target.output == OutputFormat::Json { Vec::from_iter(json) } else { lines };
+    lines.iter().try_for_each(|line| output.line(line))?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A result for programs, and for people.
+type JsonAndLines = (Option<String>, Vec<String>);
+
+fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
+    let mut answer = client.get(ALARMS, &[])?;
+    if answer.read::<AlarmsView>()?.warning.is_some() {
+        // That node may be the only one that is cut off.
+        let mut all = client.ask_all(ALARMS).0.into_iter();
+        let current = all.find(|it| it.read::<AlarmsView>().is_ok_and(|it| it.warning.is_none()));
+        answer = current.unwrap_or(answer);
+    }
+    let view: AlarmsView = answer.read()?;
+    let mut lines = Vec::from_iter(view.warning.map(|warning| format!("{warning}\n")));
+    lines.extend(view.items.is_empty().then(|| "no alarms".to_owned()));
+    lines.extend(view.items.iter().flat_map(active));
+    lines.extend(view.silences.iter().map(silenced));
+    if view.receivers.is_empty() {
+        lines.push("nobody is notified: the configuration has no [[alarms.receiver]]".to_owned());
+    }
+    for it in view.receivers.iter().filter(|it| it.pending + it.dropped > 0) {
+        lines.push(format!("receiver {}: {} pending, {} dropped", it.name, it.pending, it.dropped));
+    }
+    Ok((Some(answer.body), lines))
+}
+
+fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, CliError> {
+    let (mut kind, mut subject) = (args.kind.clone(), args.subject.clone());
+    if let Some(id) = args.id {
+        let mut all = client.get(ALARMS, &[])?.read::<AlarmsView>()?.items.into_iter();
+        let alarm = all.find(|alarm| alarm.id == Some(id)).ok_or(CliError::NoAlarm(id))?;
+        (kind, subject) = (Some(alarm.kind), Some(alarm.subject));
+    }
+    let (for_s, comment) = (Some(args.for_s.to_string()), args.comment.clone());
+    let query = [("kind", kind), ("subject", subject), ("for_s", for_s), ("comment", comment)];
+    let answer = client.post(&format!("/v1/silences{}", query_string(&query)))?;
+    let line = silenced(&answer.read()?);
+    Ok((Some(answer.body), vec![line]))
+}
+
+fn active(alarm: &AlarmView) -> Vec<String> {
+    let AlarmView { kind, subject, severity, cause, next_step, .. } = alarm;
+    let since = alarm.began_at.as_ref().map(|at| format!(", since {} UTC", human::time(at)));
+    let (id, severity) = (human::dash(alarm.id), severity.to_uppercase());
+    let mut lines = vec![
+        format!("{id:<4} {severity} {kind} {subject}{}", since.unwrap_or_default()),
+        format!("     {cause}"),
+        format!("     next: {next_step}"),
+    ];
+    if let Some(it) = &alarm.acknowledged {
+        lines.push(format!(
+            "     acknowledged at {} {}",
+            human::time(&it.at),
+            by(&it.by, &it.comment)
+        ));
+    }
+    if let Some(until) = &alarm.silenced_until {
+        lines.push(format!("     silenced until {}", human::time(until)));
+    }
+    lines
+}
+
+fn ended(alarm: &AlarmView) -> Vec<Vec<String>> {
+    let AlarmView { id, kind, subject, severity, cause, began_at, ended_at, .. } = alarm.clone();
+    let [began, ended] = [began_at, ended_at].map(|at| human::dash(at.as_deref().map(human::time)));
+    vec![vec![human::dash(id), severity, kind, subject, began, ended, cause]]
+}
+
+fn silenced(silence: &SilenceView) -> String {
+    let kind = silence.kind.as_deref().unwrap_or("all alarms");
+    let subject = silence.subject.as_ref().map(|it| format!(" of {it}")).unwrap_or_default();
+    let (until, by) = (human::time(&silence.until), by(&silence.by, &silence.comment));
+    format!("silence {}: {kind}{subject} until {until} UTC, {by}", silence.id)
+}
+
+fn by(who: &str, comment: &str) -> String {
+    if comment.is_empty() { format!("by {who}") } else { format!("by {who}: {comment}") }
+}
+
+const ALARMS: &str = "/v1/alarms";

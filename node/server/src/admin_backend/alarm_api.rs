@@ -1,0 +1,34 @@
+//! Alarms, for the admin API.
+
+use async_trait::async_trait;
+use holdline_admin::alarm::NodeReport;
+use holdline_admin::cluster_api::{AlarmApi, ClusterApiError};
+use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
+use holdline_model::{Command, Format};
+
+use super::api::NodeApi;
+
+#[async_trait]
+impl AlarmApi for NodeApi {
+    async fn alarms(&self) -> Result<AlarmTable, ClusterApiError> {
+        Ok(self.read(|state| state.keyed(&[])).await?.unwrap_or_default())
+    }
+
+    async fn alarm_events(
+        &self,
+        before: u64,
+        limit: usize,
+    ) -> Result<Vec<AlarmEvent>, ClusterApiError> {
+        let found = self.read(move |state| state.scan_keyed_back(&before.to_be_bytes(), limit));
+        Ok(found.await?.into_iter().map(|(_, event)| event).collect())
+    }
+
+    fn alarm_report(&self) -> Option<NodeReport> {
+        self.hang_ups.alarm_report.borrow().clone()
+    }
+
+    async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {
+        self.wait_for_format(Format::ALARMS).await?;
+        self.committed(&Command::Alarm(Box::new(command))).await
+    }
+}

@@ -1,0 +1,77 @@
+//! The HTTP client for notifications: one POST with a deadline, without redirects and proxies.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use holdline_admin::alarm::Notification;
+use holdline_config::AlarmReceiver;
+use holdline_model::Millis;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use tokio::sync::oneshot;
+use ureq::Agent;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+/// How notifications reach their receivers.
+#[async_trait]
+pub trait AlarmSender: Send + Sync + 'static {
+    /// Posts one, signed at `now`. It may arrive although this fails or is cancelled.
+    ///
+    /// # Errors
+    /// No answer of 2xx came in time.
+    async fn post(
+        &self,
+        to: &AlarmReceiver,
+        notification: Notification,
+        now: Millis,
+    ) -> io::Result<()>;
+}
+
+/// Over the real network.
+#[derive(Debug)]
+pub(crate) struct HttpSender;
+
+#[async_trait]
+impl AlarmSender for HttpSender {
+    async fn post(
+        &self,
+        to: &AlarmReceiver,
+        notification: Notification,
+        now: Millis,
+    ) -> io::Result<()> {
+        let (to, (tell, outcome)) = (to.clone(), oneshot::channel());
+        // Not on the runtime's pool: a node that stops would wait for a receiver that hangs.
+        let thread = std::thread::Builder::new().name("alarm-post".to_owned());
+        thread.spawn(move || tell.send(post(&to, &notification, now)))?;
+        outcome.await.map_err(io::Error::other)?
+    }
+}
+
+fn post(to: &AlarmReceiver, notification: &Notification, now: Millis) -> io::Result<()> {
+    let roots = to.tls_ca.as_deref().map_or(Ok(RootCerts::WebPki), authorities)?;
+    let config = Agent::config_builder()
+        .tls_config(TlsConfig::builder().root_certs(roots).build())
+        .timeout_global(Some(TIMEOUT))
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .proxy(None)
+        .user_agent(concat!("holdline/", env!("CARGO_PKG_VERSION")));
+    let mut request = config.build().new_agent().post(&to.url);
+    for (name, value) in notification.headers(to, now) {
+        request = request.header(name, value);
+    }
+    match request.send(&notification.body).map_err(ureq::Error::into_io)?.status() {
+        status if status.is_success() => Ok(()),
+        status => Err(io::Error::other(format!("it answers {status}"))),
+    }
+}
+
+fn authorities(path: &Path) -> io::Result<RootCerts> {
+    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let all = read.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+    Ok(all.iter().map(|der| Certificate::from_der(der).to_owned()).into())
+}
+
+const TIMEOUT: Duration = Duration::from_secs(10);

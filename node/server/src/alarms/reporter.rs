@@ -1,0 +1,72 @@
+//! The reporter: keeps ready what only this node can see, and shows the alarms as metrics.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use holdline_admin::alarm::{AlarmKind, NodeReport, NodeVitals};
+use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _};
+use holdline_guard::OverloadState;
+use holdline_model::alarm::AlarmTable;
+use holdline_transport::Tls;
+use metrics::{counter, gauge};
+
+use crate::admin_backend::api::NodeApi;
+use crate::protect::disk::DiskFill;
+
+pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
+    api.clock.wait_until_set().await;
+    let count = || (api.clock.elapsed_ms(), api.protection.dropped.load(Ordering::Relaxed));
+    let mut before = count();
+    loop {
+        tokio::time::sleep(super::period(&api)).await;
+        let now = count();
+        let dropped_per_s = (now.1 - before.1) * 1_000 / (now.0 - before.0).max(1);
+        before = now;
+        let report = report(&api, &vitals(&api, &certificates, dropped_per_s)).await;
+        api.hang_ups.alarm_report.send_replace(report);
+    }
+}
+
+/// `None`: the state cannot be read, and the leader is to take nothing for well.
+async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
+    let table = api.alarms().await.ok()?;
+    show(&table);
+    let trunks = api.trunks().await.ok()?;
+    Some(NodeReport::new((&api.facts_without_calls(), &api.local()), vitals, &trunks, &table))
+}
+
+fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) -> NodeVitals {
+    let of_sip = api.certificates().into_iter().map(|it| (it.path, it.facts));
+    let others = certificates
+        .iter()
+        .flat_map(|(path, tls)| tls.facts().into_iter().map(move |facts| (path.clone(), facts)));
+    let all = of_sip.chain(others);
+    let in_force = api.config.borrow().version;
+    NodeVitals {
+        now: api.clock.now(),
+        certificates: all
+            .map(|(path, it)| (path.display().to_string(), it.not_after.into()))
+            .collect(),
+        is_disk_filling: api.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
+        clock_ahead_ms: api.clock.machine_ahead_ms(),
+        dropped_per_s,
+        is_overloaded: api.protection.overload().0 != OverloadState::Open,
+        is_config_behind: api.state.config().is_some_and(|newest| newest.version > in_force),
+    }
+}
+
+fn show(table: &AlarmTable) {
+    for kind in AlarmKind::ALL {
+        let (kind, severity) = (kind.as_str(), kind.severity().as_str());
+        let keys = table.active.iter().map(|alarm| &alarm.finding.key);
+        let firing = keys.filter(|key| key.kind == kind && table.silenced_until(key).is_none());
+        gauge!("holdline_alarms", "kind" => kind, "severity" => severity)
+            .set(firing.count() as f64);
+    }
+    let cursors = table.receivers.values();
+    let pending: u64 =
+        cursors.clone().map(|it| table.last_event.saturating_sub(it.delivered)).sum();
+    gauge!("holdline_alarm_events_pending").set(pending as f64);
+    counter!("holdline_alarm_events_dropped_total").absolute(cursors.map(|it| it.dropped).sum());
+}
