@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::cluster::Admin;
 use crate::ua::UaCertificates;
 
-/// Listens until it is dropped.
+/// Listens until it is dropped. It answers 422 to what has the word "poison" in it.
 #[derive(Debug)]
 pub struct WebhookSink {
     state: Arc<SinkState>,
@@ -40,7 +40,7 @@ pub struct WebhookPost {
     pub signature: String,
     /// Its body.
     pub body: String,
-    /// It was answered 204, not 503.
+    /// It was answered 204.
     pub taken: bool,
 }
 
@@ -113,11 +113,18 @@ impl SinkState {
         let mut body = vec![0; field("content-length: ").parse().map_err(io::Error::other)?];
         stream.read_exact(&mut body).await?;
         let (id, signature) = (field("webhook-id: "), field("webhook-signature: "));
-        let taken = !self.refuses.load(Ordering::SeqCst);
+        let is_poison = String::from_utf8_lossy(&body).contains("poison");
+        let taken = !is_poison && !self.refuses.load(Ordering::SeqCst);
         let post =
             WebhookPost { id, signature, body: String::from_utf8_lossy(&body).into(), taken };
         self.posts.lock().unwrap_or_else(PoisonError::into_inner).push(post);
-        let status = if taken { 204 } else { 503 };
+        let status = if taken {
+            204
+        } else if is_poison {
+            422
+        } else {
+            503
+        };
         stream
             .write_all(format!("HTTP/1.1 {status} -\r\ncontent-length: 0\r\n\r\n").as_bytes())
             .await?;

@@ -91,6 +91,9 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     assert!(ledger.posts.iter().all(|post| post.signature.starts_with("v1,")));
 
     let id = &began(&cluster, "no_spare", "cluster").await["id"];
+    say(&cluster, &format!("alarm ack {id} --comment poison"));
+    let ledger = until("it blocks nothing", async || sink.ledger(&admin).await).await;
+    assert!(ledger.faults().iter().any(|it| it.contains("never delivered")));
     let said = say(&cluster, &format!("alarm silence {id} --for 2h"));
     assert!(said.starts_with("silence 1: no_spare of cluster until "), "{said}");
     assert!(say(&cluster, "alarm list").contains("silenced until"));
@@ -119,7 +122,7 @@ fn certify(cluster: &Cluster, key: &rcgen::KeyPair, days: u64) {
 async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     let storage = vec![("warn_percent".into(), 1), ("protect_percent".into(), 100)];
     let protection =
-        ["packets_per_second", "packets_burst"].map(|it| (it.into(), "10".into())).into();
+        ["transactions_per_second", "transactions_burst"].map(|it| (it.into(), "10".into())).into();
     let options = ClusterOptions { storage, protection, ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     let (key, folder) = (rcgen::KeyPair::generate().unwrap(), cluster.folder().to_owned());

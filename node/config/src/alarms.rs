@@ -38,7 +38,7 @@ impl Default for AlarmsConfig {
 pub struct AlarmReceiver {
     /// Its name.
     pub name: Name,
-    /// Where notifications are posted: `http` or `https`.
+    /// Where notifications are posted: `http` or `https`. It may hold a secret.
     pub url: String,
     /// What they look like.
     pub format: ReceiverFormat,
@@ -131,6 +131,10 @@ impl RawAlarms {
 impl RawReceiver {
     fn build(self, check: &mut ConfigChecker<'_>) -> AlarmReceiver {
         let mut url = self.url.get_ref().clone();
+        let mut authorization = self.authorization(check);
+        if let Some(token) = self.token.as_ref().filter(|_| url.contains(TOKEN)) {
+            (url, authorization) = (url.replace(TOKEN, token.get_ref()), None);
+        }
         if !is_url(&url) {
             let message = "expected http:// or https://, a host, and no user or password".into();
             check.fault("alarms.receiver.url", self.url.span(), ConfigFault::Malformed { message });
@@ -147,7 +151,7 @@ impl RawReceiver {
                 Some(RawSeverity::Warning) | None => Severity::Warning,
             },
             secret: self.secret.as_ref().map(|secret| signing_key(check, secret)),
-            authorization: self.authorization(check),
+            authorization,
             tls_ca: self.tls_ca.map(|file| check.file("alarms.receiver.tls_ca", &file)),
         }
     }
@@ -189,5 +193,7 @@ fn is_url(text: &str) -> bool {
     })
 }
 
+/// Stands in a URL for a part that is secret.
+const TOKEN: &str = "{token}";
 const KEY: &str = "alarms.receiver";
 const ALERTS: &str = "/api/v2/alerts";

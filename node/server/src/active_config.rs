@@ -39,7 +39,7 @@ pub(crate) struct ActiveConfig {
     pub(crate) version: u64,
     pub(crate) shared: SharedConfig,
     pub(crate) routing: Arc<Routing>,
-    /// By which nodes compare what they are configured with.
+    /// By which nodes compare their files; empty if the cluster's configuration counts.
     pub(crate) digest: ConfigDigest,
     /// Of its rate decks.
     pub(crate) tables: DeckTables,
@@ -79,7 +79,8 @@ impl ActiveConfig {
         rates: Arc<RateCache>,
     ) -> Result<Self, NodeError> {
         let version = newest.map_or(0, |newest| newest.version);
-        let shared = match newest.filter(|newest| !newest.text.is_empty()) {
+        let of_cluster = newest.filter(|newest| !newest.text.is_empty());
+        let shared = match of_cluster {
             Some(newest) => {
                 read(config, &newest.text).map_err(|cause| NodeError::Config { version, cause })?
             }
@@ -88,7 +89,8 @@ impl ActiveConfig {
         let tables = rates.of_decks(&shared.decks)?;
         let decks = by_trunk(&shared.decks, &tables);
         let routing = Arc::new(shared.routing()?.with_decks(decks).with_version(version));
-        let digest = ConfigDigest::of(&shared);
+        let digest =
+            if of_cluster.is_some() { ConfigDigest::default() } else { ConfigDigest::of(&shared) };
         Ok(Self { version, shared, routing, digest, tables, rates })
     }
 

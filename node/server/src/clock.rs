@@ -65,11 +65,6 @@ impl Clock {
         Millis(self.now().0.saturating_sub(leapt_ms))
     }
 
-    /// How far the machine's time of day is ahead of it; negative if behind.
-    pub(crate) fn machine_ahead_ms(&self) -> i64 {
-        wall_ms().cast_signed().saturating_sub(self.now().0.cast_signed())
-    }
-
     /// Milliseconds since the process started its clock, by the monotonic clock alone.
     #[must_use]
     pub fn elapsed_ms(&self) -> u64 {

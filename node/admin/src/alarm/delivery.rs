@@ -63,7 +63,9 @@ impl Notification {
             AlarmStep::Ended => ("ended", format!("ended: {cause}")),
         };
         let body = match format {
-            ReceiverFormat::Alertmanager => json!([alert(cluster, &event.alarm)]),
+            ReceiverFormat::Alertmanager => {
+                json!([alert(cluster, &event.alarm, event.alarm.ended_at)])
+            }
             ReceiverFormat::Webhook => json!({
                 "type": format!("alarm.{step}"),
                 "timestamp": time::format(event.at),
@@ -76,16 +78,23 @@ impl Notification {
         Self { id, body: body.to_string() }
     }
 
-    /// Alertmanager resolves what it does not hear again: all alarms that last, if there are any for it.
+    /// All alarms that last, if there are any for an Alertmanager: it forgets them when it restarts. They are good
+    /// for a day, or it would resolve them minutes after the cluster has lost its majority.
     #[must_use]
-    pub fn refresh(cluster: &str, receiver: &AlarmReceiver, table: &AlarmTable) -> Option<Self> {
-        let firing = table.active.iter().filter(|Alarm { finding, .. }| {
+    pub fn refresh(
+        cluster: &str,
+        receiver: &AlarmReceiver,
+        table: &AlarmTable,
+        now: Millis,
+    ) -> Option<Self> {
+        let firing = table.active.iter().filter(|Alarm { finding, is_announced, .. }| {
             receiver.format == ReceiverFormat::Alertmanager
                 && finding.severity >= receiver.min_severity
-                && table.silenced_until(&finding.key).is_none()
+                && *is_announced
         });
-        let alerts: Vec<_> = firing.map(|alarm| alert(cluster, alarm)).collect();
-        let id = format!("active_{}", table.last_event);
+        let ends_at = Some(now.plus_ms(86_400_000));
+        let alerts: Vec<_> = firing.map(|alarm| alert(cluster, alarm, ends_at)).collect();
+        let id = format!("active_{now}");
         (!alerts.is_empty()).then(|| Self { id, body: Value::from(alerts).to_string() })
     }
 
@@ -108,7 +117,7 @@ impl Notification {
     }
 }
 
-fn alert(cluster: &str, alarm: &Alarm) -> Value {
+fn alert(cluster: &str, alarm: &Alarm, ends_at: Option<Millis>) -> Value {
     let Finding { key, severity, cause, next_step } = &alarm.finding;
     let mut alert = json!({
         "labels": {
@@ -124,7 +133,7 @@ fn alert(cluster: &str, alarm: &Alarm) -> Value {
     if let Some(note) = &alarm.acknowledged {
         alert["annotations"]["acknowledged_by"] = json!(note.by);
     }
-    if let Some(at) = alarm.ended_at {
+    if let Some(at) = ends_at {
         alert["endsAt"] = json!(time::format(at));
     }
     alert

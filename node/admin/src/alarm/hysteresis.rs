@@ -35,10 +35,12 @@ impl Hysteresis {
         let receivers = config.receivers.iter().map(|it| it.name.clone()).collect();
         let mut review =
             AlarmReview { revision: table.revision, at: now, receivers, ..AlarmReview::default() };
-        // What cannot be told for a moment is not well: its timer stands still.
-        let paused = before.wrong_ms.iter().filter(|(key, _)| seen.is_unknown(key));
-        let paused = paused.filter(|(key, _)| table.find(key).is_none());
-        self.wrong_ms.extend(paused.map(|(key, ms)| (key.clone(), *ms)));
+        // A leaky bucket, so that what flaps becomes one alarm. It stands still while nobody can tell.
+        for (key, ms) in before.wrong_ms.iter().filter(|(key, _)| table.find(key).is_none()) {
+            let leak_ms = if seen.is_unknown(key) { 0 } else { step_ms.div_ceil(LEAK_SLOWER) };
+            let left_ms = begin_after_ms(key, config).min(*ms).checked_sub(leak_ms);
+            self.wrong_ms.extend(left_ms.map(|ms| (key.clone(), ms)));
+        }
         let mut found = BTreeSet::new();
         for finding in &seen.found {
             let key = &finding.key;
@@ -82,6 +84,9 @@ fn begin_after_ms(key: &AlarmKey, config: &AlarmsConfig) -> u64 {
 
 /// A leader that stood still has observed nothing meanwhile.
 const MAX_STEP_MS: u64 = 3_000;
+
+/// What is wrong for more than a quarter of the time adds up.
+const LEAK_SLOWER: u64 = 3;
 
 /// Begins, and ends, in one command.
 const MAX_CHANGES: usize = 100;

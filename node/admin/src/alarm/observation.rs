@@ -9,7 +9,7 @@ use holdline_model::{Millis, Name, NodeId};
 use holdline_routing::{TrunkGate, TrunkStanding};
 use serde::{Deserialize, Serialize};
 
-use super::AlarmKind::{self, Configurations, GossipLost, RpcLost, TrunkDown};
+use super::AlarmKind::{self, Breakaway, Configurations, GossipLost, RpcLost, TrunkDown};
 use crate::cluster_api::{ClusterFacts, LocalFacts, TrunkFacts};
 use crate::health::{self, Reason};
 use crate::view::time;
@@ -40,6 +40,8 @@ pub struct NodeVitals {
     pub is_overloaded: bool,
     /// It acts by an older configuration than it has applied.
     pub is_config_behind: bool,
+    /// Subject and sentence of the figures that have broken away; `None` while it catches up.
+    pub breakaways: Option<Vec<(String, String)>>,
 }
 
 /// What a node tells the leader.
@@ -48,6 +50,7 @@ pub struct NodeVitals {
 pub struct NodeReport {
     own: Observation,
     pop: Name,
+    knows_figures: bool,
     /// Of the trunks that have an alarm: those that have answered, are disabled, or are gone.
     trunks_well: BTreeSet<String>,
     /// Of the same: those that are on trial.
@@ -77,10 +80,13 @@ impl Observation {
             // What a dead node saw of others matters no more.
             if member.alive {
                 all.unknown.extend(BETWEEN_NODES.map(|kind| kind.matcher(None)));
-                all.unknown.push(TrunkDown.matcher(None));
+                all.unknown.extend([TrunkDown, Breakaway].map(|kind| kind.matcher(None)));
             }
         }
-        for trunk in trunks_down(table) {
+        if !reports.values().any(|it| it.knows_figures) {
+            all.unknown.push(Breakaway.matcher(None));
+        }
+        for (trunk, _) in trunks_down(table) {
             // The nodes of a site share a breaker's opening, but one without calls never ends its trial.
             let well = reports.values().filter(|it| it.trunks_well.contains(trunk));
             let well: BTreeSet<_> = well.map(|it| &it.pop).collect();
@@ -114,11 +120,21 @@ impl NodeReport {
         report.own.found.extend(of_health(facts).filter(is_own));
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
         report.own.found.extend(down.take(AlarmTable::MAX_ACTIVE));
-        for name in trunks_down(table) {
+        // Every node tells of them: one that has just started has forgotten their baselines.
+        report.knows_figures = vitals.breakaways.is_some();
+        for (subject, cause) in vitals.breakaways.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
+            let next_step = "see holdline stats compare; route around it, or ask the carrier";
+            report.own.found.push(Breakaway.finding(subject, cause, next_step));
+        }
+        for (name, cause) in trunks_down(table) {
             let trunk = trunks.iter().find(|trunk| trunk.name.as_str() == name);
             let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.gate, it.latency_ms)));
             match health {
                 None | Some(Some((TrunkGate::Disabled, _) | (TrunkGate::Open, Some(_)))) => {
+                    report.trunks_well.insert(name.to_owned());
+                }
+                // The name servers' answer is proof enough; without one it is found above.
+                Some(Some((TrunkGate::Open, None))) if cause.contains(UNRESOLVED) => {
                     report.trunks_well.insert(name.to_owned());
                 }
                 Some(Some((TrunkGate::Trial(_), _))) => {
@@ -197,7 +213,7 @@ fn of_trunk(trunk: &TrunkFacts, pop: &str) -> Option<Finding> {
     let (name, health) = (&trunk.name, trunk.health.as_ref()?);
     let why = match (&health.gate, &trunk.leads_to, health.standing) {
         (TrunkGate::Disabled, ..) => return None,
-        (_, Some(Err(error)), _) => format!("its name leads nowhere: {error}"),
+        (_, Some(Err(error)), _) => format!("{UNRESOLVED}: {error}"),
         (TrunkGate::Shut { .. }, _, TrunkStanding::Greylisted) => "it answers no OPTIONS".into(),
         (TrunkGate::Shut { .. }, ..) => "too many of its calls failed".into(),
         (TrunkGate::Open | TrunkGate::Trial(_), ..) => return None,
@@ -207,9 +223,10 @@ fn of_trunk(trunk: &TrunkFacts, pop: &str) -> Option<Finding> {
     Some(TrunkDown.finding(name, &cause, &next_step))
 }
 
-fn trunks_down(table: &AlarmTable) -> impl Iterator<Item = &str> {
-    let keys = table.active.iter().map(|alarm| &alarm.finding.key);
-    keys.filter(|key| key.kind == TrunkDown.as_str()).map(|key| key.subject.as_str())
+/// Their names, and the causes of their alarms.
+fn trunks_down(table: &AlarmTable) -> impl Iterator<Item = (&str, &str)> {
+    let all = table.active.iter().map(|alarm| &alarm.finding);
+    all.filter(|it| it.key.kind == TrunkDown.as_str()).map(|it| (&*it.key.subject, &*it.cause))
 }
 
 fn subject(node: Option<NodeId>) -> String {
@@ -218,6 +235,8 @@ fn subject(node: Option<NodeId>) -> String {
 
 /// What any node may see of another, and the leader not.
 const BETWEEN_NODES: [AlarmKind; 3] = [GossipLost, RpcLost, Configurations];
+
+const UNRESOLVED: &str = "its name leads nowhere";
 
 /// Health is yellow four days earlier.
 const CERTIFICATE_MS: u64 = 10 * 86_400_000;

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 
-use super::ClusterApiError;
+use super::{ClusterApiError, ClusterFacts};
 use crate::alarm::NodeReport;
 
 /// Alarms.
@@ -18,6 +18,9 @@ pub trait AlarmApi: Send + Sync + 'static {
         before: u64,
         limit: usize,
     ) -> Result<Vec<AlarmEvent>, ClusterApiError>;
+
+    /// The cluster from memory, cheap enough for every second: no calls are counted.
+    fn quick_facts(&self) -> ClusterFacts;
 
     /// What this node has found last; `None` right after its start.
     fn alarm_report(&self) -> Option<NodeReport>;

@@ -10,7 +10,7 @@ use holdline_model::{Command, Reply, State as _};
 
 use super::{Fake, START};
 use crate::alarm::{AlarmKind, NodeReport};
-use crate::cluster_api::{AlarmApi, ClusterApiError};
+use crate::cluster_api::{AlarmApi, ClusterApiError, ClusterFacts};
 
 /// The replicated state of alarms.
 #[derive(Debug, Default)]
@@ -60,6 +60,10 @@ impl AlarmApi for Fake {
     ) -> Result<Vec<AlarmEvent>, ClusterApiError> {
         let newest_first = self.alarms.events(0).into_iter().rev();
         Ok(newest_first.filter(|event| event.seq < before).take(limit).collect())
+    }
+
+    fn quick_facts(&self) -> ClusterFacts {
+        super::cluster_facts()
     }
 
     fn alarm_report(&self) -> Option<NodeReport> {

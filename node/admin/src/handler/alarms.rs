@@ -70,7 +70,7 @@ pub(crate) struct SilenceQuery {
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<AlarmsView>, Problem> {
     let api = &options.api;
     let is_current = api.linearize().await.is_ok();
-    let (table, facts) = (api.alarms().await?, api.cluster().await?);
+    let (table, facts) = (api.alarms().await?, api.quick_facts());
     let (node, mut items, mut found) = (facts.answered_by, Vec::new(), Vec::new());
     let why = if is_current {
         let (found, needed) = (facts.format, Format::ALARMS);

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdline_admin::alarm::NodeReport;
-use holdline_admin::cluster_api::{AlarmApi, ClusterApiError};
+use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterFacts};
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 use holdline_model::{Command, Format};
 
@@ -21,6 +21,10 @@ impl AlarmApi for NodeApi {
     ) -> Result<Vec<AlarmEvent>, ClusterApiError> {
         let found = self.read(move |state| state.scan_keyed_back(&before.to_be_bytes(), limit));
         Ok(found.await?.into_iter().map(|(_, event)| event).collect())
+    }
+
+    fn quick_facts(&self) -> ClusterFacts {
+        self.facts_without_calls()
     }
 
     fn alarm_report(&self) -> Option<NodeReport> {

@@ -443,7 +443,8 @@ impl NodeApi {
         let is_alike = |ours: &NodeRecord| {
             self.state.node(node).is_some_and(|theirs| theirs.version == ours.version)
         };
-        let told = told.filter(|_| ours.is_some_and(is_alike));
+        // A node that acts by the cluster's configuration tells nothing, and has nothing to compare.
+        let told = told.filter(|told| !told.is_empty() && ours.is_some_and(is_alike));
         told.map(|told| self.config.borrow().digest.differences(told)).unwrap_or_default()
     }
 }

@@ -20,7 +20,7 @@ pub trait AlarmSender: Send + Sync + 'static {
     /// Posts one, signed at `now`. It may arrive although this fails or is cancelled.
     ///
     /// # Errors
-    /// No answer of 2xx came in time.
+    /// No answer of 2xx came in time. [`io::ErrorKind::InvalidInput`]: the receiver finds fault with it.
     async fn post(
         &self,
         to: &AlarmReceiver,
@@ -64,6 +64,9 @@ fn post(to: &AlarmReceiver, notification: &Notification, now: Millis) -> io::Res
     }
     match request.send(&notification.body).map_err(ureq::Error::into_io)?.status() {
         status if status.is_success() => Ok(()),
+        status if matches!(status.as_u16(), 400 | 413 | 422) => {
+            Err(io::Error::new(io::ErrorKind::InvalidInput, format!("it answers {status}")))
+        }
         status => Err(io::Error::other(format!("it answers {status}"))),
     }
 }

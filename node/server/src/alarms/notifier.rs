@@ -64,7 +64,7 @@ impl Notifier {
                 continue;
             }
             let is_stale = state.refresh_at <= Some(now)
-                && Notification::refresh(&api.cluster, receiver, table).is_some();
+                && Notification::refresh(&api.cluster, receiver, table, api.clock.now()).is_some();
             if cursor.delivered < table.last_event || is_stale {
                 let attempt = self.relay.clone().attempt(receiver.clone());
                 state.attempt = Some(AbortOnDropHandle::new(api.tasks.spawn(attempt)));
@@ -117,34 +117,62 @@ impl OutboxRelay {
         let events =
             api.read(move |state| state.scan_keyed::<AlarmEvent>(&from, BATCH)).await.ok()?;
         let events: Vec<_> = events.into_iter().map(|(_, event)| event).collect();
-        let (mut up_to, mut outcome) = (noted, Ok(()));
-        for (seq, notification) in Delivery::new(&api.cluster, &receiver, &table, &events).events {
-            outcome = self.post(&receiver, notification).await;
-            if outcome.is_err() {
-                break;
-            }
-            up_to = seq;
-        }
+        let delivery = Delivery::new(&api.cluster, &receiver, &table, &events);
+        let (up_to, mut outcome) = self.deliver(&receiver, delivery, noted).await;
         if up_to > noted {
             let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
             api.change_alarms(note).await.ok()?;
         }
         // The table is neither ahead of what the receiver has heard, nor behind.
         if outcome.is_ok() && up_to == table.last_event {
-            let all = Notification::refresh(&api.cluster, &receiver, &table);
+            let all = Notification::refresh(&api.cluster, &receiver, &table, api.clock.now());
             outcome = self.post(&receiver, all).await;
         }
         Some(outcome)
     }
 
+    /// How far the cursor may move. What is rejected as malformed is given up once a later event is taken: then
+    /// the fault is that event's. A receiver that rejects all, for a wrong secret, loses none.
+    async fn deliver(
+        &self,
+        to: &AlarmReceiver,
+        delivery: Delivery,
+        mut up_to: u64,
+    ) -> (u64, io::Result<()>) {
+        let mut rejected: Vec<(u64, io::Error)> = Vec::new();
+        for (seq, notification) in delivery.events {
+            if notification.is_none() && !rejected.is_empty() {
+                continue;
+            }
+            match self.post(to, notification).await {
+                Ok(()) => {
+                    for (seq, error) in rejected.drain(..) {
+                        count(to, "given_up");
+                        warn!(event = "alarm.given_up", receiver = %to.name, seq, %error, "a receiver rejects an event, and takes later ones");
+                    }
+                    up_to = seq;
+                }
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    rejected.push((seq, error))
+                }
+                Err(error) => return (up_to, Err(error)),
+            }
+        }
+        (up_to, rejected.pop().map_or(Ok(()), |(_, error)| Err(error)))
+    }
+
     async fn post(&self, to: &AlarmReceiver, notification: Option<Notification>) -> io::Result<()> {
         let Some(notification) = notification else { return Ok(()) };
         let sent = self.sender.post(to, notification, self.api.clock.now()).await;
-        let outcome = if sent.is_ok() { "delivered" } else { "failed" };
-        counter!("holdline_alarm_notifications_total", "receiver" => to.name.to_string(), "outcome" => outcome)
-            .increment(1);
+        count(to, if sent.is_ok() { "delivered" } else { "failed" });
         sent
     }
+}
+
+fn count(to: &AlarmReceiver, outcome: &'static str) {
+    let name = to.name.to_string();
+    counter!("holdline_alarm_notifications_total", "receiver" => name, "outcome" => outcome)
+        .increment(1);
 }
 
 /// Events between two notes: so many may be sent twice.
@@ -152,5 +180,5 @@ const BATCH: usize = 256;
 
 const MAX_BACKOFF_PERIODS: u32 = 30;
 
-/// Well within Alertmanager's `resolve_timeout` of five minutes.
+/// So soon an Alertmanager that has restarted knows all again.
 const REFRESH_PERIODS: u32 = 30;

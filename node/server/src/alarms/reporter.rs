@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use holdline_admin::alarm::{AlarmKind, NodeReport, NodeVitals};
 use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _};
@@ -23,8 +24,15 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
         let now = count();
         let dropped_per_s = (now.1 - before.1) * 1_000 / (now.0 - before.0).max(1);
         before = now;
-        let report = report(&api, &vitals(&api, &certificates, dropped_per_s)).await;
-        api.hang_ups.alarm_report.send_replace(report);
+        let vitals = vitals(&api, &certificates, dropped_per_s);
+        let mut report = std::pin::pin!(report(&api, &vitals));
+        let in_time = tokio::time::timeout(STALE_AFTER, &mut report).await;
+        let is_late = in_time.is_err();
+        api.hang_ups.alarm_report.send_replace(in_time.unwrap_or_default());
+        if is_late {
+            // A disk that hangs is asked once.
+            report.await;
+        }
     }
 }
 
@@ -51,6 +59,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         is_disk_filling: api.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
         clock_ahead_ms: api.clock.machine_ahead_ms(),
         dropped_per_s,
+        breakaways: None,
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > in_force),
     }
@@ -70,3 +79,6 @@ fn show(table: &AlarmTable) {
     gauge!("holdline_alarm_events_pending").set(pending as f64);
     counter!("holdline_alarm_events_dropped_total").absolute(cursors.map(|it| it.dropped).sum());
 }
+
+/// An older report is withdrawn.
+const STALE_AFTER: Duration = Duration::from_secs(5);

@@ -22,7 +22,7 @@ pub(super) const METRICS: &[Metric] = &[
         MetricKind::Counter,
         "holdline_alarm_notifications_total",
         &["receiver", "outcome"],
-        "Notifications that this node has posted: `delivered` or `failed`.",
+        "Notifications that this node has posted: `delivered`, `failed`, or `given_up` for good.",
     ),
     metric(
         "alarms",

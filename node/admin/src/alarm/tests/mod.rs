@@ -61,11 +61,11 @@ impl SteadyLeader {
 }
 
 #[test]
-fn what_flaps_or_stays_as_it_is_writes_nothing() {
+fn a_blip_and_a_steady_state_write_nothing_and_what_flaps_is_one_alarm() {
     let (mut leader, down, well) =
         (SteadyLeader::default(), wrong(TrunkDown, "a a"), Observation::default());
     for _ in 0..5 {
-        assert_eq!(leader.sees(10, &down) + leader.sees(1, &well), 0);
+        assert_eq!(leader.sees(10, &down) + leader.sees(30, &well), 0);
     }
     assert_eq!((leader.sees(11, &down), leader.sees(1_000, &down)), (1, 0));
     for _ in 0..5 {
@@ -73,6 +73,9 @@ fn what_flaps_or_stays_as_it_is_writes_nothing() {
     }
     assert_eq!((leader.sees(31, &well), leader.sees(1_000, &well)), (1, 0));
     assert_eq!(leader.state.events(0).len(), 2);
+    let flaps = (0..99).map(|_| leader.sees(5, &down) + leader.sees(5, &well));
+    assert_eq!(flaps.sum::<usize>(), 1);
+    leader.sees(31, &well);
     let upgrade = wrong(Versions, "cluster");
     assert_eq!((leader.sees(600, &upgrade), leader.sees(1, &upgrade)), (0, 1));
 }
@@ -115,10 +118,13 @@ fn a_new_receiver_hears_of_what_lasts_and_is_severe_enough() {
         config(&format!("{HOOK}min_severity = \"critical\"\nformat = \"alertmanager\""));
     assert_eq!(leader.sees(9, &seen), 1);
     assert_eq!(leader.owed(), ["Began lasts"]);
-    let refresh = || Notification::refresh("c", &leader.config.receivers[0], &leader.state.table());
-    assert!(refresh().is_some_and(|it| it.body.contains("lasts") && !it.body.contains("mild")));
-    leader.state.apply(AlarmCommand::Silence(Silence::default()));
-    assert_eq!(refresh(), None);
+    let refresh =
+        Notification::refresh("c", &leader.config.receivers[0], &leader.state.table(), Millis(0));
+    let body = refresh.unwrap().body;
+    assert!(
+        body.contains("lasts") && !body.contains("mild") && body.contains("1970-01-02"),
+        "{body}"
+    );
 }
 
 #[test]
@@ -151,6 +157,13 @@ fn the_signature_is_that_of_standard_webhooks() {
     let headers = Notification { id, body }.headers(receiver, Millis(1_614_265_330_999));
     assert_eq!(headers[3].1, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     assert_eq!(headers[4].1, "Basic dTpw");
+}
+
+#[test]
+fn a_secret_part_of_a_url_is_a_token() {
+    let text = format!("{}token = \"T0/B1\"", HOOK.replace(":9", ":9/{token}"));
+    let receiver = &config(&text).receivers[0];
+    assert_eq!((&*receiver.url, &receiver.authorization), ("http://127.0.0.1:9/T0/B1", &None));
 }
 
 #[test]
