@@ -11,6 +11,7 @@ mod cdrs;
 mod config;
 mod consistency;
 mod deck;
+mod diagnostics;
 mod error;
 mod facts;
 mod key;
@@ -36,6 +37,7 @@ pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
 pub use consistency::ConsistencyApi;
 pub use deck::{ActiveDecks, DeckApi, DeckFacts, DeckUpload, ImportedRates};
+pub use diagnostics::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 pub use error::ClusterApiError;
 pub use facts::{
     ChangeFacts, ClusterFacts, ListenerFacts, LocalFacts, LostMessages, MemberFacts,
@@ -61,6 +63,7 @@ pub trait ClusterApi:
     + CdrApi
     + ConfigApi
     + DeckApi
+    + DiagnosticsApi
     + RouteApi
     + BackupApi
     + ConsistencyApi

@@ -7,6 +7,7 @@ pub mod alarm;
 mod cdrs;
 mod config;
 mod deck;
+mod diagnostics;
 mod local;
 mod protection;
 mod routes;

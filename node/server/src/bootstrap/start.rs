@@ -40,6 +40,7 @@ use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
+use crate::diagnostics::Diagnostics;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -209,8 +210,8 @@ impl RunningNode {
 impl NodeShared<'_> {
     /// Shows the machine the node that was started, and listens for administrators if it is to.
     async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
-        let (node, mut certificates) =
-            (Arc::new(api), Vec::from_iter(self.peer_certificate.clone()));
+        let node = Diagnostics::attach(api, &self.context.metrics);
+        let mut certificates = Vec::from_iter(self.peer_certificate.clone());
         let api: Arc<dyn ClusterApi> = node.clone();
         if machine.started(&self.raft, &api) {
             certificates
@@ -230,6 +231,7 @@ impl NodeShared<'_> {
             config: self.active.subscribe(),
             me: self.config().node.id,
             state: self.raft.state(),
+            diagnostics: Diagnostics::default(),
             shards: self.shards.clone(),
             lease: self.raft.lease(),
             alarm_report: watch::Sender::default(),
