@@ -14,6 +14,7 @@ mod carriers;
 mod clocks;
 mod configuration;
 mod connections_at_scale;
+mod console;
 mod decks;
 mod disk;
 mod edges;

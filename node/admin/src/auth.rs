@@ -4,6 +4,7 @@
 mod audit;
 mod caller;
 pub(crate) mod rights;
+pub(crate) mod session;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -10,6 +10,7 @@
 
 mod auth;
 pub mod cluster_api;
+mod connection;
 mod consistency;
 mod document;
 #[cfg(any(test, feature = "testing"))]
@@ -32,7 +33,9 @@ mod version;
 pub mod view;
 
 pub use auth::Caller;
+pub use auth::session::{Person, Sessions};
 pub use cluster_api::ClusterApi;
+pub use connection::ClientConnection;
 pub use handler::users::MIN_PASSWORD;
 pub use problem::Problem;
 pub use routes::router;

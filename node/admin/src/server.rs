@@ -60,11 +60,25 @@ impl AdminServer {
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Result<Self, AdminServerError> {
+        Self::start_with(listen, options, |api| api, tasks, stop).await
+    }
+
+    /// The same, but serves what `around` makes of the API.
+    ///
+    /// # Errors
+    /// The address cannot be listened on.
+    pub async fn start_with(
+        listen: SocketAddr,
+        options: AdminOptions,
+        around: impl FnOnce(Router) -> Router,
+        tasks: &TaskTracker,
+        stop: CancellationToken,
+    ) -> Result<Self, AdminServerError> {
         let failed = |source| AdminServerError::Listen { address: listen, source };
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (limits, tls) = (options.limits, options.tls.clone());
-        let router = router(options);
+        let router = around(router(options));
         tasks.spawn(accept(listener, router, tls, limits, tasks.clone(), stop));
         tracing::info!(event = "admin.listening", %address, "the admin API listens");
         Ok(Self { address })

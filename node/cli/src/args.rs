@@ -443,6 +443,9 @@ pub(super) struct CallListArgs {
     /// Only this tenant's calls
     #[arg(long)]
     pub(super) tenant: Option<String>,
+    /// Only calls from or to this number; +4930* for all that begin so
+    #[arg(long)]
+    pub(super) number: Option<String>,
     /// Calls at most, 1 to 1000
     #[arg(long)]
     pub(super) limit: Option<usize>,

@@ -87,6 +87,10 @@ fn introduce(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Res
         plan.dir().display()
     ))?;
     output.line(&format!("The admin API's token is in {}", plan.token_path().display()))?;
+    if let Some(node) = plan.nodes().first() {
+        output
+            .line(&format!("The console is at http://{}/ and asks for that token", node.admin))?;
+    }
     output.line("Three commands to try, each in another terminal:")?;
     output.line("  holdline status")?;
     for line in plan.calls_to_try() {

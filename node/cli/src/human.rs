@@ -38,9 +38,7 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
 
 /// The part of a SIP URI that people look for: the user, or else the host.
 pub(super) fn user(uri: &str) -> String {
-    let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
-    let user = rest.split(['@', ';', '?']).next().unwrap_or(rest);
-    user.to_owned()
+    holdline_admin::view::number_of(uri).to_owned()
 }
 
 /// A text, or a dash.

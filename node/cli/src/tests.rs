@@ -1,6 +1,7 @@
 //! Whole commands against a served cluster of maps: what is printed, and the exit code.
 
 mod audit;
+mod console;
 mod deck;
 mod docs;
 mod repeat;
@@ -59,7 +60,9 @@ fn serve_shared(fake: &Arc<Fake>) -> Served {
     };
     let listen: SocketAddr = "127.0.0.1:0".parse().unwrap();
     let tasks = TaskTracker::new();
-    let started = AdminServer::start(listen, options, &tasks, CancellationToken::new());
+    let console = |api| console::around(api, fake);
+    let started =
+        AdminServer::start_with(listen, options, console, &tasks, CancellationToken::new());
     let address = runtime.block_on(started).unwrap().address();
     Served { url: format!("http://{address}"), _runtime: runtime }
 }

@@ -13,6 +13,7 @@ use toml::Spanned;
 use super::cluster;
 use super::error::ConfigFault;
 use super::locate::ConfigChecker;
+use super::oidc::{OidcConfig, RawOidc, SecureUrl};
 use super::secret;
 
 /// Where the admin API listens, and who may use it.
@@ -26,6 +27,10 @@ pub struct AdminConfig {
     pub tls: Option<TlsFiles>,
     /// Host names and addresses that the one it makes is for, besides those that it knows.
     pub names: Vec<String>,
+    /// Where browsers reach the nodes' admin ports; if empty, at the members' addresses.
+    pub console_urls: Vec<SecureUrl>,
+    /// By whom people sign in to the console.
+    pub oidc: Option<OidcConfig>,
 }
 
 /// The bearer token of the admin API. Its debug form hides it.
@@ -68,6 +73,9 @@ pub(super) struct RawAdmin {
     token_file: Option<Spanned<PathBuf>>,
     names: Option<Spanned<Vec<CertifiedHost>>>,
     tls: Option<RawAdminTls>,
+    #[serde(default)]
+    console_urls: Vec<SecureUrl>,
+    oidc: Option<RawOidc>,
 }
 
 /// Both, or none.
@@ -149,7 +157,8 @@ impl RawAdmin {
             clients: ClientCertificates::Pinned,
         });
         let names = self.names.into_iter().flat_map(Spanned::into_inner).map(|it| it.0).collect();
-        (AdminConfig { listen, token, tls, names }, span)
+        let oidc = self.oidc.map(|oidc| oidc.build(check));
+        (AdminConfig { listen, token, tls, names, console_urls: self.console_urls, oidc }, span)
     }
 }
 

@@ -8,6 +8,7 @@ mod admin;
 mod buckets;
 mod calls;
 mod connections;
+mod console;
 mod limits;
 mod members;
 mod process;
@@ -471,6 +472,7 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         calls::METRICS,
         sockets::METRICS,
         admin::METRICS,
+        console::METRICS,
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,

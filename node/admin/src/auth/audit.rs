@@ -113,7 +113,7 @@ fn redacted(uri: &Uri) -> String {
 }
 
 /// One bounded line, without what steers a terminal and without tokens.
-fn line(text: &str) -> String {
+pub(super) fn line(text: &str) -> String {
     let mut parts = text[..text.floor_char_boundary(LINE_BYTES)].split(PREFIX);
     let mut line = parts.next().unwrap_or_default().to_owned();
     for part in parts {

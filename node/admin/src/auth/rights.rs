@@ -56,10 +56,13 @@ impl Right {
         }
     }
 
+    pub(crate) fn allows(self, role: AccessRole, tenant: Option<&str>) -> bool {
+        (tenant.is_none() || self.scope == OwnTenant) && self.roles.contains(&role)
+    }
+
     /// 403 with the role that is lacking.
     pub(super) fn check(self, caller: &Caller) -> Result<(), Problem> {
-        let is_in_scope = caller.tenant.is_none() || self.scope == OwnTenant;
-        if is_in_scope && self.roles.contains(&caller.role) {
+        if self.allows(caller.role, caller.tenant.as_deref()) {
             return Ok(());
         }
         let least = self.roles.first().unwrap_or(&Admin).as_str();

@@ -33,6 +33,8 @@ pub struct LocalFacts {
     pub lease_held: bool,
     /// Entries known to be committed but not yet applied here.
     pub apply_lag: u64,
+    /// Index of the last entry that it has applied.
+    pub applied_index: u64,
     /// Room on the data folder's file system, in bytes; `None` if it could not be found out.
     pub disk_free_bytes: Option<u64>,
     /// With less room than this it is not ready, in bytes.

@@ -1,7 +1,9 @@
 //! What is asked for, in types: which calls, which page. For call detail records it is
 //! [`holdline_storage::CdrQuery`].
 
-use holdline_model::{CallId, CallRecord, Name, Phase};
+use holdline_model::{CallId, CallRecord, Name, NumberPattern, Phase};
+
+use crate::view::number_of;
 
 /// A page of a list, and where the next one starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +35,8 @@ pub struct CallQuery {
     pub trunk: Option<Name>,
     /// By whose call it is.
     pub tenant: Option<Name>,
+    /// By the caller's number or the dialled one.
+    pub number: Option<NumberPattern>,
     /// Only calls after this one.
     pub after: Option<CallId>,
     /// Calls on the page, at most.
@@ -49,7 +53,9 @@ impl CallQuery {
             CallFilter::Any => true,
         };
         let target = call.targets.get(usize::from(call.attempt)).map(|target| &target.trunk);
+        let numbers = [number_of(&call.admission.from), number_of(&call.admission.to)];
         state
+            && self.number.as_ref().is_none_or(|asked| numbers.iter().any(|it| asked.matches(it)))
             && self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant)
             && self
                 .trunk

@@ -16,6 +16,7 @@ pub fn local_facts() -> LocalFacts {
         safe: true,
         lease_held: true,
         apply_lag: 0,
+        applied_index: 4711,
         disk_free_bytes: Some(10 << 30),
         disk_min_free_bytes: 1 << 30,
         disk_protected: false,

@@ -26,6 +26,8 @@ pub(crate) struct CallsQuery {
     trunk: Option<String>,
     /// Only this tenant's calls
     tenant: Option<String>,
+    /// Only calls from or to this number, or with a * at the end all that begin so
+    number: Option<String>,
     /// Items on the page, at most
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
@@ -79,6 +81,7 @@ impl CallsQuery {
             state: self.state.into(),
             trunk: self.trunk.map(Into::into),
             tenant: self.tenant.map(Into::into),
+            number: params::number("number", self.number.as_deref())?,
             after,
             limit: params::limit(self.limit)?,
         })

@@ -10,6 +10,7 @@ use holdline_storage::CdrQuery;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::cdrs_reverse::newest;
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, RecordsGone};
@@ -32,6 +33,11 @@ pub(crate) struct CdrsQuery {
     callee: Option<String>,
     /// Only the call with this Call-ID, on either side
     call_id: Option<String>,
+    /// Begin with the newest
+    #[serde(default)]
+    reverse: bool,
+    /// With `reverse`, in the place of `caller` and `callee`: calls from or to this number
+    number: Option<String>,
     /// Items on the page, at most
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
@@ -55,9 +61,22 @@ pub(crate) async fn list(
     headers: HeaderMap,
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
+    let (reverse, number) = (query.reverse, params::number("number", query.number.as_deref())?);
     let mut query = query.read()?;
     query.account = caller.narrow(query.account)?;
-    let page = options.api.cdrs(&query).await?;
+    let (api, cursor, limit) = (&*options.api, query.after, query.limit);
+    let page = match number {
+        None if reverse => newest(api, &[query], cursor, limit).await?,
+        None => api.cdrs(&query).await?,
+        Some(_) if reverse && query.caller.is_none() && query.callee.is_none() => {
+            let from = CdrQuery { caller: number.clone(), ..query.clone() };
+            newest(api, &[from, CdrQuery { callee: number, ..query }], cursor, limit).await?
+        }
+        Some(_) => {
+            let detail = "number needs reverse=true, and excludes caller and callee";
+            return Err(BadRequest::problem(detail, "ask so, or by caller or callee"));
+        }
+    };
     let items: Vec<_> = page.items.iter().map(CdrView::from).collect();
     let next = page.next.map(|id| id.to_string());
     if accepts_lines(&headers) {

@@ -12,6 +12,7 @@ mod caps;
 pub(super) mod cdr_export;
 mod cdr_keeping;
 mod cdrs;
+mod cdrs_reverse;
 mod certificates;
 mod cluster_health;
 mod config;

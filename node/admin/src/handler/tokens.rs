@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderName, StatusCode, header};
+use axum::http::{HeaderName, Method, StatusCode, header};
 use holdline_config::hex::hex;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
@@ -13,6 +13,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::auth::rights::Right;
 use crate::params::{PathParams, QueryParams, RequestBody, shortened};
 use crate::problem::kind::{BadRequest, ChangeRefused, NotAvailable, NotFound};
 use crate::view::time::{self, Timestamp};
@@ -31,6 +32,14 @@ pub struct IdentityView {
     pub tenant: Option<String>,
     /// From when on it is refused; `null`: never.
     pub expires_at: Option<Timestamp>,
+}
+
+impl IdentityView {
+    /// Whether it has the right to a request; `path` as the OpenAPI document has it.
+    #[must_use]
+    pub fn may(&self, method: &Method, path: &str) -> bool {
+        Right::of(method, path).allows(self.role, self.tenant.as_deref())
+    }
 }
 
 /// A token.

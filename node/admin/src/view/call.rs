@@ -294,6 +294,13 @@ fn targets(record: &CallRecord) -> Vec<TargetView> {
         .collect()
 }
 
+/// The part of a SIP URI that people look for: the user, or else the host.
+#[must_use]
+pub fn number_of(uri: &str) -> &str {
+    let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
+    rest.split(['@', ';', '?']).next().unwrap_or(rest)
+}
+
 /// The owners from the one that admitted the call to the last one that could change it.
 fn owners(record: &CallRecord, slot: Option<&SlotRecord>) -> Vec<OwnerView> {
     let last = if record.phase == Phase::Finished { record.epoch } else { Epoch(u64::MAX) };

@@ -21,7 +21,7 @@ pub(crate) mod words;
 
 pub use super::handler::*;
 pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
-pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView};
+pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView, number_of};
 pub use cdr::CdrView;
 pub use cdr_csv::CSV_HEADER;
 pub use certificate::CertificateView;

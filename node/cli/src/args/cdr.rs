@@ -206,6 +206,12 @@ pub(crate) struct CdrListArgs {
     /// Only the call with this Call-ID, on either side
     #[arg(long)]
     pub(crate) call_id: Option<String>,
+    /// Begin with the newest
+    #[arg(long)]
+    pub(crate) reverse: bool,
+    /// Only calls from or to this number, the newest first; +4930* for all that begin so
+    #[arg(long, conflicts_with_all = ["caller", "callee"])]
+    pub(crate) number: Option<String>,
     /// Records at most, 1 to 1000
     #[arg(long)]
     pub(crate) limit: Option<usize>,

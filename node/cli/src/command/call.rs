@@ -29,6 +29,7 @@ fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Re
         ("state", args.state.clone()),
         ("trunk", args.trunk.clone()),
         ("tenant", args.tenant.clone()),
+        ("number", args.number.clone()),
         ("limit", args.limit.map(|limit| limit.to_string())),
         ("cursor", args.cursor.clone()),
     ];

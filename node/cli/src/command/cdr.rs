@@ -32,6 +32,8 @@ fn list(
 ) -> Result<ExitCode, CliError> {
     let page = [
         ("call_id", args.call_id.clone()),
+        ("reverse", (args.reverse || args.number.is_some()).then(|| "true".to_owned())),
+        ("number", args.number.clone()),
         ("limit", args.limit.map(|limit| limit.to_string())),
         ("cursor", args.cursor.clone()),
     ];

@@ -99,6 +99,7 @@ impl ClusterApi for NodeApi {
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
             lease_held: self.raft.lease().is_valid(self.clock.monotonic()),
+            applied_index: self.raft.applied_index().unwrap_or(0),
             apply_lag: committed.saturating_sub(status.applied.unwrap_or(0)),
             disk_free_bytes: self.data_dir.free_bytes().ok(),
             disk_min_free_bytes: self.min_free_bytes,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
 use holdline_config::{Config, files};
+use holdline_console::ConsoleOptions;
 use holdline_transport::Tls;
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +36,12 @@ pub(super) async fn start(
         }
         None => follow_key(&context.config, keyring, tls.clone()),
     }
+    let console = ConsoleOptions {
+        cluster: Arc::clone(&api),
+        urls: admin.console_urls.clone(),
+        oidc: admin.oidc.clone(),
+        stop: halt.clone(),
+    };
     let options = AdminOptions {
         api,
         metrics: context.metrics.clone(),
@@ -43,7 +50,8 @@ pub(super) async fn start(
         tls,
         limits: AdminLimits::default(),
     };
-    AdminServer::start(admin.listen, options, &context.tasks, halt.clone()).await?;
+    let around = |api| holdline_console::router(api, console);
+    AdminServer::start_with(admin.listen, options, around, &context.tasks, halt.clone()).await?;
     Ok(())
 }
 

@@ -1,0 +1,148 @@
+//! The console without a browser: single sign-on, and a thousand consoles. `pages` has a browser.
+
+mod browser;
+mod pages;
+mod provider;
+
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
+use provider::Provider;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep};
+
+/// What a page of that node would send, and the whole answer.
+async fn exchange(admin: &Admin, line: &str, fields: &str, body: &str) -> std::io::Result<String> {
+    let (host, token) = (admin.url().trim_start_matches("http://"), admin.token().unwrap());
+    let mut stream = TcpStream::connect(host).await?;
+    let request = format!(
+        "{line} HTTP/1.1\r\nHost: {host}\r\nOrigin: http://{host}\r\nAuthorization: Bearer {token}\r\n\
+         {fields}Content-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    stream.write_all(request.as_bytes()).await?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.map(|_| answer)
+}
+
+async fn post(admin: &Admin, path: &str, body: &str) -> Value {
+    let answer = exchange(admin, &format!("POST /console/{path}"), "", body).await.unwrap();
+    answer.split_once("\r\n\r\n").unwrap().1.parse().unwrap_or_default()
+}
+
+/// The form with which a tab comes back from the provider.
+async fn authorized(admin: &Admin, provider: &Provider, lies: Value) -> String {
+    *provider.lies.lock().unwrap() = lies;
+    let begun = post(admin, "oidc/begin", "").await;
+    let url = begun["url"].as_str().unwrap_or_else(|| panic!("{begun}"));
+    format!(
+        "code={}&verifier={}",
+        provider.grant(&url.parse().unwrap()).0,
+        begun["verifier"].as_str().unwrap()
+    )
+}
+
+/// What a command prints.
+fn run(cluster: &Cluster, line: &str) -> String {
+    let output = cluster.operator(&line.split(' ').collect::<Vec<_>>()).output().unwrap();
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
+    let provider = Provider::start().await;
+    let options = ClusterOptions { more: provider.section(), ..ClusterOptions::default() };
+    let cluster = Cluster::start(&options).await.unwrap();
+    let first = cluster.admin(1);
+    let finish = async |form: &str| post(&first, "oidc/finish", form).await;
+    let sign_in = async |lies| finish(&authorized(&first, &provider, lies).await).await;
+    for (lies, why) in [
+        (json!({"forged": "another key"}), "InvalidSignature"),
+        (json!({"forged": "public key"}), "InvalidAlgorithm"),
+        (json!({"forged": "shared key"}), "no public key"),
+        (json!({"forged": "no key"}), "unknown variant `none`"),
+        (json!({"exp": jsonwebtoken::get_current_timestamp() - 120}), "has expired"),
+        (json!({"iss": "https://other.example"}), "InvalidIssuer"),
+        (json!({"aud": "other"}), "InvalidAudience"),
+        (json!({"aud": ["holdline", "other"], "azp": "other"}), "another sign-in"),
+        (json!({"nonce": "other"}), "another sign-in"),
+        (json!({"email_verified": false}), "no verified claim"),
+        (json!({"groups": ["nocturnal"]}), "no grant gives ann@example.com a role"),
+    ] {
+        let answer = sign_in(lies).await;
+        assert!(answer["status"] == 403 && answer.to_string().contains(why), "{why}: {answer}");
+    }
+    let stolen = authorized(&first, &provider, json!({})).await + "x";
+    assert!(finish(&stolen).await.to_string().contains("invalid_grant"));
+    assert_eq!(first.document("/v1/tokens").await.unwrap()["items"], json!([]));
+
+    let at =
+        |node, answer: &Value| cluster.admin(node).with_token(answer["token"].as_str().unwrap());
+    let bill = at(3, &sign_in(json!({"groups": [], "org": {"name": "Acme"}})).await);
+    let bill = bill.document("/v1/whoami").await.unwrap();
+    assert!(
+        bill["role"] == "billing" && bill["tenant"] == "acme" && bill["expires_at"].is_string()
+    );
+    let ann = sign_in(json!({})).await;
+    post(&at(2, &ann), "act", r#"{"disable_trunk": "backup"}"#).await;
+    post(&at(3, &ann), "sign-out", "").await;
+    assert_eq!(at(1, &ann).request("GET", "/v1/whoami").await.unwrap().status, 401);
+    let log = run(&cluster, "audit export");
+    for action in ["sign in", "POST /v1/trunks/backup/disable", "sign out"] {
+        let told = [action, "\"ann@example.com~", "\"127."];
+        assert!(log.lines().any(|line| told.iter().all(|it| line.contains(it))), "{action}: {log}");
+    }
+    assert!(log.contains("InvalidSignature") && !log.contains(ann["token"].as_str().unwrap()));
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it takes half a minute: make chaos"]
+async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let token = run(&cluster, "token create wall --role operator");
+    let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());
+    let mut consoles = tokio::task::JoinSet::new();
+    for n in 0..1_000 {
+        let admin = cluster.admin(1).with_token(&token);
+        let line = format!("GET /console/live/{}", ["overview", "calls"][n as usize % 2]);
+        // As the script does it, but all at one node.
+        consoles.spawn(async move {
+            sleep(Duration::from_millis(10 * n)).await;
+            loop {
+                let _ended = exchange(&admin, &line, "Last-Event-ID: 0\r\n", "").await;
+                sleep(Duration::from_secs(10)).await;
+            }
+        });
+    }
+    let (admin, mut slowest) = (cluster.admin(1), Duration::ZERO);
+    let metrics = loop {
+        sleep(Duration::from_millis(500)).await;
+        let asked = Instant::now();
+        let answer = exchange(&admin, "GET /v1/cluster/health", "Connection: close\r\n", "").await;
+        assert!(answer.unwrap().starts_with("HTTP/1.1 200"));
+        slowest = slowest.max(asked.elapsed());
+        let metrics = admin.metrics().await.unwrap();
+        if metrics.sum("holdline_console_busy_total", &[]) > 1_500.0 {
+            break metrics;
+        }
+        assert!(began.elapsed() < Duration::from_secs(120), "nobody is put off");
+    };
+    let (after, seconds) = (cluster.node(1).unwrap().usage(), began.elapsed().as_secs_f64());
+    let clicked = exchange(&admin, "GET /console/live/nodes", "", "").await.unwrap();
+    assert!(clicked.contains("Round trips"), "{clicked}");
+    let pages = metrics.sum("holdline_console_renders_total", &[]) / seconds;
+    let grown = after.rss_bytes.saturating_sub(before.rss_bytes) >> 20;
+    let reads = run(&cluster, "audit export --kind read").matches("\"wall\"").count();
+    let cpu = (after.cpu - before.cpu).as_secs_f64() / seconds;
+    println!(
+        "{pages:.0} pages/s, {cpu:.2} cores, +{grown} MiB, {reads} audit entries, API within {slowest:?}"
+    );
+    assert_eq!(metrics.sum("holdline_console_streams", &[]), 64.0);
+    assert!(pages < 31.0 && grown < 100 && (2..=12).contains(&reads));
+    drop(consoles);
+    cluster.pass().unwrap();
+}

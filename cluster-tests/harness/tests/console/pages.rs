@@ -1,0 +1,230 @@
+//! The console in Chromium, as an operator uses it.
+
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::stage::Stage;
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
+use serde_json::json;
+
+use super::browser::Browser;
+use super::provider::Provider;
+use super::run;
+
+const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs Chromium: make chaos"]
+async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
+    let pops = ["fra", "ams", "par"].map(Into::into).into();
+    let mut stage =
+        Stage::open(&ClusterOptions { pops, ..ClusterOptions::default() }, 1).await.unwrap();
+    let [ann, vic] = ["ann --role admin", "vic --role viewer"]
+        .map(|it| run(&stage.cluster, &format!("token create {it}")));
+    let mut tab = Browser::start(stage.cluster.folder()).await;
+    tab.open(stage.cluster.admin(1).url()).await;
+    sign_in(&mut tab, "hlt_wrong").await;
+    tab.sees("#refusal", "the token is unknown").await;
+    tab.inspect("sign-in").await;
+    sign_in(&mut tab, &ann).await;
+    tab.sees(".verdict", "3 of 3 nodes up").await;
+
+    configure(&mut tab, &stage.cluster).await;
+    drain(&mut tab).await;
+    let up = traffic(&mut stage).await;
+    look_around(&mut tab).await;
+    watch_a_takeover(&mut tab, &mut stage, &up[0]).await;
+
+    tab.click("button", "Sign out").await;
+    sign_in(&mut tab, &vic).await;
+    tab.sees("#who", "vic: viewer").await;
+    for (page, text) in
+        [("Nodes", "Round trips"), ("Trunks", "backup"), ("Configuration", "History")]
+    {
+        tab.click("nav a", page).await;
+        tab.sees("#main", text).await;
+        let offered = "document.querySelectorAll('[data-action], [href$=edit], [href$=calls], [href$=audit]').length";
+        assert_eq!(tab.eval(offered).await, 0, "{page}");
+    }
+    stage.cluster.admin(2).request("DELETE", "/v1/tokens/vic").await.unwrap();
+    tab.sees("#refusal", "withdrawn").await;
+
+    let nodes = [1, 2, 3].map(|id| format!("{}/", stage.cluster.admin(id).url()));
+    assert!(tab.asked.len() > 20);
+    for url in &tab.asked {
+        assert!(nodes.iter().any(|node| url.starts_with(node)) && !url.contains("hlt_"), "{url}");
+    }
+    assert!(tab.faults.is_empty(), "{:#?}", tab.faults);
+    // The policy is in force.
+    let violation = "new Promise(done => { onsecuritypolicyviolation = it => done(it.violatedDirective); \
+                     fetch('http://127.0.0.1:8/') })";
+    assert_eq!(tab.eval(violation).await, "connect-src");
+    drop(tab);
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs Chromium: make chaos"]
+async fn single_sign_on_over_https_outlives_a_node_that_hangs_and_the_majority() {
+    let provider = Provider::start().await;
+    let options = ClusterOptions { more: provider.section(), ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
+    let mut tab = Browser::start(cluster.folder()).await;
+    let url = cluster.admin(1).url().replace("http:", "https:");
+    tab.open(&format!("{url}/console/?code=planted&state=planted")).await;
+    tab.sees("#refusal", "was not begun here").await;
+    tab.click("button", "single sign-on").await;
+    tab.sees("#who", "ann@example.com~").await;
+    assert_eq!(tab.eval("location.search + document.cookie").await, "");
+    tab.sees("#link", "Live · node 1").await;
+    cluster.node(1).unwrap().pause().await.unwrap();
+    tab.sees(".verdict", "2 of 3 nodes up").await;
+    cluster.kill(1).unwrap();
+    cluster.kill(2).unwrap();
+    tab.sees("#stale", "Node 3 reaches no majority").await;
+    tab.sees(".verdict", "not served").await;
+    tab.inspect("no-majority").await;
+    cluster.kill(3).unwrap();
+    tab.sees("#link", "No answer · as of").await;
+    cluster.start_all().await.unwrap();
+    tab.sees(".verdict", "3 of 3 nodes up").await;
+    assert!(tab.faults.is_empty(), "{:#?}", tab.faults);
+    drop(tab);
+    cluster.pass().unwrap();
+}
+
+async fn sign_in(tab: &mut Browser, token: &str) {
+    tab.write("#token", token).await;
+    tab.press(&["Enter"]).await;
+}
+
+/// Reads the command, and says yes by the keyboard.
+async fn confirm(tab: &mut Browser, command: &str) {
+    tab.sees("#command", command).await;
+    tab.press(&["Tab", "Enter"]).await;
+    tab.sees("#toast", command).await;
+    tab.eval("document.getElementById('toast').replaceChildren()").await;
+}
+
+async fn configure(tab: &mut Browser, cluster: &Cluster) {
+    tab.click("nav a", "Configuration").await;
+    tab.click("a", "Edit").await;
+    tab.write(
+        "#text",
+        &format!("\n# </textarea>{SCRIPT}\n[[route]]\nprefix = \"+33\"\ntrunks = ["),
+    )
+    .await;
+    tab.click("button.primary", "Plan").await;
+    tab.sees("#plan .bad", "").await;
+    tab.write("#text", "\"backup\"]\n").await;
+    tab.write("[name=comment]", SCRIPT).await;
+    tab.eval("document.querySelector('select').value = 1800").await;
+    tab.press(&["Enter"]).await;
+    tab.sees("#plan td", "+33").await;
+    tab.inspect("plan").await;
+    assert!(!run(cluster, "config show").contains("+33"));
+    tab.click("#plan button", "Apply").await;
+    confirm(tab, "holdline config apply").await;
+    tab.sees("#version-1", SCRIPT).await;
+    tab.inspect("config").await;
+    tab.click("#unconfirmed button", "Confirm").await;
+    confirm(tab, "holdline config confirm").await;
+    let config = cluster.admin(3).document("/v1/config").await.unwrap();
+    assert!(config["author"] == "ann" && config["confirm_by"].is_null(), "{config}");
+    assert!(
+        config["text"].as_str().unwrap().ends_with("\"+33\"\ntrunks = [\"backup\"]\n"),
+        "{config}"
+    );
+}
+
+async fn drain(tab: &mut Browser) {
+    tab.press(&["g", "n"]).await;
+    tab.click("#node-3 button", "Drain").await;
+    tab.inspect("question").await;
+    confirm(tab, "holdline node drain 3").await;
+    tab.sees("#node-3 label:has(progress)", "can be stopped").await;
+    tab.inspect("drain").await;
+    tab.click("#node-3 button", "Undrain").await;
+    confirm(tab, "holdline node undrain 3").await;
+    tab.sees(".sites:not(:has(.guest, progress))", "").await;
+}
+
+/// Calls that are answered, refused and up; the numbers of the last.
+async fn traffic(stage: &mut Stage) -> Vec<String> {
+    let over = stage.bring_up(12, 2).await.unwrap();
+    for status in [486, 502] {
+        let numbers = stage.numbers(2, CalleeScript::refuse(status)).await.unwrap();
+        let plans = numbers.iter().map(|it| CallerPlan::hold(it, stage.cluster.sip(3)));
+        stage.place(plans.collect()).await.unwrap();
+        stage.wait_over(&numbers).await.unwrap();
+    }
+    stage.hang_up(&over).await.unwrap();
+    let limits = json!({
+        "class": [{"name": "all", "assured": "200/s", "burst": 100}],
+        "each": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 4}],
+        "cap": [{"name": "lines", "by": "trunk_out", "calls": 4}],
+    });
+    stage.cluster.admin(1).put("/v1/limits", &limits).await.unwrap();
+    run(&stage.cluster, "ban add 198.51.100.0/24");
+    stage.bring_up(4, 1).await.unwrap()
+}
+
+async fn look_around(tab: &mut Browser) {
+    for (page, selector, text) in [
+        ("Overview", ".tiles", "80.0 %"),
+        ("Trunks", "#trunk-callee", "486 × 2"),
+        ("Audit", "td", "POST /v1/nodes/3/drain"),
+        ("Figures", "td", "502 × 2"),
+        ("Limits", "td", "per-source: 1/h"),
+        ("Calls", "td", "486 busy"),
+    ] {
+        tab.click("nav a", page).await;
+        tab.sees(selector, text).await;
+        tab.inspect(&page.to_lowercase()).await;
+    }
+    tab.click("a", "Failed and refused").await;
+    tab.click("[id^=failed] a", "100300001").await;
+    tab.sees("#verdict", "502").await;
+    tab.click("summary", "502").await;
+    tab.sees("details pre", "SIP/2.0 502").await;
+    tab.inspect("failed").await;
+}
+
+/// Node 1 owns the call, and serves the page.
+async fn watch_a_takeover(tab: &mut Browser, stage: &mut Stage, number: &str) {
+    tab.press(&["/"]).await;
+    tab.write("#search:focus", number).await;
+    tab.press(&["Enter"]).await;
+    tab.sees("[id^=up]:only-child", number).await;
+    tab.press(&["j", "Enter"]).await;
+    tab.sees(".ladder", "ACK").await;
+    tab.sees("#link", "Live · node 1").await;
+    stage.cluster.kill(1).unwrap();
+    tab.sees("#owners", "(failure)").await;
+    tab.sees(".ladder .takeover", "").await;
+    tab.sees(".ladder .gap", "node 1").await;
+    tab.click("#main button", "Hang up").await;
+    confirm(tab, "holdline call hangup").await;
+    stage.wait_over(&[number.to_owned()]).await.unwrap();
+    tab.sees(".ladder", "BYE").await;
+    let ladder = tab.eval("location.hash").await;
+
+    tab.click("nav a", "Nodes").await;
+    tab.sees("#node-1.down", "0 slots").await;
+    tab.inspect("nodes").await;
+    tab.click("nav a", "Alarms").await;
+    tab.click(".alarm button", "Acknowledge").await;
+    confirm(tab, "holdline alarm ack").await;
+    tab.sees(".alarm", "acknowledged by ann").await;
+    tab.click(".alarm button", "Silence").await;
+    confirm(tab, "holdline alarm silence").await;
+    tab.sees("[id^=silence]", "ann").await;
+    tab.inspect("alarms").await;
+    tab.click("nav a", "Overview").await;
+    tab.sees(".verdict", "none may fail").await;
+    tab.inspect("node-down").await;
+
+    // What the dead node had written is back with it.
+    stage.cluster.restart(1).unwrap();
+    tab.eval(&format!("location.hash = {ladder}")).await;
+    tab.sees(".ladder text", "INVITE").await;
+    tab.inspect("ladder").await;
+}

@@ -1,0 +1,173 @@
+//! An OpenID provider over HTTPS that lets everybody in as Ann, checks PKCE and the client's secret, and lies if
+//! it is told to.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::{Arc, Mutex};
+use std::{fs, io};
+
+use axum::extract::{Form, Query, State};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Redirect;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use rcgen::KeyPair;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tempfile::TempDir;
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::TlsAcceptor;
+
+type Fields = BTreeMap<String, String>;
+
+pub(super) struct Provider {
+    pub(super) issuer: String,
+    /// Claims in the place of the usual ones; `forged` says how the token is signed.
+    pub(super) lies: Mutex<Value>,
+    key: KeyPair,
+    codes: Mutex<BTreeMap<String, Fields>>,
+    folder: TempDir,
+}
+
+impl Provider {
+    /// It ends with the test's runtime.
+    pub(super) async fn start() -> Arc<Self> {
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let folder = TempDir::new().unwrap();
+        for (name, text) in [("ca.pem", &*own.cert.pem()), ("secret", "s3:cret")] {
+            fs::write(folder.path().join(name), text).unwrap();
+            fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o600))
+                .unwrap();
+        }
+        let private = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
+        let tls = rustls::ServerConfig::builder().with_no_client_auth();
+        let tls = tls.with_single_cert(vec![own.cert.der().clone()], private.into()).unwrap();
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (issuer, key) =
+            (format!("https://{}", socket.local_addr().unwrap()), KeyPair::generate().unwrap());
+        let metadata = json!({
+            "issuer": issuer, "authorization_endpoint": format!("{issuer}/authorize?realm=1"),
+            "token_endpoint": format!("{issuer}/token"), "jwks_uri": format!("{issuer}/keys"),
+        });
+        let [x, y] = [1..33, 33..65].map(|it| URL_SAFE_NO_PAD.encode(&key.public_key_raw()[it]));
+        let keys = json!({"keys": [
+            {"kty": "unknown"}, {"kty": "oct", "kid": "shared", "k": "b3BlbmVk"},
+            {"kty": "EC", "crv": "P-256", "kid": "good", "x": x, "y": y},
+        ]});
+        let (lies, codes) = Default::default();
+        let provider = Arc::new(Self { issuer, lies, key, codes, folder });
+        let router = Router::new()
+            .route("/.well-known/openid-configuration", get(Json(metadata)))
+            .route("/keys", get(Json(keys)))
+            .route("/authorize", get(authorize))
+            .route("/token", post(token))
+            .with_state(Arc::clone(&provider));
+        let served = axum::serve(TlsListener(socket, Arc::new(tls).into()), router);
+        tokio_util::task::TaskTracker::new().spawn(served.into_future());
+        provider
+    }
+
+    /// What a node's file says of it.
+    pub(super) fn section(&self) -> String {
+        let (issuer, folder) = (&self.issuer, self.folder.path().display());
+        format!(
+            "[admin.oidc]\nissuer = '{issuer}'\nclient_id = 'holdline'\nca_file = '{folder}/ca.pem'\n\
+             client_secret_file = '{folder}/secret'\ngrant = [\n\
+             {{ claim = 'groups', value = 'noc', role = 'operator' }},\n\
+             {{ claim = 'org.name', value = 'Acme', role = 'billing', tenant = 'acme' }}]\n"
+        )
+    }
+
+    /// The code for an authorization request, and where the browser is sent with it.
+    pub(super) fn grant(&self, uri: &Uri) -> (String, String) {
+        let Query(asked) = Query::<Fields>::try_from_uri(uri).unwrap();
+        let fixed = ["realm", "response_type", "client_id", "scope", "code_challenge_method"];
+        assert_eq!(
+            fixed.map(|it| &*asked[it]),
+            ["1", "code", "holdline", "openid email profile", "S256"]
+        );
+        let code = format!("code-{}", asked["state"]);
+        let back = format!("{}?code={code}&state={}", asked["redirect_uri"], asked["state"]);
+        self.codes.lock().unwrap().insert(code.clone(), asked);
+        (code, back)
+    }
+
+    fn id_token(&self, nonce: &str) -> String {
+        let mut claims = json!({
+            "iss": self.issuer, "aud": "holdline", "sub": "u-1", "exp": jsonwebtoken::get_current_timestamp() + 300,
+            "nonce": nonce, "email": "ann@example.com", "email_verified": true, "groups": ["staff", "noc"],
+        });
+        for (name, lie) in self.lies.lock().unwrap().as_object().into_iter().flatten() {
+            claims[name] = lie.clone();
+        }
+        let of = |key: &KeyPair| EncodingKey::from_ec_der(&key.serialize_der());
+        let (algorithm, id, key) = match claims["forged"].as_str() {
+            None => (Algorithm::ES256, "good", of(&self.key)),
+            Some("another key") => (Algorithm::ES256, "good", of(&KeyPair::generate().unwrap())),
+            Some("public key") => {
+                (Algorithm::HS256, "good", EncodingKey::from_secret(self.key.public_key_raw()))
+            }
+            Some("shared key") => (Algorithm::HS256, "shared", EncodingKey::from_secret(b"opened")),
+            Some(_) => {
+                let parts = [json!({"alg": "none", "kid": "good"}), claims.clone()];
+                return parts.map(|it| URL_SAFE_NO_PAD.encode(it.to_string()) + ".").concat();
+            }
+        };
+        jsonwebtoken::encode(
+            &Header { kid: Some(id.into()), ..Header::new(algorithm) },
+            &claims,
+            &key,
+        )
+        .unwrap()
+    }
+}
+
+async fn authorize(State(provider): State<Arc<Provider>>, uri: Uri) -> Redirect {
+    Redirect::to(&provider.grant(&uri).1)
+}
+
+async fn token(
+    State(provider): State<Arc<Provider>>,
+    headers: HeaderMap,
+    Form(form): Form<Fields>,
+) -> (StatusCode, Json<Value>) {
+    assert_eq!(
+        headers["authorization"],
+        format!("Basic {}", STANDARD.encode("holdline:s3%3Acret"))
+    );
+    let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&form["code_verifier"]));
+    let asked = provider.codes.lock().unwrap().remove(&form["code"]);
+    match asked.filter(|it| {
+        it["code_challenge"] == challenge && it["redirect_uri"] == form["redirect_uri"]
+    }) {
+        Some(asked) => {
+            (StatusCode::OK, Json(json!({"id_token": provider.id_token(&asked["nonce"])})))
+        }
+        None => (StatusCode::BAD_REQUEST, Json(json!({"error": "invalid_grant"}))),
+    }
+}
+
+struct TlsListener(TcpListener, TlsAcceptor);
+
+impl axum::serve::Listener for TlsListener {
+    type Io = tokio_rustls::server::TlsStream<TcpStream>;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (Self::Io, SocketAddr) {
+        loop {
+            let (stream, peer) = self.0.accept().await.unwrap();
+            if let Ok(secured) = self.1.accept(stream).await {
+                return (secured, peer);
+            }
+        }
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+}

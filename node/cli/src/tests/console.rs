@@ -1,0 +1,57 @@
+//! The commands that the console shows are commands.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead as _, BufReader};
+
+use super::*;
+
+pub(super) fn around(api: axum::Router, fake: &Arc<Fake>) -> axum::Router {
+    let (cluster, stop) = (Arc::clone(fake) as _, CancellationToken::new());
+    holdline_console::router(
+        api,
+        holdline_console::ConsoleOptions { cluster, urls: Vec::new(), oidc: None, stop },
+    )
+}
+
+#[test]
+fn every_command_on_a_page_of_the_console_parses() {
+    let served = serve(Fake::populated());
+    let (agent, bearer) =
+        (ureq::Agent::config_builder().proxy(None).build().new_agent(), format!("Bearer {TOKEN}"));
+    let limits = r#"{"class": [{"name": "all", "assured": "1/s", "burst": 1}]}"#;
+    agent
+        .put(format!("{}/v1/limits", served.url))
+        .header("authorization", &bearer)
+        .send(limits)
+        .unwrap();
+    let plan = agent.post(format!("{}/console/plan", served.url)).header("authorization", &bearer);
+    let plan = plan.send("version=1&text=%23&comment=-why&confirm_within_s=300");
+    let mut html = plan.unwrap().into_body().read_to_string().unwrap();
+    let mut read = |page: &str| {
+        let asked = agent
+            .get(format!("{}/console/live/{page}", served.url))
+            .header("authorization", &bearer);
+        let lines = BufReader::new(asked.call().unwrap().into_body().into_reader()).lines();
+        html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
+    };
+    let pages = "overview calls?number=49 trunks figures?trunk=a limits config config/edit alarms audit?actor=a";
+    pages.split(' ').for_each(&mut read);
+    read(&format!("calls/{}", holdline_admin::fake::call(1).call));
+    for line in ["node drain 2", "config confirm", "barring remove premium -y"] {
+        shown(&served, &line.split(' ').collect::<Vec<_>>());
+    }
+    ["nodes", "config"].into_iter().for_each(read);
+
+    let html = html.replace(['\\', '\''], "").replace("Copy\">", "");
+    let lines = html.split("title=\"holdline ").skip(1);
+    let lines: BTreeSet<_> = lines.filter_map(|rest| rest.split(['"', '<']).next()).collect();
+    for line in &lines {
+        let parsed = Args::try_parse_from(["holdline"].into_iter().chain(line.split(' ')));
+        assert_eq!(parsed.err().map(|error| error.to_string()), None, "{line}");
+    }
+    for action in
+        ["node undrain", "config apply", "config rollback", "call hangup", "limit reset", "alarm "]
+    {
+        assert!(lines.iter().any(|line| line.starts_with(action)), "no {action} in {lines:#?}");
+    }
+}

@@ -1,0 +1,335 @@
+// The console's script. Nodes make all HTML; this keeps the token, follows a page's stream from node to node, and
+// patches the document so that focus, selection and typing survive.
+
+const SILENCE_MS = 5000; // A node sends something every second.
+const BUSY_MS = 10000;
+const IDLE_MS = 15 * 60000; // Then pages whose reads are audited pause.
+
+const $ = (id) => document.getElementById(id);
+const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
+const policy = window.trustedTypes?.createPolicy("console", { createHTML: (html) => html });
+const tabs = new BroadcastChannel("holdline");
+const members = document.body.dataset.nodes.split(" ").filter((it) => it.startsWith(location.protocol));
+const nodes = [...new Set([location.origin, ...members])]; // The first one is asked.
+
+let following = new AbortController();
+let shown = null; // The frame on the screen, with its route and time.
+let paused = false;
+let touched = Date.now();
+let wantsSearch = false;
+
+// Asking nodes.
+
+async function request(path, { headers = {}, ...options }) {
+  if (sessionStorage.token) headers.authorization = `Bearer ${sessionStorage.token}`;
+  const answer = await fetch(`${nodes[0]}/console/${path}`, { headers, redirect: "error", ...options });
+  if (answer.ok) return answer;
+  const { detail = answer.statusText, next_step = "load the console again" } = await answer.json().catch(() => ({}));
+  if (answer.status === 401) signOut(`Not signed in: ${detail}.`);
+  throw Object.assign(new Error(`${detail}\n→ ${next_step}`), { status: answer.status });
+}
+
+// It is never repeated: a node that died may have done it.
+const post = (path, body) => request(path, { method: "POST", body, signal: AbortSignal.timeout(20000) });
+const explain = (error, lost = "Try again.") => (error.status ? error.message : `The node did not answer. ${lost}`);
+
+// EventSource cannot send a token but in its URL.
+async function* events(route, isResumed, signal) {
+  const silent = new AbortController();
+  let watchdog = setTimeout(() => silent.abort(), SILENCE_MS);
+  try {
+    const headers = isResumed ? { "last-event-id": "0" } : {};
+    const answer = await request(`live/${route}`, { headers, signal: AbortSignal.any([signal, silent.signal]) });
+    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let rest = "", read; !(read = await reader.read()).done; ) {
+      clearTimeout(watchdog);
+      watchdog = setTimeout(() => silent.abort(), SILENCE_MS);
+      const blocks = (rest + read.value).split("\n\n");
+      rest = blocks.pop();
+      for (const block of blocks) {
+        const [, name, data] = /^event: (\S+)\ndata: (.*)/s.exec(block) ?? [];
+        if (name && !signal.aborted) yield [name, JSON.parse(data)];
+      }
+    }
+  } finally {
+    clearTimeout(watchdog);
+    silent.abort();
+  }
+}
+
+async function follow() {
+  following.abort();
+  const { signal } = (following = new AbortController());
+  $("door").hidden = !($("app").hidden = !sessionStorage.token);
+  $("pause").textContent = paused ? "Resume" : "Pause";
+  if (!sessionStorage.token) return $("token").focus();
+  if (paused || document.hidden) return link("warn", `Paused${asOf()}`);
+  const route = location.hash.slice(2) || "home";
+  if (shown?.route !== route) link("plain", "Loading");
+  for (let tried = 1; !signal.aborted; tried++) {
+    let busy = null;
+    try {
+      const began = Date.now();
+      for await (const [name, data] of events(route, tried > 1 && shown?.route === route, signal)) {
+        if (name === "signed-out") return signOut(`Signed out: ${data}.`);
+        if (name === "busy") busy = "Many consoles are open";
+        if (name === "page") show(data, route);
+        if (busy) break;
+        shown.at = new Date();
+        link(shown.stale ? "warn" : "good", `${shown.stale ? "Cut off" : "Live"} · node ${shown.node}`);
+        if (shown.audited && Date.now() - touched > IDLE_MS) return clicks.pause();
+        // Another node may be with the majority.
+        if (shown.stale && nodes.length > 1 && Date.now() - began > BUSY_MS) break;
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      if (error.status) busy = error.message.split("\n")[0];
+      else link("bad", `No answer${asOf()}`);
+    }
+    if (signal.aborted) return;
+    if (busy) link("warn", busy + asOf());
+    const pause = busy && shown?.route === route ? BUSY_MS : tried % nodes.length ? 50 : 1000;
+    await sleep(pause * (0.5 + Math.random()));
+    if (!signal.aborted) nodes.push(nodes.shift());
+  }
+}
+
+// Showing.
+
+const asOf = () => (shown ? ` · as of ${shown.at.toISOString().slice(11, 19)}` : "");
+
+function link(tone, text) {
+  $("link").className = `badge ${tone}`;
+  if ($("link").textContent !== text) $("link").textContent = text;
+  $("main").classList.toggle("old", tone === "bad");
+}
+
+function show(frame, route) {
+  const isNew = shown?.route !== route;
+  shown = { ...frame, route, at: new Date() };
+  document.title = `${frame.title} · Holdline`;
+  $("who").textContent = frame.who;
+  if (isNew) $("main").replaceChildren();
+  fill($("nav"), frame.nav);
+  if (!isEdited()) fill($("main"), frame.main);
+  if (!isNew) return;
+  ((wantsSearch && $("search")) || $("main")).focus();
+  scrollTo(0, 0);
+  wantsSearch = false;
+}
+
+function fill(element, html) {
+  const template = document.createElement("template");
+  template.innerHTML = policy?.createHTML(html) ?? html;
+  patch(element, template.content);
+}
+
+// Makes the children of one like those of the other. Elements with an id keep their identity; data-keep is the user's.
+function patch(parent, model) {
+  const ids = new Set([...model.children].map((it) => it.id));
+  for (const old of [...parent.children]) if (old.id && !ids.has(old.id)) old.remove();
+  const known = new Map([...parent.children].map((it) => [it.id, it]));
+  let next = parent.firstChild;
+  for (const wanted of [...model.childNodes]) {
+    const old = wanted.id ? known.get(wanted.id) : !next?.id && next;
+    const node = old?.nodeName === wanted.nodeName ? old : wanted;
+    if (node === next) next = next.nextSibling;
+    else parent.insertBefore(node, next);
+    if (node.isEqualNode(wanted) || node.hasAttribute?.("data-keep")) continue;
+    if (node.nodeType === Node.TEXT_NODE) node.data = wanted.data;
+    else {
+      for (const name of node.getAttributeNames()) {
+        if (name !== "open" && !wanted.hasAttribute(name)) node.removeAttribute(name);
+      }
+      for (const { name, value } of wanted.attributes) node.setAttribute(name, value);
+      patch(node, wanted);
+    }
+  }
+  while (next?.nextSibling) next.nextSibling.remove();
+  next?.remove();
+}
+
+function toast(text) {
+  $("toast").textContent = text;
+  clearTimeout(toast.timer);
+  toast.timer = setTimeout(() => $("toast").replaceChildren(), 8000);
+}
+
+// Sessions. The token lives as long as the tab; a new tab asks the others for it.
+
+function signIn(token) {
+  sessionStorage.token = token;
+  $("refusal").textContent = $("token").value = "";
+  resume();
+}
+
+function signOut(why) {
+  delete sessionStorage.token;
+  shown = null;
+  for (const id of ["main", "nav", "who", "toast"]) $(id).replaceChildren();
+  $("ask").close();
+  $("refusal").textContent = why;
+  document.title = "Holdline";
+  follow();
+}
+
+async function returnFromProvider(query) {
+  const { state, verifier, hash = "" } = JSON.parse(sessionStorage.flow ?? "{}");
+  delete sessionStorage.flow;
+  history.replaceState(null, "", location.pathname + hash);
+  if (query.get("state") !== state) throw new Error("This sign-in was not begun here. Sign in again.");
+  if (!query.has("code")) throw new Error(`The provider says: ${query.get("error_description") ?? query.get("error")}`);
+  const answer = await post("oidc/finish", new URLSearchParams({ code: query.get("code"), verifier }));
+  sessionStorage.token = (await answer.json()).token;
+}
+
+tabs.onmessage = ({ data }) => {
+  if (data.wanted && sessionStorage.token) tabs.postMessage({ token: sessionStorage.token });
+  if (data.token && !sessionStorage.token) signIn(data.token);
+  if (data.left) signOut("");
+};
+
+// What the user does.
+
+function resume() {
+  paused = false;
+  touched = Date.now();
+  follow();
+}
+
+const clicks = {
+  ask(button) {
+    $("question").textContent = `${button.getAttribute("aria-label")}?`;
+    $("effect").textContent = button.dataset.effect;
+    $("command").textContent = button.title;
+    $("failure").textContent = "";
+    Object.assign($("confirm"), { textContent: button.textContent, value: button.dataset.action, disabled: false });
+    $("ask").showModal();
+  },
+  async confirm(button) {
+    const command = $("command").textContent;
+    button.disabled = true;
+    try {
+      const { next } = await (await post("act", button.value)).json();
+      $("ask").close();
+      toast(`Done: ${command}`);
+      if (next) $("text")?.form.reset();
+      if (next) location.hash = next;
+      else resume();
+    } catch (error) {
+      $("failure").textContent = explain(error, "Look whether it took effect before you try again.");
+      if (!$("ask").open) toast($("failure").textContent);
+    }
+  },
+  async provider() {
+    try {
+      const { url, ...flow } = await (await post("oidc/begin")).json();
+      sessionStorage.flow = JSON.stringify({ ...flow, hash: location.hash });
+      location.assign(url);
+    } catch (error) {
+      $("refusal").textContent = explain(error);
+    }
+  },
+  async leave() {
+    following.abort();
+    const ended = await post("sign-out").catch(() => null);
+    tabs.postMessage({ left: true });
+    signOut(ended ? "" : "This browser has forgotten the token, but the cluster could not be told.");
+  },
+  async download({ dataset }) {
+    try {
+      const href = URL.createObjectURL(await (await post(dataset.path)).blob());
+      Object.assign(document.createElement("a"), { href, download: dataset.file }).click();
+      URL.revokeObjectURL(href);
+    } catch (error) {
+      toast(explain(error));
+    }
+  },
+  pause() {
+    paused = !paused;
+    follow();
+  },
+  theme() {
+    const isDark = localStorage.theme ? localStorage.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
+    document.documentElement.dataset.theme = localStorage.theme = isDark ? "light" : "dark";
+  },
+  copy: (button) => navigator.clipboard.writeText(button.textContent).then(() => toast("Copied")),
+  close: (button) => button.closest("dialog").close(),
+  help: () => $("help").showModal(),
+  keys: (box) => (localStorage.keys = box.checked),
+  skip: () => $("main").focus(),
+};
+
+const fields = (form) => new URLSearchParams([...new FormData(form)].filter(([, value]) => value)).toString();
+
+const submits = {
+  token() {
+    const token = $("token").value.trim();
+    if (/^[!-~]+$/.test(token)) signIn(token);
+    else $("refusal").textContent = "That is no token.";
+  },
+  filter: (form) => (location.hash = `#/${form.dataset.page}?${fields(form)}`),
+  async plan(form) {
+    const [draft, plan] = [fields(form), $("plan")];
+    try {
+      const html = await (await post("plan", draft)).text();
+      if (draft === fields(form)) fill(plan, html);
+    } catch (error) {
+      plan.textContent = explain(error);
+    }
+    plan.focus();
+  },
+};
+
+function step(by) {
+  const rows = [...$("main").querySelectorAll("tbody th a, summary")];
+  rows[Math.max(0, rows.indexOf(document.activeElement) + by)]?.focus();
+}
+
+function search() {
+  wantsSearch = !$("search");
+  if (wantsSearch) $("nav").querySelector("[data-key=c]")?.click();
+  else $("search").focus();
+}
+
+let lastKey;
+addEventListener("keydown", (event) => {
+  if (event.ctrlKey || event.metaKey || event.altKey || !$("keys").checked || $("app").hidden) return;
+  if (event.target.closest("input, textarea, select, dialog")) return;
+  const page = lastKey === "g" && [...$("nav").children].find((it) => it.dataset.key === event.key);
+  const keys = { "/": search, "?": clicks.help, p: clicks.pause, j: () => step(1), k: () => step(-1) };
+  const act = page ? () => page.click() : keys[event.key];
+  lastKey = event.key;
+  if (act) event.preventDefault();
+  act?.();
+});
+
+const isEdited = () => $("text") && $("text").value !== $("text").defaultValue;
+
+addEventListener("click", ({ target }) => {
+  const button = target.closest("[data-click]");
+  if (button) clicks[button.dataset.click](button);
+});
+addEventListener("submit", (event) => {
+  event.preventDefault();
+  submits[event.target.dataset.submit](event.target);
+});
+// What is applied is what was planned.
+addEventListener("input", ({ target }) => target.form?.dataset.submit === "plan" && $("plan").replaceChildren());
+addEventListener("beforeunload", (event) => isEdited() && event.preventDefault());
+addEventListener("hashchange", ({ oldURL }) => {
+  if (isEdited() && !confirm("Leave, and lose what you have written?")) history.pushState(null, "", oldURL);
+  else resume();
+});
+for (const name of ["keydown", "pointermove", "pointerdown"]) addEventListener(name, () => (touched = Date.now()));
+document.addEventListener("visibilitychange", () => {
+  touched = Date.now();
+  follow();
+});
+
+document.documentElement.dataset.theme = localStorage.theme ?? "";
+$("keys").checked = localStorage.keys !== "false";
+const query = new URLSearchParams(location.search);
+if (query.has("state")) await returnFromProvider(query).catch((error) => ($("refusal").textContent = error.message));
+else if (!sessionStorage.token) tabs.postMessage({ wanted: true });
+follow();

@@ -1,0 +1,94 @@
+//! Admission control: what all open consoles together may cost one node.
+//!
+//! Each kind of work has a lane of its own, so pages that are left open never delay a click. Together they keep
+//! less than a third of the admin port's connections, and less than half of its requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use holdline_admin::Problem;
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep_until, timeout};
+
+pub(crate) struct ConsoleBudget {
+    streams: Arc<Semaphore>,
+    /// Pages that somebody has just asked for.
+    pub(crate) opened: Lane,
+    /// Updates over streams.
+    pub(crate) live: Lane,
+    /// Updates for those who got no stream.
+    pub(crate) polled: Lane,
+    pub(crate) actions: Lane,
+    pub(crate) sign_ins: Lane,
+}
+
+/// So many at once, and so many a second; first come, first served.
+#[derive(Clone)]
+pub(crate) struct Lane {
+    pub(crate) name: &'static str,
+    running: Arc<Semaphore>,
+    gap: Duration,
+    free_at: Arc<Mutex<Instant>>,
+}
+
+/// The right to keep a stream open.
+pub(crate) struct StreamPlace {
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Default for ConsoleBudget {
+    fn default() -> Self {
+        Self {
+            streams: Arc::new(Semaphore::new(STREAMS)),
+            opened: Lane::new("opened", 2, 20),
+            live: Lane::new("live", 2, 20),
+            polled: Lane::new("polled", 1, 10),
+            actions: Lane::new("action", 4, 20),
+            sign_ins: Lane::new("sign_in", 4, 20),
+        }
+    }
+}
+
+impl ConsoleBudget {
+    pub(crate) fn stream(&self) -> Option<StreamPlace> {
+        let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
+        metrics::gauge!("holdline_console_streams").increment(1);
+        Some(StreamPlace { _permit: permit })
+    }
+}
+
+impl Drop for StreamPlace {
+    fn drop(&mut self) {
+        metrics::gauge!("holdline_console_streams").decrement(1);
+    }
+}
+
+impl Lane {
+    fn new(name: &'static str, at_once: usize, per_second: u32) -> Self {
+        let (running, gap) =
+            (Arc::new(Semaphore::new(at_once)), Duration::from_secs(1) / per_second);
+        Self { name, running, gap, free_at: Arc::new(Mutex::new(Instant::now())) }
+    }
+
+    /// Waits for a turn, which lasts while the permit is held. Cancel-safe.
+    pub(crate) async fn turn(&self) -> OwnedSemaphorePermit {
+        let permit = Arc::clone(&self.running).acquire_owned().await.expect("it is never closed");
+        let mut free_at = self.free_at.lock().await;
+        sleep_until(*free_at).await;
+        *free_at = Instant::now() + self.gap;
+        permit
+    }
+
+    /// The same, or 503 if it does not come soon.
+    pub(crate) async fn turn_soon(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        timeout(PATIENCE, self.turn()).await.map_err(|_| {
+            metrics::counter!("holdline_console_busy_total", "lane" => self.name).increment(1);
+            let detail = "this node is busy with other consoles, and has done nothing";
+            crate::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
+        })
+    }
+}
+
+pub(crate) const STREAMS: usize = 64;
+const PATIENCE: Duration = Duration::from_secs(1);

@@ -1,0 +1,129 @@
+//! Origins (RFC 6454): which pages may ask this node (CORS), and whom its pages may ask (Content-Security-Policy).
+//! Both are the members of the cluster, and nobody else.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdline_admin::ClientConnection;
+use holdline_config::SecureUrl;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::{WebConsole, problem};
+
+/// As they were a moment ago: strangers cause this question, too.
+#[derive(Default)]
+pub(crate) struct MemberOrigins(Mutex<Option<(Instant, Vec<String>)>>);
+
+impl WebConsole {
+    /// Where a page may go on when this node dies. None if it was reached through a tunnel or a proxy: there the
+    /// members' addresses may be somebody else's.
+    pub(crate) async fn fallbacks(&self, headers: &HeaderMap) -> Vec<String> {
+        let members = self.members().await;
+        if members.iter().any(|origin| is_asked(origin, headers)) { members } else { Vec::new() }
+    }
+
+    async fn members(&self) -> Vec<String> {
+        if !self.options.urls.is_empty() {
+            return self.options.urls.iter().map(|url| url.origin().to_owned()).collect();
+        }
+        let mut known = self.origins.0.lock().await;
+        if let Some((_, origins)) = known.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+            return origins.clone();
+        }
+        let members = self.options.cluster.cluster().await.map(|it| it.members).unwrap_or_default();
+        let records = members.iter().filter_map(|member| member.record.as_ref());
+        let origins = records.flat_map(|record| of_member(record.admin, record.rpc)).collect();
+        known.insert((Instant::now(), origins)).1.clone()
+    }
+}
+
+/// A policy cannot name an IPv6 address, and another host's loopback is not the browser's.
+pub(crate) fn of_member(mut admin: SocketAddr, rpc: SocketAddr) -> Vec<String> {
+    if admin.ip().is_unspecified() {
+        admin.set_ip(rpc.ip());
+    }
+    if admin.is_ipv6() || admin.ip().is_loopback() && !rpc.ip().is_loopback() {
+        return Vec::new();
+    }
+    let urls = ["https", "http"].map(|scheme| SecureUrl::try_from(format!("{scheme}://{admin}")));
+    urls.iter().flatten().map(|url| url.origin().to_owned()).collect()
+}
+
+/// Lies around all of the console's routes.
+pub(crate) async fn guard(
+    State(console): State<Arc<WebConsole>>,
+    connection: ClientConnection,
+    request: Request,
+    next: Next,
+) -> Response {
+    let origin = request.headers().get(header::ORIGIN).cloned();
+    let is_allowed = match origin.as_ref().map(|origin| origin.to_str().unwrap_or_default()) {
+        Some(origin) if !is_asked(origin, request.headers()) => {
+            console.members().await.iter().any(|member| member == origin)
+        }
+        Some(_) | None => true,
+    };
+    let mut response = if connection.is_exposed() {
+        Redirect::to(&format!("https://{}/console/", host(request.headers()))).into_response()
+    } else if !is_allowed {
+        let next_step =
+            "open the console at a member's address, or add this one to admin.console_urls";
+        problem(StatusCode::FORBIDDEN, "the page is not of this cluster", next_step).into_response()
+    } else if request.method() == Method::OPTIONS {
+        (StatusCode::NO_CONTENT, PREFLIGHT).into_response()
+    } else {
+        next.run(request).await
+    };
+    let headers = response.headers_mut();
+    if let Some(origin) = origin.filter(|_| is_allowed) {
+        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+    }
+    for (name, value) in ALWAYS {
+        headers.insert(name, HeaderValue::from_static(value));
+    }
+    let nothing = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'");
+    headers.entry(header::CONTENT_SECURITY_POLICY).or_insert(nothing);
+    response
+}
+
+/// That of the shell.
+pub(crate) fn policy(fallbacks: &[String]) -> String {
+    let others: String = fallbacks.iter().flat_map(|origin| [" ", origin, "/console/"]).collect();
+    format!(
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
+         trusted-types console; connect-src 'self'{others}"
+    )
+}
+
+fn is_asked(origin: &str, headers: &HeaderMap) -> bool {
+    origin.split_once("://").is_some_and(|(_, authority)| authority == host(headers))
+}
+
+fn host(headers: &HeaderMap) -> &str {
+    headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
+}
+
+const FRESH: Duration = Duration::from_secs(5);
+
+const PREFLIGHT: [(&str, &str); 2] = [
+    ("access-control-allow-headers", "authorization, last-event-id"),
+    ("access-control-max-age", "60"),
+];
+
+const ALWAYS: [(&str, &str); 6] = [
+    // An idle connection would hold a place of the admin port.
+    ("connection", "close"),
+    ("cache-control", "no-store"),
+    ("referrer-policy", "strict-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("cross-origin-opener-policy", "same-origin"),
+    // Else nginx holds events back.
+    ("x-accel-buffering", "no"),
+];

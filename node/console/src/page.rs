@@ -1,0 +1,173 @@
+//! Pages, one a file, and the navigation around them. A page is a function of the admin API's answers.
+
+mod alarms;
+mod audit;
+pub(crate) mod call;
+mod calls;
+mod chart;
+mod cluster;
+mod config;
+pub(crate) mod editor;
+mod figures;
+mod ladder;
+mod limits;
+mod overview;
+mod trunks;
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use holdline_admin::view::{AlarmsView, IdentityView};
+use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
+
+use crate::client::Visitor;
+use crate::text::visible;
+use crate::widget::{Tone, notice};
+
+/// What stands behind `#/` in the browser's address.
+#[derive(Clone)]
+pub(crate) struct PageRequest {
+    pub(crate) path: String,
+    pub(crate) query: PageQuery,
+}
+
+/// The filters of all pages; empty if not given.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct PageQuery {
+    number: String,
+    cursor: String,
+    kind: String,
+    actor: String,
+    by: String,
+    last: String,
+    trunk: String,
+}
+
+/// All that the script puts on the screen. `nav` and `main` are HTML.
+#[derive(Serialize)]
+pub(crate) struct Frame {
+    title: String,
+    who: String,
+    nav: String,
+    main: String,
+    node: u64,
+    /// The node could not catch up.
+    stale: bool,
+    /// Each update is a read of personal data.
+    audited: bool,
+}
+
+/// An entry of the navigation.
+pub(crate) struct NavSection {
+    pub(crate) path: &'static str,
+    pub(crate) title: &'static str,
+    /// After `g`.
+    pub(crate) key: char,
+    /// It is offered to those who may read this.
+    needs: &'static str,
+}
+
+pub(crate) const SECTIONS: &[NavSection] = &[
+    NavSection { path: "overview", title: "Overview", key: 'o', needs: "/v1/cluster/health" },
+    NavSection { path: "nodes", title: "Nodes", key: 'n', needs: "/v1/cluster/health" },
+    NavSection { path: "calls", title: "Calls", key: 'c', needs: "/v1/cdrs" },
+    NavSection { path: "trunks", title: "Trunks", key: 't', needs: "/v1/trunks" },
+    NavSection { path: "figures", title: "Figures", key: 'f', needs: "/v1/stats" },
+    NavSection { path: "limits", title: "Limits", key: 'l', needs: "/v1/limits" },
+    NavSection { path: "config", title: "Configuration", key: 's', needs: "/v1/config" },
+    NavSection { path: "alarms", title: "Alarms", key: 'a', needs: "/v1/alarms" },
+    NavSection { path: "audit", title: "Audit", key: 'u', needs: "/v1/audit" },
+];
+
+impl PageRequest {
+    /// The pause between two updates.
+    pub(crate) fn every(&self) -> Duration {
+        let is_search = !self.query.number.is_empty() || !self.query.cursor.is_empty();
+        let is_slow = ["config", "audit", "figures", "calls/failed"]
+            .iter()
+            .any(|it| self.path.starts_with(it));
+        Duration::from_secs(if is_search || is_slow { 5 } else { 1 })
+    }
+
+    pub(crate) async fn frame(&self, visitor: &Visitor, stale: bool) -> Frame {
+        let offered: Vec<_> = SECTIONS.iter().filter(|it| visitor.may_read(it.needs)).collect();
+        let home = offered.first().filter(|_| self.path == "home");
+        let path = home.map_or(self.path.as_str(), |first| first.path);
+        let (name, rest) = path.split_once('/').unwrap_or((path, ""));
+        let (body, alarms) =
+            tokio::join!(self.body(visitor, name, rest), visitor.part::<AlarmsView>("/v1/alarms"));
+        let alarms = alarms.and_then(Result::ok).map(|it| it.items).unwrap_or_default();
+        let title = SECTIONS.iter().find(|it| it.path == name).map_or("Not found", |it| it.title);
+        let node = visitor.client.console.options.cluster.local().node.0;
+        let nav = html! { @for section in offered {
+            a href={ "#/" (section.path) } data-key=(section.key)
+                aria-current=[(section.path == name).then_some("page")] {
+                (section.title)
+                @if let ("alarms", Some(worst)) = (section.path, alarms.first()) {
+                    " " span.count.(alarms::tone(worst)) { (alarms.len()) }
+                }
+            }
+        } };
+        let main = html! {
+            h1.unseen { (title) }
+            @if stale { div #stale { (notice(
+                Tone::Bad,
+                &format!("node {node} reaches no majority. This is what it knew last."),
+                "start the nodes that are down, and look at the network between them",
+            )) } }
+            div #page { (body) }
+        };
+        let IdentityView { name: who, role, tenant, .. } = &visitor.identity;
+        Frame {
+            title: if alarms.is_empty() {
+                title.into()
+            } else {
+                format!("({}) {title}", alarms.len())
+            },
+            who: format!(
+                "{who}: {} for {}",
+                role.as_str(),
+                tenant.as_deref().unwrap_or("all tenants")
+            ),
+            nav: nav.0,
+            // What is edited must come back as it was.
+            main: if path == "config/edit" { main.0 } else { visible(&main.0) },
+            node,
+            stale,
+            audited: ["calls", "limits", "audit"].contains(&name),
+        }
+    }
+
+    fn body<'a>(
+        &'a self,
+        visitor: &'a Visitor,
+        name: &str,
+        rest: &'a str,
+    ) -> BoxFuture<'a, Markup> {
+        match (name, rest) {
+            ("overview", "") => overview::page(visitor).boxed(),
+            ("nodes", "") => cluster::page(visitor).boxed(),
+            ("calls", "") => calls::page(visitor, &self.query).boxed(),
+            ("calls", "failed") => calls::failed(visitor, &self.query).boxed(),
+            ("calls", id) => call::page(visitor, id).boxed(),
+            ("trunks", "") => trunks::page(visitor).boxed(),
+            ("figures", "") => figures::page(visitor, &self.query).boxed(),
+            ("limits", "") => limits::page(visitor).boxed(),
+            ("config", "") => config::page(visitor).boxed(),
+            ("config", "edit") => editor::page(visitor).boxed(),
+            ("alarms", "") => alarms::page(visitor, &self.query).boxed(),
+            ("audit", "") => audit::page(visitor, &self.query).boxed(),
+            _ => async { notice(Tone::Plain, "there is no such page", "choose one above") }.boxed(),
+        }
+    }
+}
+
+/// The link to a list's next page.
+fn older(page: &str, next: Option<&str>) -> Markup {
+    html! { @if let Some(cursor) = next {
+        a.more href=(crate::text::with_query(page, &[("cursor", cursor)])) { "Older" }
+    } }
+}

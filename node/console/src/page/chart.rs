@@ -1,0 +1,39 @@
+//! A bar chart of attempts over time, in SVG.
+
+use holdline_admin::view::StatsPointView;
+use maud::{Markup, html};
+
+use crate::text::grouped;
+
+pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
+    let most = series.iter().map(|it| it.figures.attempts).max().unwrap_or(0);
+    // An even number with two digits that count.
+    let top = most.max(1).next_multiple_of(2 * 10_u64.pow(most.max(10).ilog10() - 1));
+    let when = |point: &StatsPointView| point.at.get(5..16).unwrap_or_default().replace('T', " ");
+    let marks = [series.first(), series.get(series.len() / 2), series.last()];
+    html! {
+        div.chart {
+            div.scale aria-hidden="true" { @for mark in [top, top / 2, 0] { span { (grouped(mark)) } } }
+            svg viewBox={ "0 0 " (series.len().max(1) * 5) " " (top) } preserveAspectRatio="none" role="img"
+                aria-label={ "Attempts over time, at most " (most) } {
+                @for (at, point) in series.iter().enumerate().filter(|(_, it)| it.figures.attempts > 0) {
+                    @let (all, answered) = (point.figures.attempts, point.figures.answered);
+                    // What NER does not count is the network's fault.
+                    @let reached = (all as f64 * point.figures.ner_percent.unwrap_or(0.0) / 100.0).round() as u64;
+                    g {
+                        title { (when(point)) ": " (answered) " of " (all) " answered" }
+                        @for (kind, low, high) in [("answered", 0, answered), ("reached", answered, reached), ("failed", reached, all)] {
+                            rect.(kind) x=(at * 5) width="4" y=(top.saturating_sub(high)) height=(high.saturating_sub(low)) {}
+                        }
+                    }
+                }
+            }
+            div.axis { @for point in marks.into_iter().flatten() { span { (when(point)) } } }
+        }
+        p.legend {
+            span { i.slot.answered {} "answered" }
+            span { i.slot.reached {} "busy, no answer, given up" }
+            span { i.slot.failed {} "failed" }
+        }
+    }
+}

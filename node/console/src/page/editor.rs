@@ -1,0 +1,84 @@
+//! The editor of the configuration: `plan`, then `apply`.
+//!
+//! Invariant: what is applied is the text that was planned, and only on top of the version that was edited.
+
+use axum::body::Body;
+use axum::http::Method;
+use axum::response::Html;
+use holdline_admin::Problem;
+use holdline_admin::view::{ConfigChangedView, ConfigView};
+use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::action::ConsoleAction;
+use crate::client::{Visitor, decode};
+use crate::malformed;
+use crate::text::with_options;
+use crate::widget::{Tone, card, notice, select, shown, table};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ConfigDraft {
+    pub(crate) version: u64,
+    text: String,
+    #[serde(default)]
+    comment: String,
+    confirm_within_s: Option<u64>,
+}
+
+impl ConfigDraft {
+    pub(crate) fn body(&self) -> String {
+        json!({ "text": self.text, "comment": self.comment, "confirm_within_s": self.confirm_within_s }).to_string()
+    }
+
+    pub(crate) fn command(&self) -> String {
+        let confirm = self.confirm_within_s.map(|it| format!("{it}s")).unwrap_or_default();
+        let command = format!("config apply cluster.toml --if-version {}", self.version);
+        with_options(&command, &[("comment", &self.comment), ("confirm", &confirm)])
+    }
+}
+
+pub(super) async fn page(visitor: &Visitor) -> Markup {
+    if !visitor.identity.may(&Method::PUT, "/v1/config") {
+        return notice(Tone::Plain, "editing needs the role admin for all tenants", "ask an admin");
+    }
+    let times = [("", "never"), ("300", "after 5 minutes"), ("1800", "after 30 minutes")];
+    shown(&visitor.read::<ConfigView>("/v1/config").await, |config| {
+        html! { div #editor .columns data-keep {
+            (card(&format!("Edit version {}", config.version), "config edit", &html! { form data-submit="plan" {
+                input type="hidden" name="version" value=(config.version);
+                // HTML drops a first line break.
+                textarea #text name="text" aria-label="Configuration, in TOML" rows="26" spellcheck="false" required {
+                    "\n" (config.text)
+                }
+                div.filter {
+                    label { "Why" input name="comment" autocomplete="off"; }
+                    (select("Undo unless confirmed", "confirm_within_s", "", &times))
+                    button.primary { "Plan" }
+                }
+            } }))
+            (card("Plan", "config plan cluster.toml", &html! { div #plan tabindex="-1" role="status" {} }))
+        } }
+    })
+}
+
+pub(crate) async fn plan(visitor: Visitor, body: Body) -> Result<Html<String>, Problem> {
+    let (_turn, form) = visitor.form(body).await?;
+    let draft: ConfigDraft = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
+    let path = format!("/v1/config?dry_run=true&version={}", draft.version);
+    let answer = visitor.client.send(Method::PUT, &path, draft.body()).await;
+    let planned = shown(&answer.and_then(|it| decode::<ConfigChangedView>(&it)), |plan| {
+        html! {
+            (table("What would change", "Nothing would change for calls.", &html! {
+                @for change in &plan.changes { tr { td.wrap { (change) } } }
+            }))
+            @for warning in &plan.warnings { (notice(Tone::Warn, warning, "")) }
+            @if let Some(calls) = &plan.rerouted { div.more {
+                p { "Of " (calls.calls) " calls of the last hour, " (calls.elsewhere) " would have gone elsewhere." }
+                @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
+            } }
+            div.more { (ConsoleAction::Apply(draft).button(&visitor)) }
+        }
+    });
+    Ok(Html(planned.0))
+}

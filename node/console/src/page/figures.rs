@@ -1,0 +1,105 @@
+//! Figures by trunk, tenant, destination or site. `docs/figures.md` says how each is counted.
+
+use holdline_admin::view::{FiguresView, StatsView};
+use maud::{Markup, html};
+
+use super::{PageQuery, chart};
+use crate::client::Visitor;
+use crate::text::{dash, duration, grouped, with_options, with_query};
+use crate::widget::{Tone, card, notice, select, shown, table, tile};
+
+pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
+    // A tenant does not learn which carriers its calls take.
+    let groupings =
+        &GROUPINGS[..if visitor.identity.tenant.is_some() { 2 } else { GROUPINGS.len() }];
+    let (by, column) = *groupings.iter().find(|it| it.0 == query.by).unwrap_or(&GROUPINGS[0]);
+    let (last, period, step) = *PERIODS.iter().find(|it| it.0 == query.last).unwrap_or(&PERIODS[0]);
+    let [over_time, in_rows] =
+        [("step", step), ("by", by)].map(|it| [it, ("last", last), ("trunk", &*query.trunk)]);
+    let [total, rows] = [&over_time, &in_rows].map(|it| with_query("/v1/stats", it));
+    let (total, rows) =
+        tokio::join!(visitor.read::<StatsView>(&total), visitor.read::<StatsView>(&rows));
+    let rows = shown(&rows, |stats| {
+        html! {
+            (table(&format!("{column}|>Up|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {
+                @for row in &stats.rows { tr {
+                    th { (row.subject.name) }
+                    td.num { (grouped(row.calls_now)) }
+                    td.num { (format!("{:.1}", row.figures.minutes)) }
+                    td.num { (percent(row.figures.seer_percent)) }
+                    td.num { (percent(row.figures.isa_percent)) }
+                    (cells(Some(&row.figures)))
+                } }
+            }))
+            @if stats.omitted > 0 { p.more.muted { "And " (stats.omitted) " with fewer attempts." } }
+        }
+    });
+    html! {
+        form.filter data-submit="filter" data-page="figures" data-keep {
+            (select("By", "by", by, groupings))
+            (select("Last", "last", last, &PERIODS.map(|it| (it.0, it.1))))
+            @if visitor.identity.tenant.is_none() { label { "Only to trunk" input name="trunk" value=(query.trunk); } }
+            button.primary { "Show" }
+        }
+        (shown(&total, |stats| html! {
+            (tiles(stats, &format!("in the last {period}")))
+            (card(&format!("Calls per {step}"), &with_options("stats", &over_time), &chart::attempts(&stats.total.series)))
+        }))
+        (card(&format!("By {}", column.to_lowercase()), &with_options("stats", &in_rows), &rows))
+    }
+}
+
+pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
+    let (total, all) = (&stats.total, &stats.total.figures);
+    let peak = |peak: Option<u32>| format!("peak {}", dash(peak.map(|it| grouped(it.into()))));
+    html! {
+        @if let Some(why) = &stats.incomplete { (notice(Tone::Warn, why, "")) }
+        dl.tiles {
+            (tile("Calls up", &grouped(total.calls_now), &peak(all.calls_peak)))
+            (tile("Calls per second", &dash(total.cps_now.map(|it| format!("{it:.1}"))), &peak(all.cps_peak)))
+            (tile("Attempts", &grouped(all.attempts), period))
+            (tile("ASR", &percent(all.asr_percent), &format!("NER {}", percent(all.ner_percent))))
+            (tile("ACD", &dash(all.acd_ms.map(duration)), &format!("{} minutes", grouped(all.duration_ms / 60_000))))
+            (tile("PDD, median", &delay(all.pdd_p50_ms), &format!("p95 {}", delay(all.pdd_p95_ms))))
+        }
+    }
+}
+
+/// Those under [`COLUMNS`].
+pub(super) fn cells(figures: Option<&FiguresView>) -> Markup {
+    let Some(it) = figures else {
+        return html! { @for _ in 0..5 { td.num.muted { "–" } } td {} };
+    };
+    html! {
+        td.num { (grouped(it.attempts)) }
+        td.num { (percent(it.asr_percent)) }
+        td.num { (percent(it.ner_percent)) }
+        td.num { (dash(it.acd_ms.map(duration))) }
+        td.num { (delay(it.pdd_p95_ms)) }
+        td { @for failure in it.statuses.iter().filter(|it| it.status >= 300).take(3) {
+            span.tag { b { (failure.status) } " × " (grouped(failure.count)) } " "
+        } }
+    }
+}
+
+fn percent(ratio: Option<f64>) -> String {
+    dash(ratio.map(|it| format!("{it:.1} %")))
+}
+
+fn delay(ms: Option<u64>) -> String {
+    dash(ms.map(|it| format!("{} ms", grouped(it))))
+}
+
+pub(super) const COLUMNS: &str = ">Attempts|>ASR|>NER|>ACD|>PDD p95|Not answered";
+
+const GROUPINGS: &[(&str, &str)] = &[
+    ("destination", "Destination"),
+    ("source", "Incoming trunk"),
+    ("trunk", "Outgoing trunk"),
+    ("tenant", "Tenant"),
+    ("pop", "Site"),
+];
+
+/// For the API, in words, and the step.
+const PERIODS: [(&str, &str, &str); 3] =
+    [("1h", "hour", "minute"), ("24h", "day", "hour"), ("30d", "30 days", "day")];

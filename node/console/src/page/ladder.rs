@@ -1,0 +1,80 @@
+//! The ladder diagram of a call. Each row is text over an SVG in percent, so it fits any width, can be searched and
+//! read aloud, and opens to its message.
+
+use holdline_admin::view::{ParticipantRole, RowKind, TraceRowView, TraceView};
+use maud::{Markup, html};
+
+use crate::widget::Tone;
+
+pub(super) fn picture(trace: &TraceView) -> Markup {
+    html! { div.scroll tabindex="0" { div.ladder.wide[trace.participants.len() > 4] {
+        div.rung {
+            span.offset { "seconds" }
+            div.parties { @for it in &trace.participants {
+                div.ours[it.role == ParticipantRole::Node] {
+                    b { (it.name) }
+                    @if let Some(address) = &it.address { span.muted { (address) } }
+                }
+            } }
+        }
+        @for row in &trace.rows {
+            @match row.to {
+                Some(to) => details {
+                    summary.rung { (offset(row)) (arrow(trace, row, to)) }
+                    pre { @for text in row.hop.iter().chain(&row.message) { (text.trim_end()) "\n" } }
+                },
+                None => div.rung { (offset(row)) (note(trace, row)) },
+            }
+        }
+    } } }
+}
+
+fn offset(row: &TraceRowView) -> Markup {
+    html! { span.offset title=(row.at) { (format!("{}.{:03}", row.offset_ms / 1_000, row.offset_ms % 1_000)) } }
+}
+
+fn arrow(trace: &TraceView, row: &TraceRowView, to: usize) -> Markup {
+    let tone = match row.status {
+        None | Some(..200) => Tone::Plain,
+        Some(200..300) => Tone::Good,
+        Some(300..500) => Tone::Warn,
+        Some(500..) => Tone::Bad,
+    };
+    let label = format!("{}{}", row.text, if row.retransmission { ", again" } else { "" });
+    html! { span.lanes.(tone).again[row.retransmission].request[row.status.is_none()] {
+        svg role="img" aria-label={ (label) " from " (name(trace, row.from)) " to " (name(trace, to)) } {
+            (lifelines(trace))
+            line.shaft x1=(x(trace, row.from, row.from)) x2=(x(trace, to, to)) y1="22" y2="22" {}
+            svg x=(x(trace, to, to)) y="22" { path d=(if to > row.from { "M0 0l-9-4v8z" } else { "M0 0l9-4v8z" }) {} }
+            text x=(x(trace, row.from, to)) y="16" { (label) }
+        }
+    } }
+}
+
+fn note(trace: &TraceView, row: &TraceRowView) -> Markup {
+    let kind = match row.kind {
+        RowKind::Message | RowKind::Decision => "decision",
+        RowKind::Commit => "commit",
+        RowKind::Takeover => "takeover",
+        RowKind::Gap => "gap",
+    };
+    html! { span.lanes {
+        svg aria-hidden="true" { (lifelines(trace)) }
+        span.note.(kind) title={ (kind) " at " (name(trace, row.from)) } { (row.text) }
+    } }
+}
+
+fn lifelines(trace: &TraceView) -> Markup {
+    html! { @for at in 0..trace.participants.len() {
+        line x1=(x(trace, at, at)) x2=(x(trace, at, at)) y2="100%" {}
+    } }
+}
+
+/// Halfway between two columns' middles.
+fn x(trace: &TraceView, one: usize, other: usize) -> String {
+    format!("{:.1}%", (one + other + 1) as f64 * 50.0 / trace.participants.len() as f64)
+}
+
+fn name(trace: &TraceView, at: usize) -> &str {
+    trace.participants.get(at).map_or("", |it| &it.name)
+}

@@ -1,0 +1,122 @@
+//! The shell: the one document, which the script fills, and its assets. All is in the binary.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{Html, IntoResponse, Response};
+use maud::{DOCTYPE, Markup, html};
+
+use crate::page::SECTIONS;
+use crate::{WebConsole, origins};
+
+pub(crate) async fn document(
+    State(console): State<Arc<WebConsole>>,
+    headers: HeaderMap,
+) -> Response {
+    let fallbacks = console.fallbacks(&headers).await;
+    let document = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { "Holdline" }
+                link rel="icon" href="icon.svg";
+                link rel="stylesheet" href="console.css";
+                script type="module" src="console.js" {}
+            }
+            body data-nodes=(fallbacks.join(" ")) {
+                noscript { "The console needs JavaScript." }
+                (sign_in(console.options.oidc.is_some()))
+                (frame())
+                (dialogs())
+            }
+        }
+    };
+    let policy = [(header::CONTENT_SECURITY_POLICY, origins::policy(&fallbacks))];
+    (policy, Html(document.into_string())).into_response()
+}
+
+pub(crate) async fn asset(Path(name): Path<String>) -> Response {
+    let (kind, text) = match name.as_str() {
+        "console.css" => ("text/css; charset=utf-8", include_str!("../assets/console.css")),
+        "console.js" => ("text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+        "icon.svg" => ("image/svg+xml", include_str!("../assets/icon.svg")),
+        _ => return StatusCode::NOT_FOUND.into_response(),
+    };
+    ([(header::CONTENT_TYPE, kind)], text).into_response()
+}
+
+fn sign_in(has_provider: bool) -> Markup {
+    html! {
+        main #door hidden {
+            h1.brand { img src="icon.svg" alt=""; "Holdline" }
+            p #refusal .bad role="alert" {}
+            @if has_provider { button.primary data-click="provider" { "Sign in with single sign-on" } }
+            form data-submit="token" {
+                label { "Token" input #token type="password" autocomplete="current-password" required; }
+                button.primary[!has_provider] { "Sign in" }
+            }
+            p.muted {
+                "On a node's host, this makes one: "
+                code { "holdline token create ann --role admin" }
+            }
+        }
+    }
+}
+
+fn frame() -> Markup {
+    html! {
+        div #app hidden {
+            button.skip data-click="skip" { "Skip to the page" }
+            header {
+                a.brand href="#/" { img src="icon.svg" alt=""; "Holdline" }
+                nav #nav aria-label="Pages" {}
+                span #link role="status" {}
+                button #pause data-click="pause" { "Pause" }
+            }
+            main #main tabindex="-1" {}
+            footer {
+                span #who {}
+                span { "Times are UTC" }
+                button data-click="theme" { "Light or dark" }
+                button data-click="help" { "Keys" }
+                button data-click="leave" { "Sign out" }
+            }
+            div #toast role="status" {}
+        }
+    }
+}
+
+fn dialogs() -> Markup {
+    html! {
+        dialog #ask aria-labelledby="question" aria-describedby="effect" {
+            h2 #question {}
+            p #effect {}
+            p.muted { "The same on the command line:" }
+            button #command .command data-click="copy" title="Copy" {}
+            p #failure .bad role="alert" {}
+            div.buttons {
+                button data-click="close" autofocus { "Cancel" }
+                button #confirm .primary data-click="confirm" {}
+            }
+        }
+        dialog #help aria-label="Keys" {
+            h2 { "Keys" }
+            dl.keys {
+                @for section in SECTIONS {
+                    dt { kbd { "g" } " " kbd { (section.key) } } dd { (section.title) }
+                }
+                dt { kbd { "/" } } dd { "Search calls" }
+                dt { kbd { "j" } " " kbd { "k" } } dd { "Next and previous row" }
+                dt { kbd { "p" } } dd { "Pause and resume" }
+                dt { kbd { "?" } } dd { "This list" }
+            }
+            div.buttons {
+                label.check { input #keys type="checkbox" data-click="keys"; "Use these keys" }
+                button data-click="close" autofocus { "Close" }
+            }
+        }
+    }
+}
