@@ -18,6 +18,7 @@ mod decks;
 mod disk;
 mod edges;
 mod encryption;
+mod figures;
 mod format;
 mod interop;
 mod ipv6;

@@ -2,8 +2,8 @@
 //! long nor one that comes with an empty disk costs the others a commit.
 
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, UNIX_EPOCH};
 
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
 use holdline_model::{
@@ -22,8 +22,11 @@ fn records_per_entry() -> u32 {
     std::env::var("HOLDLINE_RECORDS").map_or(5_000, |text| text.parse().unwrap())
 }
 
+/// When their calls were.
+static NOW: LazyLock<Millis> = LazyLock::new(|| UNIX_EPOCH.elapsed().unwrap().into());
+
 fn record(id: CdrId) -> Cdr {
-    let (at, number) = (Millis(1_900_000_000_000), id.index * 100_000 + u64::from(id.position));
+    let (at, number) = (*NOW, id.index * 100_000 + u64::from(id.position));
     Cdr {
         id,
         call: CallId { slot: SlotId(1), nonce: number },
@@ -45,6 +48,7 @@ fn record(id: CdrId) -> Cdr {
         owners: Vec::new(),
         takeovers: 0,
         decision: None,
+        setup: None,
     }
 }
 
@@ -90,6 +94,11 @@ async fn cluster() -> Cluster {
         folders.iter().for_each(|folder| drop(threads.spawn(move || put_records(folder))));
     });
     cluster.start_all().await.unwrap();
+    for id in 1..=3 {
+        // That reads all of them once, which is not what is measured.
+        crate::figures::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null())
+            .await;
+    }
     cluster
 }
 
@@ -128,6 +137,21 @@ async fn wait_records(admin: &Admin) {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// A node has the records that it has fetched in its figures, and does not read them again when it restarts.
+async fn counts_them_once(cluster: &mut Cluster, id: u64) {
+    let (admin, all) = (cluster.admin(id), ENTRIES * u64::from(records_per_entry()));
+    let counted = async || {
+        let stats =
+            crate::figures::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
+        assert_eq!(stats["total"]["figures"]["attempts"], all);
+    };
+    counted().await;
+    cluster.kill(id).unwrap();
+    cluster.restart(id).unwrap();
+    counted().await;
+    assert_eq!(admin.metrics().await.unwrap().sum("holdline_figures_records_total", &[]), 0.0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -185,6 +209,7 @@ async fn neither_a_dead_node_nor_an_empty_one_slows_the_others_down() {
     let lines = whole.iter().filter(|byte| **byte == b'\n').count();
     assert_eq!(lines as u64, 1 + ENTRIES * u64::from(records_per_entry()));
     assert!(export(away) == whole, "they are not the same records");
+    counts_them_once(&mut cluster, away).await;
     cluster.wait_home(LIMIT).await.unwrap();
     cluster.pass().unwrap();
 }

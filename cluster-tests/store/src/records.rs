@@ -106,6 +106,7 @@ fn record(n: u64, count: u64, now: Millis) -> Cdr {
         owners: vec![owner],
         takeovers: 0,
         decision: None,
+        setup: None,
     }
 }
 

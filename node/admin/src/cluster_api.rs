@@ -17,6 +17,7 @@ mod limits;
 mod protection;
 mod query;
 mod routes;
+mod stats;
 
 use async_trait::async_trait;
 use holdline_model::limit::LimitConfig;
@@ -44,6 +45,7 @@ pub use limits::LimitFacts;
 pub use protection::{BanRequest, ProtectionApi, ProtectionFacts};
 pub use query::{CallFilter, CallQuery, Page};
 pub use routes::RouteApi;
+pub use stats::StatsApi;
 
 /// The cluster, as one node sees it and can change it.
 ///
@@ -58,6 +60,7 @@ pub trait ClusterApi:
     + CdrApi
     + ConfigApi
     + DeckApi
+    + StatsApi
     + RouteApi
     + BackupApi
     + ConsistencyApi

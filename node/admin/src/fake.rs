@@ -9,6 +9,7 @@ mod deck;
 mod local;
 mod protection;
 mod routes;
+mod stats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -575,5 +576,6 @@ pub fn cdr(n: u64) -> Cdr {
         owners: slot(SlotId(1)).history,
         takeovers: 2,
         decision: None,
+        setup: None,
     }
 }

@@ -281,8 +281,9 @@ impl CallEngine {
         }
         let directory = &self.registrar.directory;
         let seal = directory.token_key().map(|key| key.seal(id));
-        admit.additions =
-            CallAdditions { seal, otherwise, ..admit.additions }.known_in(directory.format());
+        let attempts = Some(holdline_model::TrunkAttempts::default());
+        admit.additions = CallAdditions { seal, otherwise, attempts, ..admit.additions }
+            .known_in(directory.format());
         self.avoid_large_datagrams(now, id, epoch, &mut admit, &message);
         let mut ctx = self.ctx(now);
         let mut call = Call::admit(&mut ctx, id, epoch, admit, message);

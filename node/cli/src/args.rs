@@ -187,6 +187,10 @@ pub(super) enum CliCommand {
     },
     #[command(flatten)]
     Access(access::AccessArgs),
+    /// Show figures of calls: ASR, NER, ACD, PDD and more
+    Stats(Box<crate::command::stats::StatsArgs>),
+    /// Watch nodes, calls per second, trunks and failures on one screen
+    Monitor,
     /// Show who comes most often
     Top(TopArgs),
     /// Show a node's overload control, shield and bans

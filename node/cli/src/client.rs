@@ -23,6 +23,8 @@ pub(super) struct AdminClient {
     urls: Vec<String>,
     credentials: AdminCredentials,
     stale: bool,
+    /// For a request from its first byte to the last of its answer.
+    patience: Duration,
 }
 
 /// An answer: its status, and its body as it came.
@@ -109,7 +111,13 @@ impl AdminClient {
             urls,
             credentials: AdminCredentials::of(context, running)?,
             stale: target.stale,
+            patience: WHOLE,
         })
+    }
+
+    /// The same, giving up on a node after this time where a request has no body.
+    pub(super) fn within(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     pub(super) fn get(
@@ -271,7 +279,10 @@ impl AdminClient {
     ) -> Result<HttpAnswer, ureq::Error> {
         let request = self.head(method, url, path);
         let response = match body {
-            None => self.agent.run(request.body(())?),
+            None => {
+                let request = self.agent.configure_request(request.body(())?);
+                self.agent.run(request.timeout_global(Some(self.patience)).build())
+            }
             Some(body) => {
                 let request = request.header("content-type", "application/json");
                 self.agent.run(request.body(body.to_owned())?)

@@ -29,11 +29,7 @@ pub(super) fn long(seconds: u64) -> String {
 
 /// Reads `90d`, `36h`, `30m` or `10s` as seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    let read = |(unit, seconds)| {
-        text.strip_suffix::<char>(unit)?.parse::<u64>().ok()?.checked_mul(seconds)
-    };
-    let found = [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)].into_iter().find_map(read);
-    found.ok_or_else(|| "write 10s, 30m, 36h or 90d".to_owned())
+    holdline_admin::view::time::seconds(text).ok_or_else(|| "write 10s, 30m, 36h or 90d".to_owned())
 }
 
 /// The part of a SIP URI that people look for: the user, or else the host.

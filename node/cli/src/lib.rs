@@ -11,7 +11,7 @@
 //! | 2 | the command line or a configuration file is wrong |
 //! | 3 | no node could be reached |
 //! | 4 | what was asked for does not exist |
-//! | 5 | `status`: red; `doctor` has found something |
+//! | 5 | `status`: red; `doctor` or `stats compare` has found something |
 //! | 6 | `cdr list`, `cdr export`: records after the one that was named are gone; standard error says which |
 //! | 7 | `--wait`: the time is over |
 
@@ -22,6 +22,7 @@ mod contexts;
 mod credentials;
 mod dev;
 mod human;
+mod monitor;
 mod node;
 pub mod output;
 mod repeat;
@@ -208,6 +209,9 @@ pub enum CliError {
         /// Which line, from 1.
         line: usize,
     },
+    /// The monitor has nothing to draw on.
+    #[error("monitor needs a terminal; for a script: holdline stats --watch")]
+    NoTerminal,
     /// `--watch` would repeat a change.
     #[error("--watch is for commands that only look: {}", repeat::LOOKING.join(", "))]
     NotWatchable,
@@ -241,6 +245,7 @@ impl CliError {
             | Self::NodeFile
             | Self::Password { .. }
             | Self::NotWatchable
+            | Self::NoTerminal
             | Self::Line { .. } => USAGE,
             Self::Waited { .. } => WAITED,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,

@@ -80,7 +80,17 @@ pub(crate) fn pause(time: Duration) {
 }
 
 /// The last words of commands that change nothing.
-pub(crate) const LOOKING: [&str; 8] =
-    ["status", "doctor", "top", "protection", "list", "show", "history", "test"];
+pub(crate) const LOOKING: &[&str] = &[
+    "status",
+    "doctor",
+    "top",
+    "protection",
+    "list",
+    "show",
+    "history",
+    "test",
+    "stats",
+    "compare",
+];
 
 const POLL: Duration = Duration::from_millis(250);

@@ -4,6 +4,7 @@ mod audit;
 mod deck;
 mod docs;
 mod repeat;
+mod stats;
 mod status;
 
 use std::io::Write;

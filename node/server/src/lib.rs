@@ -8,6 +8,7 @@
 //! | `active_config` | the configuration by which the node acts |
 //! | `admin_backend` | what the admin API asks of a node |
 //! | `controller` | what the leader has the cluster do |
+//! | `figures` | folds call detail records into figures |
 //! | [`clock`] | the process's one clock |
 //! | [`bootstrap`] | makes a running node of all the parts |
 //! | [`node_runner`] | the seam between a process and the node in it |
@@ -22,6 +23,7 @@ mod audit_trail;
 pub mod bootstrap;
 pub mod clock;
 mod controller;
+mod figures;
 pub mod node_runner;
 pub mod open_files;
 mod protect;

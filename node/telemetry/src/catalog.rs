@@ -8,6 +8,7 @@ mod admin;
 mod buckets;
 mod calls;
 mod connections;
+mod figures;
 mod limits;
 mod members;
 mod process;
@@ -474,6 +475,7 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,
+        figures::METRICS,
         limits::METRICS,
         members::METRICS,
         connections::METRICS,

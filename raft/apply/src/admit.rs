@@ -85,6 +85,9 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     if terms.is_some_and(|terms| terms.trunks.len() > limits::MAX_TARGETS + 1) {
         return Some("number of trunks");
     }
+    if admit.additions.attempts.as_ref().is_some_and(|it| !it.is_empty()) {
+        return Some("number of attempts");
+    }
     let demand = &admit.demand;
     if demand.caller.len() > limits::MAX_LIMIT_TEXT || demand.called.len() > limits::MAX_LIMIT_TEXT
     {

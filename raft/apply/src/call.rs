@@ -33,8 +33,10 @@ pub(crate) fn apply<S: LimitState>(
     if !possible(record.phase, &command.change) {
         return Ok(Err(Rejection::WrongPhase { call: command.call, phase: record.phase }));
     }
-    record.step = command.step;
-    record.epoch = command.epoch;
+    if command.attempts.as_ref().is_some_and(|it| it.len() > limits::MAX_TARGETS) {
+        return Ok(Err(Rejection::OutOfBounds { what: "number of attempts".to_owned() }));
+    }
+    record.advance(command);
     let outcome = match &command.change {
         CallChange::Admit(_) => Ok(Reply::Done),
         CallChange::Attempt(change) => attempt::apply(state, &mut record, change)?,
@@ -63,6 +65,9 @@ pub(crate) fn apply<S: LimitState>(
         }
     };
     if outcome.as_ref().is_ok_and(|reply| !matches!(reply, Reply::Refused(_))) {
+        if command.attempts.is_some() {
+            state.limits(|table| table.call_heard(&record))?;
+        }
         state.put_call(record)?;
     }
     Ok(outcome)

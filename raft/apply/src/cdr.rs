@@ -1,7 +1,8 @@
 //! The call detail record, composed from the call's record when it ends.
 
 use holdline_model::{
-    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan, SlotRecord,
+    CallRecord, CallSetup, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan,
+    SlotRecord,
 };
 
 use crate::LogPosition;
@@ -22,6 +23,7 @@ pub(crate) fn compose(
 ) -> Cdr {
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
     let owners = owners_since(slot, record.admit_epoch);
+    let attempts = record.admission.additions.attempts.clone();
     Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
@@ -46,6 +48,8 @@ pub(crate) fn compose(
         takeovers: takeovers(slot, record.admit_epoch),
         owners,
         decision: record.terms().map(|terms| terms.decision.clone()),
+        setup: attempts
+            .map(|attempts| CallSetup { pop: record.admission.demand.pop.clone(), attempts }),
     }
 }
 

@@ -215,7 +215,7 @@ impl Restore<'_> {
             }),
         };
         let (epoch, step, at) = (slot.epoch, record.step.next(), self.at);
-        let command = Command::Call(CallCommand { call, epoch, step, at, change });
+        let command = Command::Call(CallCommand { call, epoch, step, at, change, attempts: None });
         match apply(batch, position, &command, &mut Vec::new()).map_err(storage)? {
             Reply::Ended(_) => Ok(()),
             reply @ (Reply::Done

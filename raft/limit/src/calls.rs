@@ -6,23 +6,35 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::ops::Bound;
 
 use holdline_model::limit::{LimitRefusal, LimitRequest, Operation, Shortage};
-use holdline_model::{CallId, CallRecord, Name};
+use holdline_model::{CallId, CallRecord, Millis, Name, TrunkAttempts};
 
 use crate::each::value_of;
 use crate::plan::{CallCap, LimitPlan, cut};
 
-/// What caps look at in a call that is up.
+/// What caps and figures look at in a call that is up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UpCall {
-    pop: Name,
-    tenant: Name,
-    trunk: Name,
-    trunk_out: Option<Name>,
+    /// The site that it came in at.
+    pub pop: Name,
+    /// Whose it is.
+    pub tenant: Name,
+    /// The trunk that it came from.
+    pub trunk: Name,
+    /// The trunk that it goes to.
+    pub trunk_out: Option<Name>,
     source: IpAddr,
     caller: Box<str>,
-    called: Box<str>,
+    /// The dialled number.
+    pub called: Box<str>,
+    /// The name of its route, or its prefix.
+    pub route: Option<Name>,
+    /// When it was admitted.
+    pub started_at: Millis,
+    /// The targets that were tried.
+    pub attempts: Option<TrunkAttempts>,
 }
 
 impl UpCall {
@@ -38,6 +50,9 @@ impl UpCall {
             source: admission.hop.peer.ip(),
             caller: cut(&admission.demand.caller).into(),
             called: cut(&admission.demand.called).into(),
+            route: record.terms().and_then(|terms| terms.decision.route.clone()),
+            started_at: admission.at,
+            attempts: admission.additions.attempts.clone(),
         }
     }
 
@@ -77,6 +92,16 @@ impl UpCalls {
         self.remove(plan, call);
         self.count(plan, &up, true);
         self.up.insert(call, up);
+    }
+
+    pub(crate) fn heard(&mut self, record: &CallRecord) {
+        if let Some(up) = self.up.get_mut(&record.call) {
+            up.attempts.clone_from(&record.admission.additions.attempts);
+        }
+    }
+
+    pub(crate) fn after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &UpCall)> {
+        self.up.range((call.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
     }
 
     /// The call is over.

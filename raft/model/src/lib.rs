@@ -53,6 +53,7 @@ pub use record::{
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
+pub use record::{CallSetup, TrunkAttempt, TrunkAttempts};
 pub use seal::{Seal, TokenKey};
 pub use state::State;
 pub use time::Millis;

@@ -73,11 +73,16 @@ pub fn encode_call<T: Serialize>(
     limit: usize,
 ) -> Result<Vec<u8>, CodecError> {
     match additions {
-        CallAdditions { seal: None, otherwise: None, terms: None } => encode_within(value, limit),
-        CallAdditions { seal: Some(seal), otherwise: None, terms: None } => {
+        CallAdditions { seal, otherwise, terms, attempts: Some(attempts) } => {
+            encode_in(Format::FIGURES.0, &(value, seal, otherwise, terms, attempts), limit)
+        }
+        CallAdditions { seal: None, otherwise: None, terms: None, .. } => {
+            encode_within(value, limit)
+        }
+        CallAdditions { seal: Some(seal), otherwise: None, terms: None, .. } => {
             encode_in(Format::SEALED_CALLS.0, &(value, seal), limit)
         }
-        CallAdditions { seal, otherwise, terms } => {
+        CallAdditions { seal, otherwise, terms, .. } => {
             encode_in(Format::CONTACTS_LEFT.0, &(value, seal, otherwise, terms), limit)
         }
     }
@@ -98,7 +103,12 @@ pub fn decode_call<T: DeserializeOwned>(
         }
         Some(Format::CONTACTS_LEFT) => {
             let (value, seal, otherwise, terms) = decode_in(Format::CONTACTS_LEFT.0, bytes, limit)?;
-            Ok((value, CallAdditions { seal, otherwise, terms }))
+            Ok((value, CallAdditions { seal, otherwise, terms, attempts: None }))
+        }
+        Some(Format::FIGURES) => {
+            let (value, seal, otherwise, terms, attempts) =
+                decode_in(Format::FIGURES.0, bytes, limit)?;
+            Ok((value, CallAdditions { seal, otherwise, terms, attempts: Some(attempts) }))
         }
         Some(_) | None => Ok((decode_within(bytes, limit)?, CallAdditions::default())),
     }
@@ -109,9 +119,10 @@ pub fn decode_call<T: DeserializeOwned>(
 /// # Errors
 /// As [`encode`].
 pub fn encode_cdr(cdr: &Cdr) -> Result<Vec<u8>, CodecError> {
-    match &cdr.decision {
-        Some(decision) => encode_as(Format::CALL_TERMS, &(cdr, decision)),
-        None => encode(cdr),
+    match (&cdr.decision, &cdr.setup) {
+        (decision, Some(setup)) => encode_as(Format::FIGURES, &(cdr, decision, setup)),
+        (Some(decision), None) => encode_as(Format::CALL_TERMS, &(cdr, decision)),
+        (None, None) => encode(cdr),
     }
 }
 
@@ -120,11 +131,17 @@ pub fn encode_cdr(cdr: &Cdr) -> Result<Vec<u8>, CodecError> {
 /// # Errors
 /// As [`decode`].
 pub fn decode_cdr(bytes: &[u8]) -> Result<Cdr, CodecError> {
-    if format_of(bytes) != Some(Format::CALL_TERMS) {
-        return decode(bytes);
+    match format_of(bytes) {
+        Some(Format::FIGURES) => {
+            let (cdr, decision, setup) = decode_as(Format::FIGURES, bytes)?;
+            Ok(Cdr { decision, setup: Some(setup), ..cdr })
+        }
+        Some(Format::CALL_TERMS) => {
+            let (cdr, decision) = decode_as(Format::CALL_TERMS, bytes)?;
+            Ok(Cdr { decision: Some(decision), ..cdr })
+        }
+        Some(_) | None => decode(bytes),
     }
-    let (cdr, decision) = decode_as(Format::CALL_TERMS, bytes)?;
-    Ok(Cdr { decision: Some(decision), ..cdr })
 }
 
 /// Encodes a record.

@@ -40,5 +40,5 @@ pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites,
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
 pub use tables::{
     AuditSpool, CallCounts, CallPage, CdrLot, CdrPage, CdrQuery, CdrRange, CdrReadError,
-    IndexState, LotError, OldestCdrs, StateBatch, StateError, StateReader, StateStore,
+    IndexState, LotError, OldestCdrs, RollupTable, StateBatch, StateError, StateReader, StateStore,
 };

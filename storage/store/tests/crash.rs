@@ -61,6 +61,7 @@ fn cdr(index: u64) -> Cdr {
         owners: Vec::new(),
         takeovers: 0,
         decision: None,
+        setup: None,
     }
 }
 

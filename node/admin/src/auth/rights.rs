@@ -157,6 +157,9 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     // A consumer says every second how far it has read: as changes these would evict all others.
     ("PUT", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read),
     ("DELETE", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change),
+    // Figures name nobody.
+    ("GET", "/v1/stats", ANY, OwnTenant, Never),
+    ("GET", "/v1/stats/compare", ANY, OwnTenant, Never),
     // Access itself.
     ("GET", "/v1/tokens", ADMIN, OwnTenant, Never),
     ("POST", "/v1/tokens", ADMIN, OwnTenant, Change),

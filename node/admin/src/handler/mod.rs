@@ -35,6 +35,7 @@ mod registrations;
 mod route_tests;
 mod slots;
 pub(super) mod snapshot;
+mod stats;
 mod tokens;
 mod top;
 mod trunk;
@@ -107,6 +108,8 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_keeping::show, cdr_keeping::retain))
         .routes(routes!(cdr_keeping::purge))
         .routes(routes!(cdr_keeping::sink, cdr_keeping::set_cursor, cdr_keeping::remove))
+        .routes(routes!(stats::show))
+        .routes(routes!(stats::compare))
         .routes(routes!(snapshot::back_up))
         .routes(routes!(config::show, config::replace))
         .routes(routes!(config::versions))

@@ -230,3 +230,18 @@ async fn plain_http_of_other_hosts_gets_probes_only() {
         assert_eq!(send(options(&fake), request).await.status, expected, "{peer}: {line}");
     }
 }
+
+#[tokio::test]
+async fn a_tenant_has_its_own_figures_and_none_of_carriers() {
+    let fake = Fake::populated().shared();
+    let secret = fake.access.grant("look", Viewer, Some("acme"));
+    let own = send_as(&fake, &secret, request("GET /v1/stats?by=tenant")).await.json();
+    assert_eq!(
+        (own["rows"].as_array().unwrap().len(), &own["total"]["figures"]["attempts"]),
+        (1, &json!(1))
+    );
+    for query in ["?by=pop,trunk", "?trunk=carrier-a", "?tenant=default", "/compare?tenant=default"]
+    {
+        assert_eq!(status(&fake, &secret, &format!("GET /v1/stats{query}")).await, 403, "{query}");
+    }
+}

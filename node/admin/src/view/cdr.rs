@@ -1,6 +1,6 @@
 //! A call detail record.
 
-use holdline_model::Cdr;
+use holdline_model::{Cdr, TrunkAttempt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -56,6 +56,31 @@ pub struct CdrView {
     pub config_version: Option<u64>,
     /// The name of its route, or its prefix; `null` if it took none.
     pub route: Option<String>,
+    /// Each INVITE that was sent for it, in order; empty for a call from before format 7.
+    #[serde(default)]
+    pub attempts: Vec<AttemptView>,
+}
+
+/// One INVITE to one target. Times count from the call's `started_at`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AttemptView {
+    /// The target's trunk.
+    pub trunk: String,
+    /// When it was sent.
+    pub sent_ms: u32,
+    /// When the first provisional answer other than 100 came.
+    pub rang_ms: Option<u32>,
+    /// When its final answer came, or it was given up for its silence.
+    pub over_ms: Option<u32>,
+    /// Its final answer, as received.
+    pub status: Option<u16>,
+}
+
+impl From<&TrunkAttempt> for AttemptView {
+    fn from(attempt: &TrunkAttempt) -> Self {
+        let TrunkAttempt { sent_ms, rang_ms, over_ms, status, .. } = *attempt;
+        Self { trunk: attempt.trunk.to_string(), sent_ms, rang_ms, over_ms, status }
+    }
 }
 
 impl From<&Cdr> for CdrView {
@@ -83,6 +108,7 @@ impl From<&Cdr> for CdrView {
             takeovers: cdr.takeovers,
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
+            attempts: cdr.setup.iter().flat_map(|it| it.attempts.iter()).map(Into::into).collect(),
         }
     }
 }

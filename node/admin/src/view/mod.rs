@@ -14,6 +14,7 @@ mod page;
 mod protection;
 mod rerouted;
 mod slot;
+mod stats;
 pub mod time;
 mod trunk;
 mod user;
@@ -22,7 +23,7 @@ pub(crate) mod words;
 pub use super::handler::*;
 pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
 pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView};
-pub use cdr::CdrView;
+pub use cdr::{AttemptView, CdrView};
 pub use cdr_csv::CSV_HEADER;
 pub use certificate::CertificateView;
 pub use certificate::days_left;
@@ -36,5 +37,9 @@ pub use page::PageView;
 pub use protection::{BanView, OverloadView, ProtectionView, TokenLeaseView, TopItemView, TopView};
 pub use rerouted::{CallMoveView, ReroutedView};
 pub use slot::{OwnerView, SlotView};
+pub use stats::{
+    BreakawayView, FiguresView, StatsComparisonView, StatsPointView, StatsRowView,
+    StatsSubjectView, StatsView, StatusCountView,
+};
 pub use trunk::{TrunkServerView, TrunkView};
 pub use user::{BindingView, RegistrationView, UserView};

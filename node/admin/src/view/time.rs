@@ -58,6 +58,15 @@ pub fn parse(text: &str) -> Option<Millis> {
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok().map(Millis)
 }
 
+/// Reads `90d`, `36h`, `30m` or `10s` as seconds.
+#[must_use]
+pub fn seconds(text: &str) -> Option<u64> {
+    let read = |(unit, seconds)| {
+        text.strip_suffix::<char>(unit)?.parse::<u64>().ok()?.checked_mul(seconds)
+    };
+    [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)].into_iter().find_map(read)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -72,6 +72,7 @@ impl Call {
             let mut branch = Branch::new(attempt, client);
             branch.silent_at = self.silent_at(ctx, ctx.now);
             branch.trial = TrunkTrial::begun(ctx.now);
+            self.attempt_sent(Some(ctx.now), attempt);
             self.transactions.branches.push(branch);
         }
         self.drain_branches(ctx);
@@ -424,6 +425,7 @@ impl Call {
         let (now, timers) = (ctx.now, ctx.options.timers);
         let mut resends = false;
         for attempt in pending {
+            self.attempt_sent(None, attempt);
             let reliable = self.is_target_reliable(attempt);
             if self.record.early_of(attempt).is_some() {
                 let client = InviteClient::recover_proceeding(timers, reliable);

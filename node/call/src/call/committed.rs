@@ -22,8 +22,11 @@ impl Call {
     ) {
         let before = self.record.phase;
         let was_late_offer = self.is_late_offer();
-        (self.record.step, self.record.epoch) = (command.step, command.epoch);
+        self.record.advance(command);
         self.record.change(&command.change, command.at, cdr.unwrap_or_default());
+        if self.record.phase != Phase::Inviting {
+            self.set_up.attempts = Vec::new();
+        }
         match &command.change {
             CallChange::Admit(_) => self.on_admitted(ctx),
             CallChange::Attempt(_) => self.on_attempt(ctx, trigger),

@@ -220,6 +220,7 @@ impl Call {
         }
         // Also if the caller gave up before: that is what callers do at a trunk that is silent.
         self.trunk_silent(ctx, attempt);
+        self.attempt_heard(ctx.now, attempt, None);
         let failure = BranchFailure { attempt, status: REQUEST_TIMEOUT, response: Bytes::new() };
         self.branch_failed(ctx, failure, CallEvent::Silent { attempt });
     }

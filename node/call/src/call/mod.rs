@@ -10,6 +10,7 @@
 //! Invariant: everything sent is a function of the committed record and of the message answered.
 
 mod alive;
+mod attempts;
 mod begun_anew;
 mod branch;
 mod call_event;
@@ -182,6 +183,9 @@ impl Call {
         };
         let mut parties = seen_cseq.map(|seen_cseq| Party { seen_cseq, ..Party::default() });
         Side::Caller.of_mut(&mut parties).is_withheld = is_withheld;
+        let attempts = record.admission.additions.attempts.as_deref();
+        let attempts =
+            attempts.filter(|_| record.phase == Phase::Inviting).unwrap_or_default().to_vec();
         Self {
             record,
             epoch,
@@ -189,7 +193,7 @@ impl Call {
             proposal: None,
             waiting: EventQueue::default(),
             parties,
-            set_up: SetUp { invite, ..SetUp::default() },
+            set_up: SetUp { invite, attempts, ..SetUp::default() },
             ack: LateAck::default(),
             reinvite_ack: LateAck::default(),
             note_at: None,
@@ -370,6 +374,7 @@ impl Call {
             step: self.record.step.next(),
             at: ctx.now,
             change,
+            attempts: self.new_attempts(),
         };
         ctx.out.push_back(Output::Propose(command.clone()));
         self.proposal =

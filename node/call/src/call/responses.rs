@@ -165,6 +165,7 @@ impl Call {
         }
         if current {
             self.trunk_answered(ctx, attempt, &message);
+            self.attempt_heard(ctx.now, attempt, Some(status_of(&message)));
         }
         match class {
             ResponseClass::Provisional if current => self.provisional(ctx, attempt, message),

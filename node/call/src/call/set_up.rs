@@ -1,6 +1,6 @@
 //! What the present owner of a call knows beside its record: until it is answered, and of ACKs.
 
-use holdline_model::Millis;
+use holdline_model::{Millis, TrunkAttempt};
 use holdline_sip::message::Message;
 
 use crate::redirect::Redirected;
@@ -28,6 +28,8 @@ pub(super) struct SetUp {
     pub(super) early_again_at: Option<Millis>,
     /// Where a target has redirected the call to.
     pub(super) redirected: Option<(u16, Redirected)>,
+    /// The targets that were tried.
+    pub(super) attempts: Vec<TrunkAttempt>,
 }
 
 impl SetUp {

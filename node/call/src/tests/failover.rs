@@ -182,3 +182,23 @@ fn after_giving_up_no_further_target_is_tried() {
 fn cancel_to_49() -> String {
     cancel("1").replace("+1555", "+49")
 }
+
+#[test]
+fn the_cdr_has_every_attempt_with_its_times_although_the_owner_changed_and_no_commit_was_added() {
+    let mut world = World::new();
+    let first = inviting(&mut world);
+    world.pass(30);
+    world.receive(target(0), response(&first, 503, ""));
+    let second = world.sent()[1].message();
+    world.pass(10);
+    world.take_over();
+    world.receive(target(1), response(&second, 100, ""));
+    for status in [180, 180, 486] {
+        world.pass(20);
+        world.receive(target(1), response(&second, status, ""));
+    }
+    let attempts = world.cdr().setup.as_ref().unwrap().attempts.iter();
+    let told: Vec<_> = attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
+    assert_eq!(told, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
+    assert_eq!(world.record().step.0, 3, "admitted, attempted, failed");
+}

@@ -26,7 +26,8 @@ mod protection;
 mod registration;
 mod route;
 pub(super) mod snapshot;
-mod status;
+pub(super) mod stats;
+pub(super) mod status;
 mod top;
 mod trunk;
 mod user;
@@ -96,6 +97,8 @@ pub(super) fn run(
         CliCommand::Registration { command } => registration::run(&target, &command, output),
         CliCommand::Access(command) => access::run(&target, &command, output),
         CliCommand::Ban { command } => ban::run(&target, &command, output),
+        CliCommand::Stats(args) => stats::run(&target, &args, output),
+        CliCommand::Monitor => crate::monitor::run(&target),
         CliCommand::Top(args) => top::run(&target, &args, output),
         CliCommand::Protection => protection::run(&target, output),
     }

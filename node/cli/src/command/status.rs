@@ -48,7 +48,7 @@ pub(crate) fn run(
 }
 
 /// How the cluster is, by the first node that answers.
-pub(super) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientError> {
+pub(crate) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientError> {
     client.get("/v1/cluster/health", &[])?.read()
 }
 
@@ -142,17 +142,20 @@ fn format_line(health: &ClusterHealthView) -> Option<String> {
     })
 }
 
-fn row(node: &NodeView) -> Vec<String> {
-    let state = match (node.alive, node.draining, node.leader) {
+pub(crate) const fn state(node: &NodeView) -> &'static str {
+    match (node.alive, node.draining, node.leader) {
         (false, _, _) => "down",
         (true, true, _) => "draining",
         (true, false, true) => "leader",
         (true, false, false) => "up",
-    };
+    }
+}
+
+fn row(node: &NodeView) -> Vec<String> {
     vec![
         node.id.to_string(),
         node.pop.clone(),
-        state.to_owned(),
+        state(node).to_owned(),
         node.slots_owned.to_string(),
         node.slots_home.to_string(),
         node.calls.to_string(),
@@ -166,7 +169,7 @@ fn row(node: &NodeView) -> Vec<String> {
 const OF_EACH_NODE: [&str; 4] =
     ["gossip_lost", "rpc_lost", "configurations", "certificate_expires"];
 
-const fn word(status: HealthStatus) -> &'static str {
+pub(crate) const fn word(status: HealthStatus) -> &'static str {
     match status {
         HealthStatus::Green => "green",
         HealthStatus::Yellow => "yellow",

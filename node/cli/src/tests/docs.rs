@@ -71,7 +71,7 @@ fn fault(line: &str) -> Option<String> {
 
 /// Whether words may stand behind options of a command that has others beneath it.
 fn takes_value(known: &Command) -> bool {
-    known.get_name() == "node"
+    ["node", "stats"].contains(&known.get_name())
 }
 
 #[test]

@@ -31,3 +31,4 @@ pub(crate) mod member_changes;
 mod presence;
 mod registrar_api;
 mod route_api;
+mod stats_api;

@@ -40,6 +40,7 @@ use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
+use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -539,6 +540,7 @@ impl NodeShared<'_> {
             protection: Arc::clone(&self.protection),
             heard: seen.broadcast.heard(),
             changes: MemberChanges::default(),
+            figures: FigureKeeper::start(self.context, self.raft.state(), self.halt),
             fit: self.fit.clone(),
             table: self.table.clone(),
             ports: self.ports.clone(),

@@ -62,6 +62,7 @@ fn call_command(call: CallId, epoch: u64, step: u32, at: u64, change: CallChange
         step: Step(step),
         at: Millis(at),
         change,
+        attempts: None,
     })
 }
 

@@ -46,5 +46,12 @@ pub(super) fn fail(number: u64) -> Command {
 fn change(number: u64, step: u32, change: CallChange) -> Command {
     // The first owner of a slot has epoch 1.
     let (call, epoch, step) = (call(number), Epoch(1), Step(step));
-    Command::Call(CallCommand { call, epoch, step, at: Millis(1_000 + number), change })
+    Command::Call(CallCommand {
+        call,
+        epoch,
+        step,
+        at: Millis(1_000 + number),
+        change,
+        attempts: None,
+    })
 }

@@ -226,6 +226,16 @@ impl LimitTable {
         self.calls.insert(&self.plan, record.call, UpCall::new(record));
     }
 
+    /// More is known of a call's attempts.
+    pub fn call_heard(&mut self, record: &CallRecord) {
+        self.calls.heard(record);
+    }
+
+    /// The calls that are up, by id, after this one.
+    pub fn calls_after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &UpCall)> {
+        self.calls.after(call)
+    }
+
     /// A call is over.
     pub fn call_over(&mut self, call: CallId) {
         self.calls.remove(&self.plan, call);

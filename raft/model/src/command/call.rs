@@ -10,7 +10,7 @@ use crate::record::{
 };
 use crate::{
     Asked, CallId, Counted, Epoch, Hop, Listener, Millis, Name, Pracked, Reinvited, Reinviting,
-    Step, Updated,
+    Step, TrunkAttempts, Updated,
 };
 
 /// A change of one call, fenced by its slot's epoch and made idempotent by its step.
@@ -26,6 +26,9 @@ pub struct CallCommand {
     pub at: Millis,
     /// What changes.
     pub change: CallChange,
+    /// The targets that were tried, if the record knows less of them. Written apart, and never with an admission.
+    #[serde(skip)]
+    pub attempts: Option<TrunkAttempts>,
 }
 
 /// What changes in a call.

@@ -99,20 +99,23 @@ pub enum Command {
 }
 
 impl Command {
-    /// What newer formats have added to the call that it admits. It is written behind the command.
+    /// What newer formats have added to a command of a call. It is written behind the command.
     #[must_use]
     pub fn additions(&self) -> CallAdditions {
-        let Self::Call(CallCommand { change: CallChange::Admit(admit), .. }) = self else {
-            return CallAdditions::default();
-        };
-        admit.additions.clone()
+        let Self::Call(command) = self else { return CallAdditions::default() };
+        if let CallChange::Admit(admit) = &command.change {
+            return admit.additions.clone();
+        }
+        CallAdditions { attempts: command.attempts.clone(), ..CallAdditions::default() }
     }
 
-    /// The same command with these additions to the call that it admits.
+    /// The same command with these additions.
     #[must_use]
     pub fn with_additions(mut self, additions: CallAdditions) -> Self {
         if let Self::Call(CallCommand { change: CallChange::Admit(admit), .. }) = &mut self {
             admit.additions = additions;
+        } else if let Self::Call(command) = &mut self {
+            command.attempts = additions.attempts;
         }
         self
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::{CallTerms, Format, Seal};
+use crate::{CallTerms, Format, Seal, TrunkAttempts};
 
 /// What newer formats have added to a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +20,8 @@ pub struct CallAdditions {
     /// What the configuration has decided; `None` if that is a node's file without rules. Since
     /// [`Format::CALL_TERMS`].
     pub terms: Option<Arc<CallTerms>>,
+    /// The targets that were tried: none at the admission, later commands bring them. Since [`Format::FIGURES`].
+    pub attempts: Option<TrunkAttempts>,
 }
 
 impl CallAdditions {
@@ -31,6 +33,7 @@ impl CallAdditions {
             seal: self.seal.filter(|_| format >= Format::SEALED_CALLS),
             otherwise: self.otherwise.filter(|_| format >= Format::CONTACTS_LEFT),
             terms: self.terms.filter(|_| format >= Format::CALL_TERMS),
+            attempts: self.attempts.filter(|_| format >= Format::FIGURES),
         }
     }
 }
@@ -48,10 +51,12 @@ mod tests {
             seal,
             otherwise: Some(Bytes::from_static(b"302")),
             terms: Some(Arc::default()),
+            attempts: Some(Arc::default()),
         };
         assert_eq!(all.clone().known_in(Format::OLDEST), CallAdditions::default());
         assert_eq!(all.clone().known_in(Format::FORMER_CONTACTS), CallAdditions::default());
-        let sealed = CallAdditions { otherwise: None, terms: None, ..all };
+        let sealed = CallAdditions { otherwise: None, terms: None, attempts: None, ..all };
+        assert_eq!(all.clone().known_in(Format::CALL_TERMS).attempts, None);
         assert_eq!(all.clone().known_in(Format::SEALED_CALLS), sealed);
         assert_eq!(all.clone().known_in(Format::RECORDS_APART), sealed);
         assert_eq!(all.clone().known_in(Format::NEWEST), all);

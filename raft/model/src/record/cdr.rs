@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{OwnerSpan, RouteDecision};
+use crate::record::{CallSetup, OwnerSpan, RouteDecision};
 use crate::{CallId, CdrId, Millis, Name};
 
 /// One finished call, as it is billed.
@@ -54,6 +54,9 @@ pub struct Cdr {
     /// By what it was routed. Written apart, since [`crate::Format::CALL_TERMS`].
     #[serde(skip)]
     pub decision: Option<RouteDecision>,
+    /// How it was set up. Written apart, since [`crate::Format::FIGURES`].
+    #[serde(skip)]
+    pub setup: Option<CallSetup>,
 }
 
 impl Cdr {

@@ -3,9 +3,19 @@
 
 use bytes::Bytes;
 
-use crate::{AckSeen, CallChange, CallRecord, CdrId, End, EndState, HangupBy, Millis, Phase};
+use crate::{
+    AckSeen, CallChange, CallCommand, CallRecord, CdrId, End, EndState, HangupBy, Millis, Phase,
+};
 
 impl CallRecord {
+    /// Takes what every command brings, whatever it changes.
+    pub fn advance(&mut self, command: &CallCommand) {
+        (self.step, self.epoch) = (command.step, command.epoch);
+        if command.attempts.is_some() {
+            self.admission.additions.attempts.clone_from(&command.attempts);
+        }
+    }
+
     /// Carries a change out that was proposed at `at`. `cdr`: the call detail record that it wrote, if it ended the
     /// call.
     pub fn change(&mut self, change: &CallChange, at: Millis, cdr: CdrId) {

@@ -74,23 +74,28 @@ fn additions_to_calls_have_golden_bytes() {
     let added = [
         (
             Format::SEALED_CALLS,
-            CallAdditions { seal, otherwise: None, terms: None },
+            CallAdditions { seal, otherwise: None, terms: None, attempts: None },
             "2b581d47e4636f65f8d50eea31dd7898",
         ),
         (
             Format::CONTACTS_LEFT,
-            CallAdditions { seal, otherwise: otherwise.clone(), terms: None },
+            CallAdditions { seal, otherwise: otherwise.clone(), terms: None, attempts: None },
             "012b581d47e4636f65f8d50eea31dd7898010333303200",
         ),
         (
             Format::CONTACTS_LEFT,
-            CallAdditions { seal: None, otherwise, terms: None },
+            CallAdditions { seal: None, otherwise, terms: None, attempts: None },
             "00010333303200",
         ),
         (
             Format::CALL_TERMS,
             CallAdditions { terms: Some(terms().into()), ..CallAdditions::default() },
             "00000107010172017000010174013c0001fb9301016201016102010a000301",
+        ),
+        (
+            Format::FIGURES,
+            CallAdditions { attempts: Some(attempts()), ..CallAdditions::default() },
+            "00000001010161020103010401c8",
         ),
     ];
     for (format, additions, behind) in added {
@@ -106,6 +111,27 @@ fn additions_to_calls_have_golden_bytes() {
         assert_eq!(hex(&bytes), golden("command/admit"));
         assert_eq!(decode_command(&bytes).unwrap(), admit);
     }
+}
+
+fn attempts() -> holdline_model::TrunkAttempts {
+    let (trunk, rang_ms, over_ms, status) = ("a".into(), Some(3), Some(4), Some(200));
+    [holdline_model::TrunkAttempt { target: 1, trunk, sent_ms: 2, rang_ms, over_ms, status }].into()
+}
+
+#[test]
+fn attempts_stand_behind_a_later_command_and_behind_the_cdr() {
+    use holdline_codec::{decode_cdr, encode_cdr};
+    let plain = commands().swap_remove(1).1;
+    let additions = CallAdditions { attempts: Some(attempts()), ..CallAdditions::default() };
+    let command = plain.clone().with_additions(additions);
+    assert_ne!(command, plain);
+    assert_eq!(decode_command(&encode_command(&command).unwrap()).unwrap(), command);
+    let mut record = cdr(1, 0);
+    let plain = hex(&encode_cdr(&record).unwrap());
+    record.setup = Some(holdline_model::CallSetup { pop: "p".into(), attempts: attempts() });
+    let bytes = encode_cdr(&record).unwrap();
+    assert_eq!(hex(&bytes), format!("07{}00017001010161020103010401c8", &plain[2..]));
+    assert_eq!(decode_cdr(&bytes).unwrap(), record);
 }
 
 fn terms() -> holdline_model::CallTerms {

@@ -149,6 +149,7 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
         owners: vec![span()],
         takeovers: 1,
         decision: None,
+        setup: None,
     }
 }
 
@@ -431,7 +432,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         .into_iter()
         .map(|(name, change)| {
             let (call, epoch, step) = (call_id(7, 0xfeed), Epoch(5), Step(2));
-            (name, Command::Call(CallCommand { call, epoch, step, at, change }))
+            (name, Command::Call(CallCommand { call, epoch, step, at, change, attempts: None }))
         })
         .collect();
     let moves = vec![SlotMove { slot: SlotId(7), expected: Epoch(5), to: NodeId(3) }];

@@ -55,6 +55,11 @@ pub(crate) fn spool_key(group: GroupId, number: u64) -> TableKey {
     TableKey::new(group).u8(6).u64(number)
 }
 
+/// The key of a rollup of call detail records.
+pub(crate) fn rollup_key(group: GroupId, tier: u8, at_ms: u64) -> TableKey {
+    TableKey::new(group).u8(7).u8(tier).u64(at_ms)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -31,7 +31,7 @@ pub use options::LogOptions;
 pub use store::LogStore;
 pub use synced::{SyncMark, SyncedWrites};
 
-pub(crate) use keys::{installing_key, spool_key};
+pub(crate) use keys::{installing_key, rollup_key, spool_key};
 
 #[cfg(test)]
 mod tests;

@@ -28,6 +28,7 @@ mod query;
 mod reader;
 mod recent;
 mod registrar;
+mod rollups;
 mod slots;
 mod store;
 mod unwritten;
@@ -43,6 +44,7 @@ pub use cdr_index::{IndexState, OldestCdrs};
 pub use error::{CdrReadError, StateError};
 pub use query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 pub use reader::StateReader;
+pub use rollups::RollupTable;
 pub use store::StateStore;
 
 pub(crate) use key::{TableKey, group_range};

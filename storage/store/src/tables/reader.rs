@@ -23,8 +23,8 @@ use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
 use crate::tables::store::StateShared;
 use crate::tables::{
-    AuditSpool, CallCounts, CdrReadError, IndexState, OldestCdrs, StateBatch, StateError, calls,
-    cdr_index, cdrs, group_range, locations, users,
+    AuditSpool, CallCounts, CdrReadError, IndexState, OldestCdrs, RollupTable, StateBatch,
+    StateError, calls, cdr_index, cdrs, group_range, locations, users,
 };
 
 /// Reads one group's state as it was last committed. Cheap to clone.
@@ -214,6 +214,12 @@ impl StateReader {
     /// Opens this node's spool of audit events: once. Blocks on the disk.
     pub fn audit_spool(&self) -> Result<AuditSpool, StateError> {
         AuditSpool::open(Arc::clone(&self.shared))
+    }
+
+    /// This node's rollups of call detail records.
+    #[must_use]
+    pub fn rollups(&self) -> RollupTable {
+        RollupTable { shared: Arc::clone(&self.shared) }
     }
 
     /// How call detail records are kept.

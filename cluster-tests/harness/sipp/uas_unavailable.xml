@@ -1,0 +1,18 @@
+<?xml version="1.0" encoding="UTF-8" ?>
+<!-- Callee that is unavailable. -->
+<scenario name="uas unavailable">
+  <recv request="INVITE" rrs="true"/>
+  <send retrans="500"><![CDATA[
+
+      SIP/2.0 503 Service Unavailable
+      [last_Via:]
+      [last_From:]
+      [last_To:];tag=[pid]b[call_number]
+      [last_Call-ID:]
+      [last_CSeq:]
+      Content-Length: 0
+
+    ]]></send>
+  <recv request="ACK"/>
+  <timewait milliseconds="4000"/>
+</scenario>

@@ -1,0 +1,161 @@
+//! Figures against what SIPp counted, exactly: through a kill, and alike on all nodes.
+
+use std::time::Duration;
+
+use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Site};
+use holdline_cluster_tests::sipp::{Scenario, Sipp, SippPlan};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Each kind of call: its prefix, the trunks of its route, and how many there are.
+const CALLS: [(&str, &str, u32); 3] =
+    [("+33", "'down', 'good'", 61), ("+49", "'busy'", 23), ("+44", "'down'", 13)];
+
+/// Each trunk, and what it answers.
+const TRUNKS: [(&str, u16); 3] = [("good", 200), ("busy", 486), ("down", 503)];
+
+/// The answer, as soon as it meets a condition.
+pub(super) async fn once(admin: &Admin, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+    let deadline = Instant::now() + LIMIT;
+    loop {
+        match admin.document(path).await {
+            Ok(answer) if is_met(&answer) => return answer,
+            other => assert!(Instant::now() < deadline, "{path}: {other:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn cluster() -> Cluster {
+    let site = Site::claim(3).unwrap();
+    let mut more = "[breaker]\nenabled = false\n".to_owned();
+    for (((name, _), (prefix, trunks, _)), host) in TRUNKS.into_iter().zip(CALLS).zip(61..) {
+        let address = site.address(host, 5060);
+        more += &format!("[[trunk]]\nname = '{name}'\naddress = '{address}'\n");
+        more += &format!("[[route]]\nprefix = '{prefix}'\ntrunks = [{trunks}]\n");
+    }
+    let options =
+        ClusterOptions { more, target_timeout_ms: Some(30_000), ..ClusterOptions::default() };
+    let mut cluster = Cluster::prepare_at(site, &options).unwrap();
+    cluster.start_all().await.unwrap();
+    for id in 1..=3 {
+        once(&cluster.admin(id), "/v1/cluster/health", |it| it["format"].as_u64() >= Some(7)).await;
+    }
+    cluster
+}
+
+/// Callees and callers, each of which fails a call that has another status than its own.
+fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
+    let (site, folder) = (cluster.site(), cluster.folder());
+    let callees = ["uas.xml", "uas_busy.xml", "uas_unavailable.xml"].into_iter().zip(61..);
+    let callees = callees.map(|(file, host)| {
+        let plan = SippPlan::callee(Scenario::Ours(file), site.address(host, 5060));
+        SippPlan { lenient: true, ..plan }.start(folder, file).unwrap()
+    });
+    let callers =
+        ["uac.xml", "uac_busy.xml", "uac_unavailable.xml"].into_iter().zip(CALLS).zip(5070..);
+    let callers = callers.map(|((file, (prefix, _, calls)), port)| {
+        let from = (site.sipp_caller().ip(), port).into();
+        let plan = SippPlan::caller(Scenario::Ours(file), from, cluster.sip(to), calls, calls / 3);
+        let number = format!("{prefix}123456");
+        SippPlan { number, hold_ms: 2_000, lenient: true, ..plan }.start(folder, file).unwrap()
+    });
+    [callees.collect(), callers.collect()]
+}
+
+/// Holds figures against the number of calls with 200, 486 and 503.
+#[track_caller]
+fn assert_figures(row: &Value, counted: [u64; 3]) {
+    let [answered, busy, unavailable] = counted;
+    let all = answered + busy + unavailable;
+    let percent =
+        |part: u64| format!("{:.2}", 100.0 * part as f64 / all as f64).parse::<f64>().unwrap();
+    let statuses = TRUNKS.iter().zip(counted).filter(|(_, count)| *count > 0);
+    let statuses = statuses.map(|((_, status), count)| json!({"status": status, "count": count}));
+    let expected = json!({
+        "attempts": all, "pending": 0, "answered": answered, "sdc": answered,
+        "asr_percent": percent(answered), "ner_percent": percent(answered + busy),
+        "seer_percent": percent(answered + busy), "isa_percent": percent(unavailable),
+        "statuses": statuses.collect::<Vec<_>>(),
+    });
+    for (key, value) in expected.as_object().unwrap() {
+        assert_eq!(&row["figures"][key], value, "{key} of {row}");
+    }
+}
+
+/// The total, then the rows; without what depends on the moment.
+async fn rows(admin: &Admin, by: &str) -> Vec<Value> {
+    let stats = once(admin, &format!("/v1/stats?by={by}"), |it| it["incomplete"].is_null()).await;
+    let rows = [&stats["total"]].into_iter().chain(stats["rows"].as_array().unwrap());
+    rows.map(|row| json!({"name": row["subject"]["name"], "figures": row["figures"]})).collect()
+}
+
+#[tokio::test]
+async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the_records() {
+    let mut cluster = cluster().await;
+    let victim = cluster.leader().await.unwrap();
+    let admin = cluster.admin(victim % 3 + 1);
+    let [callees, callers] = start_sipp(&cluster, victim);
+    // Calls that are up count before they have a record.
+    let count = |stats: &Value, key: &str| stats["total"]["figures"][key].as_u64().unwrap();
+    once(&admin, "/v1/stats", |it| count(it, "answered") >= count(it, "sdc") + 15).await;
+    cluster.kill(victim).unwrap();
+    let (mut placed, mut taken, mut slowest) = ([0; 3], [0; 3], Duration::ZERO);
+    for (count, caller) in placed.iter_mut().zip(callers) {
+        let report = caller.wait(LIMIT).await.unwrap();
+        slowest = slowest.max(*report.response_times["invite"].last().unwrap());
+        *count = report.successful;
+    }
+    assert_eq!(placed, CALLS.map(|it| u64::from(it.2)));
+    cluster.restart(victim).unwrap();
+    for (count, callee) in taken.iter_mut().zip(callees) {
+        *count = callee.end().await.unwrap().successful;
+    }
+
+    let by_trunk = rows(&admin, "trunk").await;
+    assert_figures(&by_trunk[0], placed);
+    let by_destination = rows(&admin, "destination").await;
+    for kind in 0..3 {
+        let only = |all: [u64; 3]| std::array::from_fn(|it| if it == kind { all[it] } else { 0 });
+        assert_figures(
+            by_trunk.iter().find(|it| it["name"] == TRUNKS[kind].0).unwrap(),
+            only(taken),
+        );
+        assert_figures(
+            by_destination.iter().find(|it| it["name"] == CALLS[kind].0).unwrap(),
+            only(placed),
+        );
+    }
+    let (cdrs, total) = (admin.cdrs().await.unwrap(), &by_trunk[0]["figures"]);
+    assert!(cdrs.iter().any(|cdr| cdr.takeovers > 0), "the kill hit no call");
+    let billed: u64 = cdrs.iter().map(|cdr| cdr.duration_ms).sum();
+    assert_eq!(
+        [&total["duration_ms"], &total["acd_ms"]],
+        [&json!(billed), &json!(billed / placed[0])]
+    );
+    assert!(
+        (1..=slowest.as_millis() as u64).contains(&total["pdd_p50_ms"].as_u64().unwrap()),
+        "{total}"
+    );
+    let labels = ["by=\"trunk\"", "name=\"down\"", "status=\"503\""];
+    assert_eq!(
+        admin.metrics().await.unwrap().sum("holdline_figures_attempts_total", &labels),
+        taken[2] as f64
+    );
+    for by in ["trunk", "tenant", "pop", "source", "destination,trunk"] {
+        let expected = rows(&admin, by).await;
+        for id in 1..=3 {
+            assert_eq!(rows(&cluster.admin(id), by).await, expected, "node {id} by {by}");
+        }
+    }
+
+    let purged = admin.request("POST", "/v1/cdrs/purge?before=2100-01-01T00:00:00Z").await.unwrap();
+    assert!(admin.cdrs().await.unwrap().is_empty(), "{purged:?}");
+    assert_eq!(rows(&cluster.admin(victim), "trunk").await, by_trunk);
+    cluster.kill(victim).unwrap();
+    cluster.restart(victim).unwrap();
+    assert_eq!(rows(&cluster.admin(victim), "trunk").await, by_trunk, "from its checkpoint");
+    cluster.pass().unwrap();
+}

@@ -1,0 +1,47 @@
+//! Figures of the fake cluster: its records and calls, as of the end of the last record.
+
+use async_trait::async_trait;
+use holdline_limit::UpCall;
+use holdline_model::{Name, Phase};
+use holdline_stats::{
+    Breakaway, Comparison, MemoryRollups, RECENT_MS, Reading, Rollups, Seizure, StatsQuery,
+    StatsQueryError, StatsReport,
+};
+
+use super::{Fake, START};
+use crate::cluster_api::{ClusterApiError, StatsApi};
+
+impl Fake {
+    fn reading<T>(&self, read: impl FnOnce(Reading<'_, MemoryRollups>) -> T) -> T {
+        let now = self.cdrs.values().map(|cdr| cdr.ended_at).max().unwrap_or(START);
+        let mut rollups = Rollups::open(MemoryRollups::default()).unwrap();
+        for cdr in self.cdrs.values() {
+            rollups.fold(now, cdr).unwrap();
+        }
+        let up = self.calls.values().filter(|call| call.phase != Phase::Finished);
+        let live: Vec<_> = up.flat_map(|call| Seizure::of_live(&UpCall::new(call))).collect();
+        read(Reading { rollups: &rollups, live: &live, now, is_behind: false })
+    }
+}
+
+#[async_trait]
+impl StatsApi for Fake {
+    async fn stats(
+        &self,
+        query: StatsQuery,
+    ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
+        Ok(self.reading(|it| it.report(&query)).unwrap())
+    }
+
+    async fn compare_stats(
+        &self,
+        before_ms: u64,
+        tenant: Option<Name>,
+    ) -> Result<Comparison, ClusterApiError> {
+        Ok(self.reading(|it| it.compare(before_ms, tenant, &[])).unwrap())
+    }
+
+    fn breakaways(&self) -> Option<Vec<Breakaway>> {
+        Some(self.reading(|it| it.compare(RECENT_MS, None, &[])).unwrap().breakaways)
+    }
+}

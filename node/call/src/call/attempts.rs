@@ -1,0 +1,54 @@
+//! The attempts of a call as its owner observes them, for post-dial delay (RFC 6076 section 4.3) and each trunk's
+//! figures. They ride on the next proposal; a new owner goes on from those that were committed.
+
+use holdline_model::{Millis, Phase, TrunkAttempt, TrunkAttempts};
+
+use super::Call;
+
+impl Call {
+    /// A target is sent its INVITE. `None`: a predecessor has sent it, as soon as it could.
+    pub(super) fn attempt_sent(&mut self, now: Option<Millis>, target: u16) {
+        let Some(to) = self.record.targets.get(usize::from(target)) else { return };
+        let known = &self.set_up.attempts;
+        if known.iter().any(|it| it.target == target) {
+            return;
+        }
+        let admission = &self.record.admission;
+        let released = admission.at.plus_ms(admission.passage.hold_ms);
+        let last_over = known.iter().filter_map(|it| it.over_ms).max().filter(|_| now.is_none());
+        let sent_ms = last_over.unwrap_or_else(|| self.age_ms(now.unwrap_or(released)));
+        let trunk = to.trunk.clone();
+        let (rang_ms, over_ms, status) = (None, None, None);
+        self.set_up.attempts.push(TrunkAttempt {
+            target,
+            trunk,
+            sent_ms,
+            rang_ms,
+            over_ms,
+            status,
+        });
+    }
+
+    /// A target has answered with this status, or is given up for its silence.
+    pub(super) fn attempt_heard(&mut self, now: Millis, target: u16, status: Option<u16>) {
+        let age_ms = Some(self.age_ms(now));
+        let mut open = self.set_up.attempts.iter_mut().filter(|it| it.over_ms.is_none());
+        let Some(attempt) = open.find(|it| it.target == target) else { return };
+        match status {
+            Some(..=100) => {}
+            Some(101..=199) => attempt.rang_ms = attempt.rang_ms.or(age_ms),
+            Some(200..) | None => (attempt.over_ms, attempt.status) = (age_ms, status),
+        }
+    }
+
+    /// What the next proposal takes along: all of them, if the record keeps them and knows less.
+    pub(super) fn new_attempts(&self) -> Option<TrunkAttempts> {
+        let committed = self.record.admission.additions.attempts.as_deref()?;
+        let observed = self.set_up.attempts.as_slice();
+        (self.record.phase == Phase::Inviting && committed != observed).then(|| observed.into())
+    }
+
+    fn age_ms(&self, now: Millis) -> u32 {
+        u32::try_from(now.since(self.record.admission.at)).unwrap_or(u32::MAX)
+    }
+}

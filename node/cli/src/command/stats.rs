@@ -1,0 +1,212 @@
+//! `holdline stats [compare]`: figures of calls, and which have broken away.
+
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use holdline_admin::view::{FiguresView, StatsComparisonView, StatsRowView, StatsView};
+
+use crate::args::{ClusterTarget, OutputFormat};
+use crate::client::{AdminClient, HttpAnswer};
+use crate::output::Console;
+use crate::{CliError, ClientError, RED, human};
+
+#[derive(Debug, Args)]
+pub(crate) struct StatsArgs {
+    #[command(subcommand)]
+    command: Option<StatsCommand>,
+    /// A row for each trunk (the default), source, tenant, destination or pop; several with commas
+    #[arg(long, value_name = "WHAT")]
+    by: Option<String>,
+    /// Of the calls that began in the last 30m, 36h, 90d; 1h by default
+    #[arg(long, value_name = "TIME", conflicts_with = "from")]
+    last: Option<String>,
+    /// Of those that began then or later, such as 2030-01-07T00:00:00Z
+    #[arg(long, value_name = "TIME")]
+    from: Option<String>,
+    /// Of those that began before
+    #[arg(long, value_name = "TIME")]
+    to: Option<String>,
+    /// A row for each of these; without --by, of all calls together
+    #[arg(long, value_parser = ["minute", "hour", "day"])]
+    step: Option<String>,
+    /// Only the attempts at this trunk
+    #[arg(long, value_name = "NAME")]
+    trunk: Option<String>,
+    /// Only calls from this trunk
+    #[arg(long, value_name = "NAME")]
+    source: Option<String>,
+    /// Only this tenant's calls
+    #[arg(long, value_name = "NAME", global = true)]
+    tenant: Option<String>,
+    /// Only destinations that begin so
+    #[arg(long, value_name = "PREFIX")]
+    destination: Option<String>,
+    /// Only calls that came in at this site
+    #[arg(long, value_name = "NAME")]
+    pop: Option<String>,
+    /// Only so many, the busiest
+    #[arg(long, default_value_t = 50)]
+    limit: usize,
+    /// Also SEER, ISA, SDC, calls per second, and every status
+    #[arg(long)]
+    wide: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum StatsCommand {
+    /// Name the trunks and destinations whose figures have broken away; exit code 5 if there are any
+    Compare {
+        /// How far to look back
+        #[arg(long, value_name = "TIME", default_value = "2h")]
+        before: String,
+    },
+}
+
+pub(crate) fn run(
+    target: &ClusterTarget,
+    args: &StatsArgs,
+    output: &mut Console,
+) -> Result<ExitCode, CliError> {
+    let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
+    if let Some(StatsCommand::Compare { before }) = &args.command {
+        let query = [("before", Some(before.clone())), ("tenant", args.tenant.clone())];
+        let answer = client.get("/v1/stats/compare", &query)?;
+        let found: StatsComparisonView = answer.read()?;
+        output.line(&if is_json { answer.body } else { in_words(&found).join("\n") })?;
+        return Ok(ExitCode::from(if found.breakaways.is_empty() { 0 } else { RED }));
+    }
+    let usual = if args.trunk.is_some() || args.source.is_some() { "destination" } else { "trunk" };
+    let mut by = args.by.as_deref().or(args.step.is_none().then_some(usual));
+    let answer = match args.ask(&client, by) {
+        // A tenant's token sees no trunks.
+        Err(ClientError::Refused(problem)) if problem.status == 403 && args.by.is_none() => {
+            by = Some("destination");
+            args.ask(&client, by)?
+        }
+        other => other?,
+    };
+    if is_json {
+        output.line(&answer.body)?;
+    } else {
+        args.show(&answer.read()?, by.unwrap_or_default(), output)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl StatsArgs {
+    fn ask(&self, client: &AdminClient, by: Option<&str>) -> Result<HttpAnswer, ClientError> {
+        let query = [
+            ("by", by.map(str::to_owned)),
+            ("last", self.last.clone()),
+            ("from", self.from.clone()),
+            ("to", self.to.clone()),
+            ("step", self.step.clone()),
+            ("trunk", self.trunk.clone()),
+            ("source", self.source.clone()),
+            ("tenant", self.tenant.clone()),
+            ("destination", self.destination.clone()),
+            ("pop", self.pop.clone()),
+            ("limit", Some(self.limit.to_string())),
+        ];
+        client.get("/v1/stats", &query)
+    }
+
+    fn show(&self, stats: &StatsView, by: &str, output: &mut Console) -> Result<(), CliError> {
+        let (from, to) = (human::time(&stats.from), human::time(&stats.to));
+        output.line(&format!("calls that began from {from} to {to} UTC"))?;
+        let by = by.to_uppercase();
+        let mut header = vec![by.as_str()];
+        header.extend(COLUMNS.iter().chain(&["MINUTES", "NOW", "PEAK"]));
+        header.extend(
+            ["SEER", "ISA", "SDC", "PDD P99", "CPS", "CPS PEAK"].iter().filter(|_| self.wide),
+        );
+        let right: Vec<_> = (1..header.len()).collect();
+        header.push("FAILURES");
+        let mut rows = Vec::new();
+        for row in stats.rows.iter().chain([&stats.total]) {
+            rows.push(self.row(row.subject.name.clone(), &row.figures, Some(row)));
+            let points = row.series.iter().skip_while(|it| it.figures.attempts == 0);
+            rows.extend(
+                points.map(|it| self.row(format!("  {}", human::time(&it.at)), &it.figures, None)),
+            );
+        }
+        output.table(&header, &right, rows)?;
+        if stats.omitted > 0 {
+            output.line(&format!("{} more with a higher --limit", stats.omitted))?;
+        }
+        if let Some(why) = &stats.incomplete {
+            output.line(&format!("incomplete: {why}"))?;
+        }
+        Ok(())
+    }
+
+    fn row(&self, name: String, figures: &FiguresView, now: Option<&StatsRowView>) -> Vec<String> {
+        let mut row = vec![name];
+        row.extend(cells(figures));
+        row.push(format!("{:.1}", figures.minutes));
+        row.extend([human::dash(now.map(|it| it.calls_now)), human::dash(figures.calls_peak)]);
+        if self.wide {
+            row.extend([
+                percent(figures.seer_percent),
+                percent(figures.isa_percent),
+                figures.sdc.to_string(),
+                human::dash(figures.pdd_p99_ms.map(human::duration)),
+                human::dash(now.and_then(|it| it.cps_now)),
+                human::dash(figures.cps_peak),
+            ]);
+        }
+        row.push(failures(figures, if self.wide { usize::MAX } else { 3 }));
+        row
+    }
+}
+
+fn in_words(found: &StatsComparisonView) -> Vec<String> {
+    let mut lines = Vec::new();
+    for it in &found.breakaways {
+        let filters = [("trunk", &it.subject.trunk), ("destination", &it.subject.destination)];
+        let filters = filters
+            .iter()
+            .filter_map(|(key, value)| Some(format!(" --{key} '{}'", value.as_ref()?)));
+        lines.push(it.summary.clone());
+        lines.push(format!(
+            "  {} attempts before, {} since; see: holdline stats --step minute{}",
+            it.before.attempts,
+            it.after.attempts,
+            filters.collect::<String>()
+        ));
+    }
+    let from = human::time(&found.from);
+    lines.extend(found.breakaways.is_empty().then(|| match found.judged {
+        0 => format!("too few calls since {from} UTC to tell; look further back with --before"),
+        judged => format!(
+            "nothing has broken away since {from} UTC ({judged} trunks and destinations judged)"
+        ),
+    }));
+    lines.extend(found.incomplete.iter().map(|why| format!("incomplete: {why}")));
+    lines
+}
+
+/// The main figures, as in [`COLUMNS`].
+pub(crate) fn cells(figures: &FiguresView) -> [String; 6] {
+    let time = |ms: Option<u64>| human::dash(ms.map(human::duration));
+    [
+        figures.attempts.to_string(),
+        percent(figures.asr_percent),
+        percent(figures.ner_percent),
+        time(figures.acd_ms),
+        time(figures.pdd_p50_ms),
+        time(figures.pdd_p95_ms),
+    ]
+}
+
+/// The most frequent: `12×486 3×503`.
+pub(crate) fn failures(figures: &FiguresView, most: usize) -> String {
+    let failures = figures.statuses.iter().filter(|it| it.status >= 300).take(most);
+    failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")
+}
+
+fn percent(percent: Option<f64>) -> String {
+    human::dash(percent.map(|it| format!("{it:.1}%")))
+}
+
+pub(crate) const COLUMNS: [&str; 6] = ["ATTEMPTS", "ASR", "NER", "ACD", "PDD", "PDD P95"];

@@ -1,0 +1,131 @@
+//! The monitor's feed: asks one node for as long as that answers and knows a leader, then the next one.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use holdline_admin::view::{
+    ClusterHealthView, PageView, StatsComparisonView, StatsView, TrunkView,
+};
+
+use crate::ClientError;
+use crate::args::ClusterTarget;
+use crate::client::AdminClient;
+use crate::command::status::health;
+use crate::contexts::ClusterContext;
+
+/// What is shown: the last that was heard.
+#[derive(Clone, Debug)]
+pub(crate) struct MonitorState {
+    pub(super) health: ClusterHealthView,
+    pub(super) trunks: Vec<TrunkView>,
+    pub(super) stats: Option<StatsView>,
+    pub(super) breakaways: Vec<String>,
+    /// Tenths of calls per second at each poll, the newest first; `None` where nobody answered.
+    pub(super) rates: VecDeque<Option<u64>>,
+    /// Why no node answered the last poll.
+    pub(super) fault: Option<String>,
+}
+
+pub(crate) struct MonitorFeed {
+    target: ClusterTarget,
+    context: ClusterContext,
+    /// Those that were named and those of the members; the first is asked.
+    urls: VecDeque<String>,
+    /// Its client, and how often it has answered.
+    asked: Option<(AdminClient, u64)>,
+    state: MonitorState,
+}
+
+impl MonitorFeed {
+    /// Fails as any command does, before the screen is taken.
+    pub(crate) fn connect(target: &ClusterTarget) -> Result<Self, ClientError> {
+        // Without a majority there is all the more to see.
+        let mut target = target.clone();
+        target.stale = true;
+        let context = ClusterContext::of(&target)?;
+        let client = AdminClient::of(&target, context.clone())?.within(PATIENCE);
+        let (trunks, stats, breakaways, rates, fault) = Default::default();
+        let state =
+            MonitorState { health: health(&client)?, trunks, stats, breakaways, rates, fault };
+        Ok(Self {
+            urls: client.each().map(|(url, _)| url).collect(),
+            target,
+            context,
+            asked: None,
+            state,
+        })
+    }
+
+    /// Asks each node once at most.
+    pub(crate) fn poll(&mut self) -> MonitorState {
+        for _ in 0..self.urls.len() {
+            self.state.fault = self.ask().err().map(|error| error.to_string());
+            if self.asked.is_none() {
+                self.urls.rotate_left(1);
+            }
+            if self.state.fault.is_none() {
+                break;
+            }
+        }
+        let stats = self.state.stats.as_ref().filter(|_| self.state.fault.is_none());
+        let rate = stats.and_then(|it| it.total.cps_now).map(|cps| (cps * 10.0).round() as u64);
+        self.state.rates.push_front(rate);
+        self.state.rates.truncate(MAX_RATES);
+        self.state.clone()
+    }
+
+    fn ask(&mut self) -> Result<(), ClientError> {
+        let url = self.urls.front().cloned().unwrap_or_default();
+        let (client, polls) = match self.asked.take() {
+            Some(asked) => asked,
+            // Anew: a node of this host that has started again has another token.
+            None => {
+                let mut context = self.context.clone();
+                context.urls = vec![url.clone()];
+                (AdminClient::of(&self.target, context)?.within(PATIENCE), 0)
+            }
+        };
+        // For its health a node looks at every call.
+        if polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
+            self.state.health = health(&client)?;
+            self.learn_members(&url);
+        }
+        self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
+        self.state.stats = Some(client.get("/v1/stats?by=trunk&last=5m&limit=1000", &[])?.read()?);
+        if polls.is_multiple_of(COMPARE_EVERY) {
+            let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;
+            self.state.breakaways = found.breakaways.into_iter().map(|it| it.summary).collect();
+        }
+        let health = &self.state.health;
+        let is_with_majority = health.leader.is_some() && health.voters_alive >= health.quorum;
+        self.asked = is_with_majority.then_some((client, polls + 1));
+        Ok(())
+    }
+
+    /// Through a tunnel in clear the members' addresses are somebody else's, who must not get the token.
+    fn learn_members(&mut self, asked: &str) {
+        let scheme = asked.split_once("://").map_or("https", |(scheme, _)| scheme);
+        let members = self.state.health.members.iter().filter_map(|node| {
+            let mut admin = node.admin?;
+            if admin.ip().is_unspecified() {
+                admin.set_ip(node.rpc?.ip());
+            }
+            Some(format!("{scheme}://{admin}"))
+        });
+        let mut members: Vec<_> = members.collect();
+        if scheme == "https" || members.iter().any(|url| url == asked) {
+            members.retain(|url| !self.urls.contains(url));
+            self.urls.extend(members);
+            self.urls.truncate(MAX_URLS);
+        }
+    }
+}
+
+/// A node that takes longer is passed over.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+/// In polls.
+const COMPARE_EVERY: u64 = 15;
+
+const MAX_RATES: usize = 500;
+const MAX_URLS: usize = 64;

@@ -1,0 +1,150 @@
+//! The monitor's screen: what is wrong first, then nodes, calls per second and trunks. Colour only repeats a word.
+
+use holdline_admin::health::HealthStatus;
+use holdline_admin::view::{FiguresView, StatsRowView};
+use ratatui::Frame;
+use ratatui::layout::Constraint::{Fill, Length};
+use ratatui::layout::{Layout, Rect};
+use ratatui::style::{Color, Style, Stylize as _};
+use ratatui::text::Line;
+use ratatui::widgets::{Block, Borders, Paragraph, RenderDirection, Row, Sparkline, Table, Wrap};
+
+use super::feed::MonitorState;
+use crate::command::{stats, status};
+use crate::human;
+
+/// `scroll`: trunks that are passed over; it is kept to what there is.
+pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usize) {
+    let (area, lines) = (frame.area(), headlines(state));
+    let height =
+        |lines: usize| Length(u16::try_from(lines).unwrap_or(u16::MAX).min(area.height / 3));
+    let wrapped =
+        lines.iter().map(|it| it.width().div_ceil(area.width.max(1).into())).sum::<usize>();
+    let parts =
+        [height(wrapped + 1), height(state.health.members.len().max(4) + 2), Fill(1), Length(1)];
+    let [head, middle, bottom, keys] = Layout::vertical(parts).areas(area);
+    let [left, right] = Layout::horizontal([Length(42), Fill(1)]).spacing(2).areas(middle);
+    frame.render_widget(Paragraph::new(lines).wrap(Wrap { trim: false }), head);
+    frame.render_widget(nodes(state), left);
+    rate(frame, state, right);
+    frame.render_widget(trunks(state, bottom, scroll), bottom);
+    let help = format!("q quit   ↑↓ scroll   answered by node {}", state.health.answered_by);
+    frame.render_widget(Line::from(help).dim(), keys);
+    if state.fault.is_some() {
+        frame.buffer_mut().set_style(middle.union(bottom), Style::new().dim());
+    }
+}
+
+fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
+    let health = &state.health;
+    if let Some(fault) = &state.fault {
+        let old = format!(
+            "cluster {}: NO NODE ANSWERS; what is below is old. Still trying.",
+            health.cluster
+        );
+        return vec![line(&old).red().bold(), line(fault)];
+    }
+    let (word, leader) = (status::word(health.status), human::dash(health.leader));
+    let first = format!(
+        "cluster {} is {word}: leader {leader}, {} calls, {} more may fail",
+        health.cluster, health.calls, health.may_fail
+    );
+    let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
+    lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
+    lines.extend(state.breakaways.iter().map(|it| line(it).red()));
+    let incomplete = state.stats.iter().flat_map(|it| &it.incomplete);
+    lines.extend(incomplete.map(|why| line(&format!("incomplete: {why}")).yellow()));
+    lines.extend(health.reasons.first().map(|it| line(&format!("next: {}", it.next_step))));
+    lines
+}
+
+fn nodes(state: &MonitorState) -> Table<'static> {
+    let mut members: Vec<_> = state.health.members.iter().collect();
+    members.sort_by_key(|node| node.alive);
+    let rows = members.into_iter().map(|node| {
+        let mut cells = vec![node.id.to_string(), node.pop.clone(), status::state(node).to_owned()];
+        cells.extend([node.slots_owned.to_string(), node.calls.to_string(), human::dash(node.lag)]);
+        (cells, !node.alive)
+    });
+    table(&["NODE", "POP", "STATE", "SLOTS", "CALLS", "LAG"], 3..6, rows.collect())
+        .block(titled("Nodes"))
+}
+
+fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
+    let total = state.stats.as_ref().map(|it| &it.total);
+    let now = human::dash(total.and_then(|it| it.cps_now));
+    let peak = human::dash(total.and_then(|it| it.figures.cps_peak));
+    let chart = Sparkline::default().data(state.rates.iter().copied().take(area.width.into()));
+    let chart = chart.direction(RenderDirection::RightToLeft).cyan();
+    frame
+        .render_widget(chart.block(titled(&format!("Calls per second: {now}, peak {peak}"))), area);
+}
+
+/// All calls; then trunks that are not open, then the busiest.
+fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static> {
+    // A narrow screen does without the last figure.
+    let shown = stats::COLUMNS.len() - usize::from(area.width < 100);
+    let row = |name: &str, of: Option<&StatsRowView>| {
+        let gate =
+            state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
+        let figures = of.map_or_else(FiguresView::default, |it| it.figures.clone());
+        let mut cells =
+            vec![name.to_owned(), gate.to_owned(), of.map_or(0, |it| it.calls_now).to_string()];
+        cells.extend(stats::cells(&figures).into_iter().take(shown));
+        cells.push(stats::failures(&figures, 6));
+        (cells, !["", "open"].contains(&gate))
+    };
+    let used = state.stats.as_ref().map_or(&[][..], |it| &it.rows);
+    let idle =
+        state.trunks.iter().filter(|trunk| used.iter().all(|it| it.subject.name != trunk.name));
+    let mut rows: Vec<_> = used.iter().map(|it| row(&it.subject.name, Some(it))).collect();
+    rows.extend(idle.map(|it| row(&it.name, None)));
+    rows.sort_by_key(|(_, is_bad)| !is_bad);
+    let title = format!("Trunks ({}), last 5 minutes", rows.len());
+    *scroll = (*scroll).min(rows.len().saturating_sub(area.height.saturating_sub(3).into()));
+    rows.splice(
+        ..*scroll,
+        state.stats.iter().map(|it| row(&it.total.subject.name, Some(&it.total))),
+    );
+    let header = [&["TRUNK", "STATE", "NOW"], &stats::COLUMNS[..shown], &["FAILURES"]].concat();
+    table(&header, 2..header.len() - 1, rows).block(titled(&title))
+}
+
+/// Each column as wide as it needs, the last as what is left. Each row with whether it is bad.
+fn table(
+    header: &[&str],
+    numbers: std::ops::Range<usize>,
+    rows: Vec<(Vec<String>, bool)>,
+) -> Table<'static> {
+    let widths = header.iter().enumerate().map(|(column, title)| {
+        let cells = rows.iter().filter_map(|(cells, _)| cells.get(column));
+        let widest = cells.map(|it| it.chars().count()).fold(title.len(), usize::max);
+        if column < numbers.end { Length(widest.min(20) as u16) } else { Fill(1) }
+    });
+    let cell = |(column, text): (usize, &str)| {
+        if numbers.contains(&column) { line(text).right_aligned() } else { line(text) }
+    };
+    let body = rows.iter().map(|(cells, is_bad)| {
+        let row = Row::new(cells.iter().map(String::as_str).enumerate().map(cell));
+        if *is_bad { row.red() } else { row }
+    });
+    let head = Row::new(header.iter().copied().enumerate().map(cell)).bold();
+    Table::new(body, widths).header(head).column_spacing(2)
+}
+
+fn titled(title: &str) -> Block<'static> {
+    Block::new().borders(Borders::TOP).title(format!("{title} "))
+}
+
+/// Whatever a node says is text, never a command to the terminal.
+fn line(text: &str) -> Line<'static> {
+    Line::from(text.replace(char::is_control, "�"))
+}
+
+const fn colour(status: HealthStatus) -> Color {
+    match status {
+        HealthStatus::Green => Color::Green,
+        HealthStatus::Yellow => Color::Yellow,
+        HealthStatus::Red => Color::Red,
+    }
+}

@@ -1,0 +1,72 @@
+//! `stats`, `stats compare` and the monitor's screen.
+
+use holdline_admin::fake::cdr;
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
+
+use super::*;
+use crate::monitor::feed::{MonitorFeed, MonitorState};
+
+/// A call a minute; from 00:40 on the carrier answers 503.
+fn broken() -> Fake {
+    let records = (0..60).map(|n| {
+        let mut cdr = cdr(n);
+        if n >= 40 {
+            (cdr.answered_at, cdr.cause.status) = (None, 503);
+        }
+        (cdr.id, cdr)
+    });
+    Fake { cdrs: records.collect(), ..Fake::default() }
+}
+
+const BROKEN: &str = "49 by carrier-a: ASR 98 → 0 %, 503 since 00:40 UTC";
+
+#[track_caller]
+fn has(text: &str, parts: &[&str]) {
+    let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    parts.iter().for_each(|part| assert!(words.contains(part), "{part} is not in\n{text}"));
+}
+
+fn screen(state: &MonitorState, width: u16, height: u16) -> String {
+    let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
+    terminal.draw(|frame| crate::monitor::screen::draw(frame, state, &mut 99)).unwrap();
+    terminal.backend().to_string()
+}
+
+#[test]
+fn figures_are_a_table_and_a_breakaway_is_a_sentence() {
+    let served = serve(broken());
+    has(&shown(&served, &["stats"]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×486"]);
+    has(
+        &shown(&served, &["stats", "--step", "minute", "--destination", "4"]),
+        &["00:39:00 1 100.0%", "00:40:00 1 0.0%"],
+    );
+    let ran = holdline(&["stats", "compare", "--before", "1h", "--url", &served.url]);
+    has(&ran.out, &[BROKEN, "40 attempts before, 20 since"]);
+    assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
+    has(&shown(&served, &["stats", "compare", "--before", "5m"]), &["too few calls"]);
+    has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["ask by trunk"]);
+}
+
+#[test]
+fn the_monitor_goes_on_at_the_next_node_and_says_when_there_is_none() {
+    let mut other = Fake { dead: [NodeId(3)].into(), ..broken() };
+    other.cdrs.values_mut().for_each(|cdr| cdr.trunk_out = Some("x\u{1b}[2J".into()));
+    let (first, second) = (serve(broken()), serve(other));
+    let urls = format!("{},{}", first.url, second.url);
+    let args =
+        Args::parse_from(["holdline", "monitor", "--url", &urls, "--token-file", token_file()]);
+    let mut feed = MonitorFeed::connect(&args.target).unwrap();
+    has(
+        &screen(&feed.poll(), 80, 24),
+        &["is green", BROKEN, "Calls per second: 0, peak 1", "carrier-a open 0 5 0.0%", "5×503"],
+    );
+    drop(first);
+    has(&screen(&feed.poll(), 80, 24), &["is yellow", " down ", "x�[2J"]);
+    drop(second);
+    let state = feed.poll();
+    has(&screen(&state, 80, 24), &["NO NODE ANSWERS", "5×503"]);
+    for (width, height) in [(1, 1), (20, 5), (300, 90)] {
+        assert_eq!(screen(&state, width, height).lines().count(), usize::from(height));
+    }
+}

@@ -1,0 +1,31 @@
+//! The admin API's view of the figures of calls.
+
+use async_trait::async_trait;
+use holdline_admin::cluster_api::{ClusterApiError, StatsApi};
+use holdline_model::Name;
+use holdline_stats::{Breakaway, Comparison, StatsQuery, StatsQueryError, StatsReport};
+
+use super::api::NodeApi;
+
+#[async_trait]
+impl StatsApi for NodeApi {
+    async fn stats(
+        &self,
+        query: StatsQuery,
+    ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
+        self.figures.read(move |reading| reading.report(&query)).await
+    }
+
+    async fn compare_stats(
+        &self,
+        before_ms: u64,
+        tenant: Option<Name>,
+    ) -> Result<Comparison, ClusterApiError> {
+        let known = self.breakaways().filter(|_| tenant.is_none()).unwrap_or_default();
+        self.figures.read(move |reading| reading.compare(before_ms, tenant, &known)).await
+    }
+
+    fn breakaways(&self) -> Option<Vec<Breakaway>> {
+        self.figures.breakaways()
+    }
+}

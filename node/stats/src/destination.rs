@@ -1,0 +1,57 @@
+//! The destination prefix of a dialled number: one of a bounded set, and too short to name a person.
+
+use holdline_model::Name;
+
+/// Its country code (ITU-T E.164), or the prefix of its route if that is longer. A national number has three digits.
+pub(crate) fn destination(number: &str, route: Option<&str>) -> Name {
+    let international = number.strip_prefix('+').or_else(|| number.strip_prefix("00"));
+    let rest = international.unwrap_or(number);
+    let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
+    if digits == 0 {
+        return "(names)".into();
+    }
+    let routed = route.filter(|prefix| number.starts_with(prefix)).map_or(0, str::len);
+    let routed = routed.saturating_sub(number.len() - rest.len()).min(MAX_DIGITS);
+    let prefix = &rest[..code_digits(rest.as_bytes()).max(routed).min(digits)];
+    if international.is_some() { ["+", prefix].concat().into() } else { prefix.into() }
+}
+
+const fn code_digits(number: &[u8]) -> usize {
+    match number {
+        [b'1' | b'7', ..] => 1,
+        [b'2', b'0' | b'7', ..]
+        | [b'3', b'0'..=b'4' | b'6' | b'9', ..]
+        | [b'4', b'0' | b'1' | b'3'..=b'9', ..]
+        | [b'5', b'1'..=b'8', ..]
+        | [b'6', b'0'..=b'6', ..]
+        | [b'8', b'1' | b'2' | b'4' | b'6', ..]
+        | [b'9', b'0'..=b'5' | b'8', ..] => 2,
+        _ => 3,
+    }
+}
+
+const MAX_DIGITS: usize = 5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn is_the_country_or_the_prefix_of_the_route_and_nothing_else_that_a_caller_wrote() {
+        for (number, route, expected) in [
+            ("+33612345678", None, "+33"),
+            ("+33612345678", Some("france"), "+33"),
+            ("0033612345678", Some("00336"), "+336"),
+            ("+33612345678", Some("+33612345678"), "+33612"),
+            ("+14155550100", Some("+"), "+1"),
+            ("+353123456", None, "+353"),
+            ("4969123", None, "49"),
+            ("0301234", None, "030"),
+            ("+3é\u{1b}[2J", Some("+3é"), "+3"),
+            ("alice", Some("alice"), "(names)"),
+            ("", None, "(names)"),
+        ] {
+            assert_eq!(destination(number, route).as_str(), expected, "{number}");
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! A reading: the rollups and the calls that are up, as of one moment.
+//!
+//! A failed call has its record at once, an answered one minutes later. Without the calls that are up, the last
+//! minutes would always look like an outage.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use holdline_model::Millis;
+
+use crate::Resolution::Minute;
+use crate::load::MinuteLoad;
+use crate::query::MAX_POINTS;
+use crate::rollups::{RollupKey, recent};
+use crate::{
+    Coverage, Dimension, FigureRow, Figures, Peak, Resolution, Rollup, RollupStore, Rollups,
+    Seizure, StatsQuery, StatsQueryError, StatsReport, Subject,
+};
+
+/// What answers are made of.
+#[derive(Debug)]
+pub struct Reading<'a, S> {
+    /// The calls that have ended.
+    pub rollups: &'a Rollups<S>,
+    /// Those that have not.
+    pub live: &'a [Seizure],
+    /// The moment.
+    pub now: Millis,
+    /// There are records that the rollups lack.
+    pub is_behind: bool,
+}
+
+/// Rows in the making.
+pub(crate) struct RowSet<'a> {
+    query: &'a StatsQuery,
+    period: Range<Millis>,
+    pub(crate) rows: BTreeMap<Subject, FigureRow>,
+    omitted: usize,
+    pub(crate) is_crowded: bool,
+}
+
+impl<S: RollupStore> Reading<'_, S> {
+    /// Answers a query, or says what is wrong with it.
+    ///
+    /// # Errors
+    /// The store's.
+    pub fn report(
+        &self,
+        query: &StatsQuery,
+    ) -> Result<Result<StatsReport, StatsQueryError>, S::Error> {
+        let period = query.period(self.now);
+        if query.names(Dimension::Trunk) && query.names(Dimension::Source) {
+            return Ok(Err(StatsQueryError::TrunkAndSource));
+        }
+        if query
+            .step
+            .is_some_and(|step| step != Resolution::Day && period.start < step.oldest(self.now))
+        {
+            return Ok(Err(StatsQueryError::TooFine));
+        }
+        let set = self.sums(query)?;
+        let points =
+            set.rows.len() * query.step.map_or(0, |step| step.within(period.clone()).count());
+        if points > MAX_POINTS {
+            return Ok(Err(StatsQueryError::TooManyPoints(points)));
+        }
+        let is_crowded = set.is_crowded && Dimension::ALL.into_iter().any(|it| query.names(it));
+        let (coverage, omitted) = (self.coverage(period.start, is_crowded), set.omitted);
+        let mut rows = self.finished(set)?;
+        if !query.by.is_empty() {
+            let all = StatsQuery { by: Vec::new(), ..query.clone() };
+            rows.extend(self.finished(self.sums(&all)?)?);
+        }
+        let total = FigureRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
+        Ok(Ok(StatsReport { period, coverage, total, rows, omitted }))
+    }
+
+    pub(crate) fn coverage(&self, from: Millis, is_crowded: bool) -> Coverage {
+        let progress = self.rollups.progress();
+        match progress.purged_until {
+            _ if self.is_behind => Coverage::CatchingUp(progress.ended_at),
+            Some(until) if from < until => Coverage::PurgedUntil(until),
+            _ if is_crowded => Coverage::Crowded,
+            _ => Coverage::Whole,
+        }
+    }
+
+    /// The busiest rows, with their tallies.
+    pub(crate) fn sums<'q>(&self, query: &'q StatsQuery) -> Result<RowSet<'q>, S::Error> {
+        let (period, rows) = (query.period(self.now), BTreeMap::new());
+        let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, is_crowded: false };
+        set.rows.extend(query.by.is_empty().then(<(Subject, FigureRow)>::default));
+        for key in set.keys() {
+            let rollup = self.rollups.read(key)?;
+            set.is_crowded |= rollup.is_crowded;
+            for (subject, tally) in &rollup.tallies {
+                if let Some(row) = set.row(subject) {
+                    row.figures.tally.merge(tally);
+                }
+            }
+        }
+        for seizure in self.live {
+            let Some(row) = set.row(&seizure.subject) else { continue };
+            row.calls_now += u64::from(seizure.ended_at.is_none());
+            if period.contains(&seizure.began_at) {
+                row.figures.tally.add(seizure);
+            }
+        }
+        set.omitted = set.rows.len().saturating_sub(query.limit);
+        let rows = busiest_first(set.rows).into_iter().take(query.limit);
+        set.rows = rows.map(|row| (row.subject.clone(), row)).collect();
+        Ok(set)
+    }
+
+    pub(crate) fn add_series(&self, set: &mut RowSet<'_>) -> Result<(), S::Error> {
+        let Some(step) = set.query.step.filter(|_| !set.rows.is_empty()) else { return Ok(()) };
+        for at in step.within(set.period.clone()) {
+            set.rows.values_mut().for_each(|row| row.series.push((at, Figures::default())));
+            for (subject, tally) in &self.rollups.read((step, at))?.tallies {
+                if let Some(point) = set.point(subject, at) {
+                    point.tally.merge(tally);
+                }
+            }
+        }
+        for seizure in self.live {
+            if let Some(point) = set.point(&seizure.subject, seizure.began_at) {
+                point.tally.add(seizure);
+            }
+        }
+        Ok(())
+    }
+
+    fn finished(&self, mut set: RowSet<'_>) -> Result<Vec<FigureRow>, S::Error> {
+        self.add_series(&mut set)?;
+        if set.query.load_of(&Subject::default()).is_some() {
+            // Hours and days lack the peaks of the minutes that are not written yet.
+            let minutes = self.rollups.cached.keys().filter(|key| key.0 == Minute);
+            let minutes = minutes.filter(|key| set.period.contains(&key.1)).copied();
+            for key in minutes.chain(set.keys()).collect::<BTreeSet<_>>() {
+                set.add_peaks(key.1, self.rollups.read(key)?.as_ref());
+            }
+            self.add_live_load(&mut set)?;
+        }
+        Ok(busiest_first(set.rows))
+    }
+
+    /// Raises the peaks of the recent minutes by the calls that are up, and finds the present rate.
+    fn add_live_load(&self, set: &mut RowSet<'_>) -> Result<(), S::Error> {
+        let second = self.now.0 / 1_000;
+        let lately = second.saturating_sub(CPS_OVER_S)..second;
+        let mut first = Millis(lately.start * 1_000);
+        let mut live = BTreeMap::<Subject, LiveLoad>::new();
+        for seizure in self.live {
+            let Some(row) = set.query.row_of(&seizure.subject) else { continue };
+            let from = seizure.began_at.max(recent(self.now));
+            first = first.min(from);
+            live.entry(row).or_default().add(from, seizure);
+        }
+        for at in Minute.within(first..self.now.plus_ms(1)) {
+            let rollup = self.rollups.read((Minute, at))?;
+            for row in set.rows.values_mut() {
+                let own = live.entry(row.subject.clone()).or_default();
+                let mut load = own.take(at);
+                if let Some(ended) =
+                    set.query.load_of(&row.subject).and_then(|it| rollup.loads.get(&it))
+                {
+                    load.merge(ended);
+                }
+                own.begun_lately += load.begun(|second| lately.contains(&(at.0 / 1_000 + second)));
+                row.cps_now = Some(own.begun_lately as f64 / CPS_OVER_S as f64);
+                if set.period.contains(&at) {
+                    row.raise(at, load.peak());
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RowSet<'_> {
+    /// The fewest rollups that make up the period, none longer than the step.
+    fn keys(&self) -> Vec<RollupKey> {
+        let (mut keys, mut at) = (Vec::new(), self.period.start);
+        while at < self.period.end {
+            let fits =
+                |it: &Resolution| it.floor(at) == at && at.plus_ms(it.ms()) <= self.period.end;
+            let resolution =
+                self.query.step.or(Resolution::ALL.into_iter().rfind(fits)).unwrap_or(Minute);
+            keys.push((resolution, at));
+            at = at.plus_ms(resolution.ms());
+        }
+        keys
+    }
+
+    fn row(&mut self, subject: &Subject) -> Option<&mut FigureRow> {
+        let mut subject = self.query.row_of(subject)?;
+        if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&subject) {
+            self.is_crowded = true;
+            subject = self
+                .query
+                .by
+                .iter()
+                .fold(subject, |all, it| all.with(*it, Some(crate::OTHER.into())));
+        }
+        let new =
+            |subject: &Subject| FigureRow { subject: subject.clone(), ..FigureRow::default() };
+        Some(self.rows.entry(subject).or_insert_with_key(new))
+    }
+
+    fn point(&mut self, subject: &Subject, at: Millis) -> Option<&mut Figures> {
+        let row = self.query.row_of(subject).filter(|_| self.period.contains(&at))?;
+        self.rows.get_mut(&row)?.point(at)
+    }
+
+    fn add_peaks(&mut self, at: Millis, rollup: &Rollup) {
+        for row in self.rows.values_mut() {
+            let Some(subject) = self.query.load_of(&row.subject) else { continue };
+            let of_minute = rollup.loads.get(&subject).map(MinuteLoad::peak);
+            row.raise(at, of_minute.or(rollup.peaks.get(&subject).copied()).unwrap_or_default());
+        }
+    }
+}
+
+impl FigureRow {
+    fn point(&mut self, at: Millis) -> Option<&mut Figures> {
+        let index = self.series.partition_point(|(begin, _)| *begin <= at).checked_sub(1)?;
+        self.series.get_mut(index).map(|(_, figures)| figures)
+    }
+
+    fn raise(&mut self, at: Millis, peak: Peak) {
+        self.figures.peak.get_or_insert_default().raise(peak);
+        if let Some(point) = self.point(at) {
+            point.peak.get_or_insert_default().raise(peak);
+        }
+    }
+}
+
+/// The load of one row's calls that are up.
+#[derive(Default)]
+struct LiveLoad {
+    /// With how many of a minute's calls last through all later ones.
+    minutes: BTreeMap<Millis, (MinuteLoad, u64)>,
+    carried: u64,
+    begun_lately: u64,
+}
+
+impl LiveLoad {
+    fn add(&mut self, from: Millis, seizure: &Seizure) {
+        for at in Minute.within(from..seizure.ended_at.unwrap_or(from).plus_ms(1)) {
+            let (load, lasting) = self.minutes.entry(at).or_default();
+            load.add(at, seizure.began_at, seizure.ended_at);
+            *lasting += u64::from(seizure.ended_at.is_none());
+        }
+    }
+
+    /// For one minute after the other.
+    fn take(&mut self, at: Millis) -> MinuteLoad {
+        let (mut load, lasting) = self.minutes.remove(&at).unwrap_or_default();
+        load.carry(self.carried);
+        self.carried += lasting;
+        load
+    }
+}
+
+fn busiest_first(rows: BTreeMap<Subject, FigureRow>) -> Vec<FigureRow> {
+    let mut rows: Vec<_> = rows.into_values().collect();
+    rows.sort_by_key(|row| Reverse(row.figures.tally.attempts()));
+    rows
+}
+
+/// Rows that a query keeps apart before the busiest are chosen.
+const MAX_ROWS: usize = 32_768;
+
+const CPS_OVER_S: u64 = 10;

@@ -1,0 +1,168 @@
+//! Seizures added up, and the ratios of RFC 6076 section 4 and ITU-T E.425 that follow.
+
+use serde::{Deserialize, Serialize};
+
+use crate::counts::SparseCounts;
+use crate::{Seizure, SeizureOutcome};
+
+/// Sums, which can be added to each other.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tally {
+    statuses: SparseCounts,
+    pdd: SparseCounts,
+    reached: u64,
+    /// Answered calls that have ended.
+    ended: u64,
+    /// Those of them that caller or callee hung up.
+    pub completed: u64,
+    /// The durations of the answered calls that have ended.
+    pub duration_ms: u64,
+    /// Seizures without a final status; they are in nothing else.
+    #[serde(skip)]
+    pub pending: u64,
+}
+
+/// A part of a whole.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Ratio {
+    /// The numerator.
+    pub part: u64,
+    /// The denominator.
+    pub whole: u64,
+}
+
+impl Ratio {
+    /// 0 to 100, to two decimals; `None` of nothing.
+    #[must_use]
+    pub fn percent(self) -> Option<f64> {
+        (self.whole > 0).then(|| (self.share() * 10_000.0).round() / 100.0)
+    }
+
+    pub(crate) fn share(self) -> f64 {
+        self.part as f64 / self.whole.max(1) as f64
+    }
+
+    pub(crate) const fn plus(self, other: Self) -> Self {
+        Self { part: self.part + other.part, whole: self.whole + other.whole }
+    }
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, seizure: &Seizure) {
+        let Some(status) = seizure.status else {
+            self.pending += 1;
+            return;
+        };
+        self.statuses.add(status.into(), 1);
+        if let Some(ms) = seizure.pdd_ms {
+            self.pdd.add(bin(ms.into()), 1);
+        }
+        self.reached += u64::from(seizure.outcome() == Some(SeizureOutcome::Reached));
+        self.ended += u64::from(seizure.duration_ms.is_some());
+        self.completed += u64::from(seizure.is_completed);
+        self.duration_ms = self.duration_ms.saturating_add(seizure.duration_ms.unwrap_or(0));
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.statuses.merge(&other.statuses);
+        self.pdd.merge(&other.pdd);
+        self.reached += other.reached;
+        self.ended += other.ended;
+        self.completed += other.completed;
+        self.duration_ms = self.duration_ms.saturating_add(other.duration_ms);
+        self.pending += other.pending;
+    }
+
+    /// Each final status with its count, the lowest first.
+    pub fn statuses(&self) -> impl Iterator<Item = (u16, u64)> {
+        self.statuses.iter().map(|(status, count)| (status as u16, count))
+    }
+
+    /// Seizures with a final status.
+    #[must_use]
+    pub fn attempts(&self) -> u64 {
+        self.statuses.sum(|_| true)
+    }
+
+    /// Those with a 2xx.
+    #[must_use]
+    pub fn answered(&self) -> u64 {
+        self.asr().part
+    }
+
+    /// Answer-seizure ratio.
+    #[must_use]
+    pub fn asr(&self) -> Ratio {
+        self.ratio(|status| status / 100 == 2)
+    }
+
+    /// Network effectiveness ratio.
+    #[must_use]
+    pub fn ner(&self) -> Ratio {
+        Ratio { part: self.answered() + self.reached, whole: self.attempts() }
+    }
+
+    /// Session establishment effectiveness ratio (section 4.7).
+    #[must_use]
+    pub fn seer(&self) -> Ratio {
+        Ratio {
+            part: self.statuses.sum(|status| matches!(status, 200..=299 | 480 | 486 | 600 | 603)),
+            whole: self.statuses.sum(|status| status / 100 != 3),
+        }
+    }
+
+    /// Ineffective session attempts (section 4.8).
+    #[must_use]
+    pub fn isa(&self) -> Ratio {
+        self.ratio(|status| matches!(status, 408 | 500 | 503 | 504))
+    }
+
+    /// Average call duration.
+    #[must_use]
+    pub const fn acd_ms(&self) -> Option<u64> {
+        self.duration_ms.checked_div(self.ended)
+    }
+
+    /// A percentile (1 to 100) of the post-dial delay, by nearest rank; off by a sixteenth at most.
+    #[must_use]
+    pub fn pdd_ms(&self, percentile: u64) -> Option<u64> {
+        let rank = (self.pdd.sum(|_| true) * percentile).div_ceil(100);
+        let mut seen = 0;
+        self.pdd.iter().find_map(|(bin, count)| {
+            seen += count;
+            (seen >= rank).then(|| middle_ms(bin))
+        })
+    }
+
+    /// Those with this post-dial delay at most, of all that have one.
+    pub(crate) fn rang_within(&self, ms: u64) -> Ratio {
+        Ratio { part: self.pdd.sum(|it| it <= bin(ms)), whole: self.pdd.sum(|_| true) }
+    }
+
+    pub(crate) fn ratio(&self, is_status: impl Fn(u64) -> bool) -> Ratio {
+        Ratio { part: self.statuses.sum(is_status), whole: self.attempts() }
+    }
+}
+
+/// Eight bins for each power of two.
+fn bin(ms: u64) -> u64 {
+    let shift = u64::from(ms.max(8).ilog2() - 3);
+    shift * 8 + (ms >> shift)
+}
+
+const fn middle_ms(bin: u64) -> u64 {
+    let shift = (bin / 8).saturating_sub(1);
+    ((bin - shift * 8) << shift) + (1 << shift) / 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_delay_is_off_by_a_sixteenth_at_most() {
+        for ms in (0..70_000).chain([u64::from(u32::MAX)]) {
+            assert!(middle_ms(bin(ms)).abs_diff(ms) * 16 <= ms && bin(ms) < 256, "{ms}");
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! How each call counts.
+
+use super::*;
+
+fn statuses(row: &FigureRow) -> String {
+    format!("{} {:?}", row.subject, row.figures.tally.statuses().collect::<Vec<_>>())
+}
+
+#[test]
+fn each_ratio_has_its_own_statuses() {
+    let statuses = [200, 200, 302, 403, 404, 408, 480, 486, 487, 500, 502, 503, 504, 603];
+    let calls = statuses.map(|status| call(0, "+331", &[("a", status)]));
+    let timed_out = Cdr { hangup_by: HangupBy::Timer, duration_ms: 0, ..calls[0].clone() };
+    let node = Node::at(HOUR, &log(calls.into_iter().chain([timed_out, call(0, "+331", &[])])));
+    let tally = node.report(&by(&[])).total.figures.tally;
+    let ratios =
+        [tally.asr(), tally.ner(), tally.seer(), tally.isa()].map(|it| (it.part, it.whole));
+    assert_eq!(ratios, [(3, 16), (8, 16), (6, 15), (4, 16)]);
+    assert_eq!((tally.completed, tally.acd_ms(), tally.pdd_ms(99)), (2, Some(40_000), Some(100)));
+}
+
+#[test]
+fn a_trunk_that_was_failed_over_from_has_the_failure_and_a_challenge_is_none() {
+    let tried = [("a", 503), ("b", 0), ("c", 407), ("c", 200)];
+    let report = Node::at(HOUR, &log([call(0, "+331", &tried)])).report(&by(&[Dimension::Trunk]));
+    let rows: Vec<_> = report.rows.iter().chain([&report.total]).collect();
+    let told: Vec<_> = rows.iter().map(|row| statuses(row)).collect();
+    assert_eq!(told, ["a [(503, 1)]", "b [(408, 1)]", "c [(200, 1)]", "all calls [(200, 1)]"]);
+    let times =
+        rows.iter().map(|row| (row.figures.tally.pdd_ms(50), row.figures.tally.duration_ms));
+    assert!(times.eq([(None, 0), (None, 0), (Some(1_088), MINUTE), (Some(3_200), MINUTE)]));
+}
+
+#[test]
+fn a_followed_redirection_is_one_call_and_an_old_record_counts_at_its_last_trunk() {
+    let first = Cdr { hangup_by: HangupBy::Switch, ..call(0, "+331", &[("a", 302)]) };
+    let second = Cdr { setup: None, ..call(1_000, "+491", &[("b", 200)]) };
+    let report = Node::at(HOUR, &log([first, second])).report(&by(&[Dimension::Trunk]));
+    let told: Vec<_> = report.rows.iter().chain([&report.total]).map(statuses).collect();
+    assert_eq!(told, ["a [(302, 1)]", "b [(200, 1)]", "all calls [(200, 1)]"]);
+}
+
+#[test]
+fn an_answer_says_what_it_lacks_and_what_is_not_kept_is_refused() {
+    let mut node = Node::at(48 * HOUR, &log([call(0, "+331", &[("a", 200)])]));
+    let fine = StatsQuery { step: Some(Resolution::Minute), ..by(&[]) };
+    assert_eq!(node.reading().report(&fine), Ok(Err(StatsQueryError::TooFine)));
+    let behind = Reading { is_behind: true, ..node.reading() }.report(&by(&[])).unwrap().unwrap();
+    assert_eq!(behind.coverage, Coverage::CatchingUp(Some(START.plus_ms(61_000))));
+    let until = START.plus_ms(HOUR);
+    node.rollups.pass_over(CdrId { index: 9, position: 0 }, until);
+    assert_eq!(node.report(&by(&[])).coverage, Coverage::PurgedUntil(until));
+    assert_eq!(node.report(&StatsQuery { from: Some(until), ..by(&[]) }).coverage, Coverage::Whole);
+    for (from, to, attempts) in [(0, u64::MAX, 1), (0, 1, 0), (u64::MAX - 1, u64::MAX, 0)] {
+        let query = StatsQuery { from: Some(Millis(from)), to: Some(Millis(to)), ..by(&[]) };
+        assert_eq!(node.report(&query).total.figures.tally.attempts(), attempts);
+    }
+}

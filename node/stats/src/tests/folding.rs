@@ -1,0 +1,95 @@
+//! Rollups against counting call by call; crashes; bounds.
+
+use super::*;
+
+fn traffic(calls: u64, over_ms: u64) -> Vec<Cdr> {
+    let mut draw = dice(calls);
+    log((0..calls).map(|_| {
+        let tried = (["a", "b"][draw(2) as usize], [200, 200, 486, 503][draw(4) as usize]);
+        let cdr = call(draw(over_ms), "+331", &[tried]);
+        let longer_ms = if tried.1 == 200 { draw(9 * MINUTE) } else { 0 };
+        Cdr { ended_at: cdr.ended_at.plus_ms(longer_ms), ..cdr }
+    }))
+}
+
+#[test]
+fn counts_and_peaks_are_those_of_looking_at_every_second_calls_that_are_up_included() {
+    let log = traffic(3_000, 4 * HOUR);
+    let node = Node::at(3 * HOUR + 5 * MINUTE + 4_321, &log);
+    for step in Resolution::ALL {
+        let report = node.report(&StatsQuery { step: Some(step), ..by(&[Dimension::Trunk]) });
+        assert_eq!(report.rows.len(), 2);
+        for row in report.rows.iter().chain([&report.total]) {
+            let trunk = row.subject.value(Dimension::Trunk);
+            let own = log.iter().filter(|it| trunk.is_none() || trunk == it.trunk_out.as_ref());
+            let (mut begun, mut up) = (vec![0_u32; 86_400], vec![0_u32; 86_400]);
+            let ms = |at: Millis| at.since(Resolution::Day.floor(START)) as usize;
+            let mut live = 0;
+            for cdr in own.filter(|it| it.started_at <= node.now) {
+                begun[ms(cdr.started_at) / 1_000] += 1;
+                let end =
+                    if cdr.ended_at > node.now { node.now.plus_ms(1_000) } else { cdr.ended_at };
+                (ms(cdr.started_at).div_ceil(1_000)..ms(end).div_ceil(1_000))
+                    .for_each(|s| up[s] += 1);
+                live += u64::from(cdr.ended_at > node.now);
+            }
+            assert!(live > 5 && !row.series.is_empty());
+            let lately: u32 = begun[ms(node.now) / 1_000 - 10..][..10].iter().sum();
+            assert_eq!((row.calls_now, row.cps_now), (live, Some(f64::from(lately) / 10.0)));
+            for (at, Figures { tally, peak }) in &row.series {
+                let [begun, up] = [&begun, &up]
+                    .map(|all| all[ms(*at) / 1_000..][..step.ms() as usize / 1_000].iter());
+                assert_eq!(tally.attempts() + tally.pending, u64::from(begun.clone().sum::<u32>()));
+                let expected = Peak { cps: *begun.max().unwrap(), calls: *up.max().unwrap() };
+                assert_eq!(*peak, Some(expected), "{} at {at} by {step:?}", row.subject);
+            }
+        }
+        assert_eq!(report.total.figures, node.report(&by(&[])).total.figures);
+    }
+}
+
+#[test]
+fn a_node_that_crashes_anywhere_comes_to_the_same_rollups_and_old_minutes_go() {
+    let log = traffic(1_000, 30 * HOUR);
+    let mut steady = Node::at(31 * HOUR, &log);
+    let now = steady.now;
+    assert!(steady.rollups.cached.len() < 160);
+    steady.rollups.checkpoint(now).unwrap();
+    let (mut rollups, mut draw, mut crashes) = (Node::at(0, &[]).rollups, dice(7), 0);
+    while let Some(cdr) = log.get(rollups.progress().cursor.map_or(0, |id| id.index as usize)) {
+        rollups.fold(now, cdr).unwrap();
+        match draw(60) {
+            0 => rollups.checkpoint(now).unwrap(),
+            1 => (rollups, crashes) = (Rollups::open(rollups.store).unwrap(), crashes + 1),
+            2 => {
+                // Of a checkpoint, only the first writes reach the disk.
+                let mut disk = rollups.store.clone();
+                rollups.checkpoint(now).unwrap();
+                let written =
+                    rollups.cached.len() - draw(5).min(rollups.cached.len() as u64) as usize;
+                disk.rollups.extend(rollups.cached.into_iter().take(written));
+                rollups = Rollups::open(disk).unwrap();
+            }
+            _ => {}
+        }
+    }
+    rollups.checkpoint(now).unwrap();
+    assert!(crashes > 10 && rollups.store == steady.rollups.store);
+    assert!(rollups.store.rollups.keys().next().unwrap().1 >= START.plus_ms(6 * HOUR));
+}
+
+#[test]
+fn whatever_is_dialled_by_however_many_a_rollup_is_bounded_and_its_sums_are_exact() {
+    let mut draw = dice(1);
+    let calls = (0..5_000).map(|n| Cdr {
+        tenant: format!("t{n}").into(),
+        ..call(n, &format!("+{}", draw(1_000_000)), &[("a", 503)])
+    });
+    let node = Node::at(HOUR, &log(calls));
+    assert!(
+        node.rollups.cached.values().all(|it| it.tallies.len() <= 4_096 && it.loads.len() <= 1_024)
+    );
+    let report = node.report(&by(&[Dimension::Trunk]));
+    assert_eq!(report.coverage, Coverage::Crowded);
+    assert_eq!([&report.total, &report.rows[0]].map(|it| it.figures.tally.attempts()), [5_000; 2]);
+}

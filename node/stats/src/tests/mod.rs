@@ -1,0 +1,115 @@
+//! Records in, figures out.
+
+mod breakaways;
+mod counting;
+mod folding;
+
+use holdline_model::{
+    CallId, CallSetup, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, SlotId, TrunkAttempt,
+};
+
+use crate::*;
+
+/// 2026-11-23T13:00:00Z.
+const START: Millis = Millis(1_795_392_000_000 + 13 * HOUR);
+const MINUTE: u64 = 60_000;
+const HOUR: u64 = 60 * MINUTE;
+
+/// A call that tries trunks for a second each. 0 is silence; 200 and 487 ring after 100 ms; an answer lasts a minute.
+fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
+    let attempts = tried.iter().zip(0_u32..).map(|(&(trunk, status), n)| TrunkAttempt {
+        target: n as u16,
+        trunk: trunk.into(),
+        sent_ms: n * 1_000,
+        rang_ms: matches!(status, 200 | 487).then_some(n * 1_000 + 100),
+        over_ms: Some(n * 1_000 + 1_000),
+        status: (status > 0).then_some(status),
+    });
+    let (started_at, status) = (START.plus_ms(after_ms), tried.last().map_or(404, |it| it.1));
+    let over_at = started_at.plus_ms(tried.len() as u64 * 1_000);
+    let duration_ms = if status == 200 { MINUTE } else { 0 };
+    Cdr {
+        id: CdrId::default(),
+        call: CallId { slot: SlotId(1), nonce: after_ms },
+        tenant: "acme".into(),
+        trunk_in: "office".into(),
+        trunk_out: tried.last().map(|it| it.0.into()),
+        from: String::new(),
+        to: format!("sip:{number}@192.0.2.1"),
+        caller_call_id: String::new(),
+        callee_call_id: String::new(),
+        started_at,
+        admitted_at: started_at,
+        answered_at: (status == 200).then_some(over_at),
+        ended_at: over_at.plus_ms(duration_ms),
+        duration_ms,
+        disposition: if status == 200 { Disposition::Answered } else { Disposition::Failed },
+        cause: Cause { status, text: "".into() },
+        hangup_by: if tried.is_empty() { HangupBy::Switch } else { HangupBy::Callee },
+        owners: Vec::new(),
+        takeovers: 0,
+        decision: None,
+        setup: Some(CallSetup { pop: "fra".into(), attempts: attempts.collect() }),
+    }
+}
+
+/// In the order in which they end, with ids.
+fn log(calls: impl IntoIterator<Item = Cdr>) -> Vec<Cdr> {
+    let mut log: Vec<_> = calls.into_iter().collect();
+    log.sort_by_key(|cdr| cdr.ended_at);
+    log.iter_mut().zip(1..).for_each(|(cdr, index)| cdr.id.index = index);
+    log
+}
+
+/// A node at a moment: later calls have not begun, and some have not ended.
+struct Node {
+    rollups: Rollups<MemoryRollups>,
+    live: Vec<Seizure>,
+    now: Millis,
+}
+
+impl Node {
+    fn at(after_ms: u64, log: &[Cdr]) -> Self {
+        let rollups = Rollups::open(MemoryRollups::default()).unwrap();
+        let mut node = Self { rollups, live: Vec::new(), now: START };
+        node.go_on(after_ms, log);
+        node
+    }
+
+    fn go_on(&mut self, after_ms: u64, log: &[Cdr]) {
+        let (now, cursor) = (START.plus_ms(after_ms), self.rollups.progress().cursor);
+        (self.now, self.live) = (now, Vec::new());
+        for cdr in log.iter().filter(|it| Some(it.id) > cursor && it.started_at <= now) {
+            if cdr.ended_at <= now {
+                self.rollups.fold(now, cdr).unwrap();
+                continue;
+            }
+            for mut seizure in Seizure::of_record(cdr) {
+                (seizure.ended_at, seizure.duration_ms) = (None, None);
+                seizure.status = cdr.answered_at.filter(|at| *at <= now).map(|_| 200);
+                self.live.push(seizure);
+            }
+        }
+    }
+
+    fn reading(&self) -> Reading<'_, MemoryRollups> {
+        Reading { rollups: &self.rollups, live: &self.live, now: self.now, is_behind: false }
+    }
+
+    fn report(&self, query: &StatsQuery) -> StatsReport {
+        self.reading().report(query).unwrap().unwrap()
+    }
+}
+
+fn by(dimensions: &[Dimension]) -> StatsQuery {
+    StatsQuery { from: Some(START), by: dimensions.to_vec(), limit: 1_000, ..StatsQuery::default() }
+}
+
+/// Numbers below a bound, the same in every run.
+fn dice(mut state: u64) -> impl FnMut(u64) -> u64 {
+    move |bound| {
+        state =
+            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) % bound
+    }
+}
