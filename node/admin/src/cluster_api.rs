@@ -10,6 +10,7 @@ mod cdrs;
 mod config;
 mod consistency;
 mod deck;
+mod diagnostics;
 mod error;
 mod facts;
 mod key;
@@ -18,6 +19,7 @@ mod protection;
 mod query;
 mod routes;
 mod stats;
+mod traces;
 
 use async_trait::async_trait;
 use holdline_model::limit::LimitConfig;
@@ -35,6 +37,7 @@ pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
 pub use consistency::ConsistencyApi;
 pub use deck::{ActiveDecks, DeckApi, DeckFacts, DeckUpload, ImportedRates};
+pub use diagnostics::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 pub use error::ClusterApiError;
 pub use facts::{
     ChangeFacts, ClusterFacts, ListenerFacts, LocalFacts, LostMessages, MemberFacts,
@@ -46,6 +49,7 @@ pub use protection::{BanRequest, ProtectionApi, ProtectionFacts};
 pub use query::{CallFilter, CallQuery, Page};
 pub use routes::RouteApi;
 pub use stats::StatsApi;
+pub use traces::TraceApi;
 
 /// The cluster, as one node sees it and can change it.
 ///
@@ -61,8 +65,10 @@ pub trait ClusterApi:
     + ConfigApi
     + DeckApi
     + StatsApi
+    + DiagnosticsApi
     + RouteApi
     + BackupApi
+    + TraceApi
     + ConsistencyApi
     + KeyApi
     + Send

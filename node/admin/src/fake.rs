@@ -6,10 +6,12 @@ mod access;
 mod cdrs;
 mod config;
 mod deck;
+mod diagnostics;
 mod local;
 mod protection;
 mod routes;
 mod stats;
+mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;

@@ -5,6 +5,7 @@ mod cdr;
 mod config;
 mod deck;
 mod route;
+pub(super) mod trace;
 mod user;
 
 use std::net::SocketAddr;
@@ -116,6 +117,13 @@ pub(super) enum CliCommand {
     Status(WaitArgs),
     /// Ask each node what is wrong with it, its host and the cluster
     Doctor,
+    /// Place a call through every node and trunk group
+    Selftest(crate::command::selftest::SelftestArgs),
+    /// Write one file for whoever is to help, without personal data
+    SupportBundle {
+        #[arg(default_value = "holdline-support.json")]
+        file: PathBuf,
+    },
     /// Print what completes these commands in a shell: source <(holdline completion bash)
     Completion { shell: clap_complete::Shell },
     /// Write the man pages into a folder, such as /usr/local/share/man/man1
@@ -379,6 +387,8 @@ pub(super) enum CallArgs {
         /// Its id
         id: String,
     },
+    /// Draw the ladder of a call from all nodes, and say why it failed
+    Trace(trace::TraceArgs),
     /// Hang up both sides of a call
     Hangup {
         /// Its id

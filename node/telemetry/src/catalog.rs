@@ -14,6 +14,7 @@ mod members;
 mod process;
 mod protection;
 mod sockets;
+mod traces;
 mod trunks;
 
 pub use buckets::HistogramBuckets;
@@ -476,6 +477,7 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         protection::METRICS,
         trunks::METRICS,
         figures::METRICS,
+        traces::METRICS,
         limits::METRICS,
         members::METRICS,
         connections::METRICS,

@@ -16,6 +16,7 @@ mod rerouted;
 mod slot;
 mod stats;
 pub mod time;
+mod trace;
 mod trunk;
 mod user;
 pub(crate) mod words;
@@ -40,6 +41,10 @@ pub use slot::{OwnerView, SlotView};
 pub use stats::{
     BreakawayView, FiguresView, StatsComparisonView, StatsPointView, StatsRowView,
     StatsSubjectView, StatsView, StatusCountView,
+};
+pub use trace::{
+    Blame, Participant, ParticipantRole, RowKind, TraceRowView, TraceVerdict, TraceView,
+    TracedCallView, TracesView,
 };
 pub use trunk::{TrunkServerView, TrunkView};
 pub use user::{BindingView, RegistrationView, UserView};

@@ -4,6 +4,7 @@ pub(super) mod access;
 mod ban;
 mod call;
 mod call_cap;
+mod call_trace;
 mod cdr;
 mod cdr_export;
 mod cdr_keeping;
@@ -25,9 +26,11 @@ mod pop;
 mod protection;
 mod registration;
 mod route;
+pub(super) mod selftest;
 pub(super) mod snapshot;
 pub(super) mod stats;
 pub(super) mod status;
+mod support_bundle;
 mod top;
 mod trunk;
 mod user;
@@ -76,6 +79,8 @@ pub(super) fn run(
         }
         CliCommand::Status(wait) => status::run(&target, wait, output),
         CliCommand::Doctor => doctor::run(&target, output),
+        CliCommand::Selftest(args) => selftest::run(&target, &args, output),
+        CliCommand::SupportBundle { file } => support_bundle::run(&target, &file, output),
         CliCommand::Completion { shell } => manual::completion(shell, output),
         CliCommand::Man { folder } => manual::man(&folder, output),
         CliCommand::Member { command } => member::run(&target, &command, output),

@@ -16,19 +16,23 @@ use super::config_api::InForceQuestion;
 use crate::active_config::ActiveConfig;
 use crate::bootstrap::key_exchange::KeyExchange;
 use crate::clock::Clock;
+use crate::diagnostics::Diagnostics;
 use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
+use crate::traces::Traces;
 
 /// Hangs up calls whose slot is ours. Asked by our own admin API and by other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct HangUps {
     pub(crate) me: NodeId,
+    pub(crate) diagnostics: Diagnostics,
     pub(crate) state: StateReader,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
     pub(crate) lease: Lease,
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
     /// What else other nodes ask for.
+    pub(crate) traces: Arc<Traces>,
     pub(crate) keys: KeyExchange,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
@@ -64,6 +68,12 @@ impl PeerRequests for HangUps {
     }
 
     async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal> {
+        if let Ok(question) = serde_json::from_slice(&question) {
+            return self.traces.answer(question).await;
+        }
+        if let Ok(question) = serde_json::from_slice(&question) {
+            return Ok(self.diagnostics.answer(self.me, question).await);
+        }
         if let Ok(question) = serde_json::from_slice::<InForceQuestion>(&question) {
             return question.answer(&self.config).await;
         }

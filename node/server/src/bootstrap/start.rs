@@ -40,6 +40,7 @@ use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
+use crate::diagnostics::Diagnostics;
 use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
@@ -59,6 +60,7 @@ use crate::switch::shard::{self, ToShard};
 use crate::switch::tls_peers::{ShownCertificates, TlsPeers};
 use crate::switch::trunks::{self, TellTrunks, TrunkChannels};
 use crate::switch::unanswered::UnansweredRequests;
+use crate::traces::{Traces, tap::TraceTap};
 use crate::trust::Revocations;
 
 /// A running node.
@@ -98,6 +100,7 @@ struct NodeShared<'a> {
     shards: Vec<mpsc::Sender<ToShard>>,
     protection: Arc<Protection>,
     locator: Locator,
+    traces: Arc<Traces>,
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
@@ -159,6 +162,7 @@ impl RunningNode {
             halt,
             raft: node.handle.clone(),
             table: SharedTable::default(),
+            traces: Traces::start(context, node.handle.state(), &active, fill.clone(), halt),
             forwarder,
             ports,
             again,
@@ -208,7 +212,7 @@ impl RunningNode {
 impl NodeShared<'_> {
     /// Shows the machine the node that was started, and listens for administrators if it is to.
     async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
-        let api: Arc<dyn ClusterApi> = Arc::new(api);
+        let api: Arc<dyn ClusterApi> = Diagnostics::attach(api, &self.context.metrics);
         if machine.started(&self.raft, &api) {
             admin::start(self.context, api, &self.keys.keyring, self.halt).await?;
         }
@@ -225,7 +229,9 @@ impl NodeShared<'_> {
             config: self.active.subscribe(),
             me: self.config().node.id,
             state: self.raft.state(),
+            diagnostics: Diagnostics::default(),
             shards: self.shards.clone(),
+            traces: Arc::clone(&self.traces),
             lease: self.raft.lease(),
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
@@ -286,6 +292,7 @@ impl NodeShared<'_> {
                 trunks: wires.view.clone(),
                 trunk_calls: watch::Sender::default(),
                 tell_trunks: wires.tell.clone(),
+                tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(self.locator.clone()),
             };
             counts.calls.push(Arc::clone(&parts.calls));
