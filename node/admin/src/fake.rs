@@ -6,9 +6,12 @@ mod access;
 mod cdrs;
 mod config;
 mod deck;
+mod diagnostics;
 mod local;
 mod protection;
 mod routes;
+mod stats;
+mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -575,5 +578,6 @@ pub fn cdr(n: u64) -> Cdr {
         owners: slot(SlotId(1)).history,
         takeovers: 2,
         decision: None,
+        setup: None,
     }
 }

@@ -11,7 +11,7 @@
 //! | 2 | the command line or a configuration file is wrong |
 //! | 3 | no node could be reached |
 //! | 4 | what was asked for does not exist |
-//! | 5 | `status`: red; `doctor` has found something |
+//! | 5 | `status`: red; `doctor`, `selftest` or `stats compare` has found something |
 //! | 6 | `cdr list`, `cdr export`: records after the one that was named are gone; standard error says which |
 //! | 7 | `--wait`: the time is over |
 
@@ -22,6 +22,7 @@ mod contexts;
 mod credentials;
 mod dev;
 mod human;
+mod monitor;
 mod node;
 pub mod output;
 mod repeat;
@@ -133,6 +134,16 @@ pub enum CliError {
     /// A version of the configuration is not kept.
     #[error("there is no version {0} of the configuration; see: holdline config history")]
     UnknownConfigVersion(u64),
+    /// No traced call has this number or Call-ID.
+    #[error(
+        "there is no trace of {wanted:?}: {kept}; give the whole number, or look at: holdline cdr list"
+    )]
+    NoTrace {
+        /// What was asked for.
+        wanted: String,
+        /// Since when there are traces, and which nodes do not answer.
+        kept: String,
+    },
     /// A rollback would leave the cluster without a configuration, and that was not said.
     #[error(
         "there is no earlier version; if each node is to go by its own file, which may name no trunk: \
@@ -208,6 +219,9 @@ pub enum CliError {
         /// Which line, from 1.
         line: usize,
     },
+    /// The monitor has nothing to draw on.
+    #[error("monitor needs a terminal; for a script: holdline stats --watch")]
+    NoTerminal,
     /// `--watch` would repeat a change.
     #[error("--watch is for commands that only look: {}", repeat::LOOKING.join(", "))]
     NotWatchable,
@@ -241,6 +255,7 @@ impl CliError {
             | Self::NodeFile
             | Self::Password { .. }
             | Self::NotWatchable
+            | Self::NoTerminal
             | Self::Line { .. } => USAGE,
             Self::Waited { .. } => WAITED,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
@@ -250,7 +265,7 @@ impl CliError {
             {
                 USAGE
             }
-            Self::UnknownConfigVersion(_) => NOT_FOUND,
+            Self::UnknownConfigVersion(_) | Self::NoTrace { .. } => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => MISSED,
             Self::Snapshot(
                 command::snapshot::BackupCommandError::NoKey

@@ -69,7 +69,7 @@ pub(crate) fn watch(
 }
 
 /// Whether the same question may get an answer later.
-const fn may_pass(error: &ClientError) -> bool {
+pub(crate) const fn may_pass(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { .. })
         || matches!(error, ClientError::Refused(problem) if matches!(problem.status, 429 | 503 | 504))
 }
@@ -80,7 +80,17 @@ pub(crate) fn pause(time: Duration) {
 }
 
 /// The last words of commands that change nothing.
-pub(crate) const LOOKING: [&str; 8] =
-    ["status", "doctor", "top", "protection", "list", "show", "history", "test"];
+pub(crate) const LOOKING: &[&str] = &[
+    "status",
+    "doctor",
+    "top",
+    "protection",
+    "list",
+    "show",
+    "history",
+    "test",
+    "stats",
+    "compare",
+];
 
 const POLL: Duration = Duration::from_millis(250);

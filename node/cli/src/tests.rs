@@ -5,6 +5,7 @@ mod console;
 mod deck;
 mod docs;
 mod repeat;
+mod stats;
 mod status;
 
 use std::io::Write;

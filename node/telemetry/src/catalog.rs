@@ -9,11 +9,13 @@ mod buckets;
 mod calls;
 mod connections;
 mod console;
+mod figures;
 mod limits;
 mod members;
 mod process;
 mod protection;
 mod sockets;
+mod traces;
 mod trunks;
 
 pub use buckets::HistogramBuckets;
@@ -476,6 +478,8 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,
+        figures::METRICS,
+        traces::METRICS,
         limits::METRICS,
         members::METRICS,
         connections::METRICS,

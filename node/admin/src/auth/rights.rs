@@ -96,6 +96,10 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/metrics", VIEWER, AllTenants, Never),
     ("GET", "/v1/cluster/health", VIEWER, AllTenants, Never),
     ("GET", "/v1/nodes", VIEWER, AllTenants, Never),
+    ("GET", "/v1/doctor", VIEWER, AllTenants, Never),
+    ("GET", "/v1/nodes/{id}/report", VIEWER, AllTenants, Never),
+    ("GET", "/v1/nodes/{id}/test-calls/{name}", OPERATOR, AllTenants, Never),
+    ("PUT", "/v1/nodes/{id}/test-calls/{name}", OPERATOR, AllTenants, Change),
     ("GET", "/v1/members", VIEWER, AllTenants, Never),
     ("GET", "/v1/pops", VIEWER, AllTenants, Never),
     ("GET", "/v1/slots", VIEWER, AllTenants, Never),
@@ -146,6 +150,9 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/calls", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/calls/{id}", OPERATOR, OwnTenant, Read),
     ("DELETE", "/v1/calls/{id}", OPERATOR, OwnTenant, Change),
+    ("GET", "/v1/traces", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/traces/{id}", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/traces/{id}/pcap", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/users", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/users/{id}", OPERATOR, OwnTenant, Read),
     ("PUT DELETE", "/v1/users/{id}", OPERATOR, OwnTenant, Change),
@@ -160,6 +167,9 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     // A consumer says every second how far it has read: as changes these would evict all others.
     ("PUT", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read),
     ("DELETE", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change),
+    // Figures name nobody.
+    ("GET", "/v1/stats", ANY, OwnTenant, Never),
+    ("GET", "/v1/stats/compare", ANY, OwnTenant, Never),
     // Access itself.
     ("GET", "/v1/tokens", ADMIN, OwnTenant, Never),
     ("POST", "/v1/tokens", ADMIN, OwnTenant, Change),

@@ -4,6 +4,7 @@ pub(super) mod access;
 mod ban;
 mod call;
 mod call_cap;
+mod call_trace;
 mod cdr;
 mod cdr_export;
 mod cdr_keeping;
@@ -25,8 +26,11 @@ mod pop;
 mod protection;
 mod registration;
 mod route;
+pub(super) mod selftest;
 pub(super) mod snapshot;
-mod status;
+pub(super) mod stats;
+pub(super) mod status;
+mod support_bundle;
 mod top;
 mod trunk;
 mod user;
@@ -75,6 +79,8 @@ pub(super) fn run(
         }
         CliCommand::Status(wait) => status::run(&target, wait, output),
         CliCommand::Doctor => doctor::run(&target, output),
+        CliCommand::Selftest(args) => selftest::run(&target, &args, output),
+        CliCommand::SupportBundle { file } => support_bundle::run(&target, &file, output),
         CliCommand::Completion { shell } => manual::completion(shell, output),
         CliCommand::Man { folder } => manual::man(&folder, output),
         CliCommand::Member { command } => member::run(&target, &command, output),
@@ -96,6 +102,8 @@ pub(super) fn run(
         CliCommand::Registration { command } => registration::run(&target, &command, output),
         CliCommand::Access(command) => access::run(&target, &command, output),
         CliCommand::Ban { command } => ban::run(&target, &command, output),
+        CliCommand::Stats(args) => stats::run(&target, &args, output),
+        CliCommand::Monitor => crate::monitor::run(&target),
         CliCommand::Top(args) => top::run(&target, &args, output),
         CliCommand::Protection => protection::run(&target, output),
     }
