@@ -86,6 +86,8 @@ async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
     assert!(
         bill["role"] == "billing" && bill["tenant"] == "acme" && bill["expires_at"].is_string()
     );
+    let renew = format!("/v1/tokens/{}/renew", bill["name"].as_str().unwrap());
+    assert_eq!(first.request("POST", &renew).await.unwrap().status, 409);
     let ann = sign_in(json!({})).await;
     post(&at(2, &ann), "act", r#"{"disable_trunk": "backup"}"#).await;
     post(&at(3, &ann), "sign-out", "").await;
@@ -103,11 +105,12 @@ async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
 #[ignore = "it takes half a minute: make chaos"]
 async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log() {
     let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
-    let token = run(&cluster, "token create wall --role operator");
+    let tokens =
+        [0, 1, 2, 3, 4].map(|n| run(&cluster, &format!("token create wall{n} --role operator")));
     let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());
     let mut consoles = tokio::task::JoinSet::new();
     for n in 0..1_000 {
-        let admin = cluster.admin(1).with_token(&token);
+        let admin = cluster.admin(1).with_token(&tokens[n as usize % 5]);
         let line = format!("GET /console/live/{}", ["overview", "calls"][n as usize % 2]);
         // As the script does it, but all at one node.
         consoles.spawn(async move {
@@ -136,13 +139,13 @@ async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log()
     assert!(clicked.contains("Round trips"), "{clicked}");
     let pages = metrics.sum("holdline_console_renders_total", &[]) / seconds;
     let grown = after.rss_bytes.saturating_sub(before.rss_bytes) >> 20;
-    let reads = run(&cluster, "audit export --kind read").matches("\"wall\"").count();
+    let reads = run(&cluster, "audit export --kind read").matches("\"wall").count();
     let cpu = (after.cpu - before.cpu).as_secs_f64() / seconds;
     println!(
         "{pages:.0} pages/s, {cpu:.2} cores, +{grown} MiB, {reads} audit entries, API within {slowest:?}"
     );
     assert_eq!(metrics.sum("holdline_console_streams", &[]), 64.0);
-    assert!(pages < 31.0 && grown < 100 && (2..=12).contains(&reads));
+    assert!(pages < 31.0 && grown < 100 && (10..=60).contains(&reads));
     drop(consoles);
     cluster.pass().unwrap();
 }

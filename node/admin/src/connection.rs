@@ -25,6 +25,12 @@ impl ClientConnection {
         self.channel == Some(ChannelSecurity::Exposed)
     }
 
+    /// The client's address.
+    #[must_use]
+    pub fn source(&self) -> Option<std::net::IpAddr> {
+        self.source.map(|source| source.0)
+    }
+
     /// From now on it need not make room for others.
     pub fn keep(&self) {
         self.place.iter().for_each(|place| place.keep());

@@ -64,7 +64,8 @@ pub(super) fn is_free(path: &str) -> bool {
     FREE.iter().any(|free| path.starts_with(free))
 }
 
-const FREE: [&str; 7] = [
+const FREE: [&str; 8] = [
+    "/v1/whoami",
     "/metrics",
     "/v1/openapi.json",
     "/v1/limits",

@@ -25,7 +25,8 @@ async function request(path, { headers = {}, ...options }) {
   const answer = await fetch(`${nodes[0]}/console/${path}`, { headers, redirect: "error", ...options });
   if (answer.ok) return answer;
   const { detail = answer.statusText, next_step = "load the console again" } = await answer.json().catch(() => ({}));
-  if (answer.status === 401) signOut(`Not signed in: ${detail}.`);
+  // A node's first token may count at that node alone.
+  if (answer.status === 401 && answer.url.startsWith(`${location.origin}/`)) signOut(`Not signed in: ${detail}.`);
   throw Object.assign(new Error(`${detail}\n→ ${next_step}`), { status: answer.status });
 }
 
@@ -165,8 +166,11 @@ function signIn(token) {
 
 function signOut(why) {
   delete sessionStorage.token;
-  shown = null;
-  for (const id of ["main", "nav", "who", "toast"]) $(id).replaceChildren();
+  // A draft waits, hidden, for the next sign-in.
+  if (!why || !isEdited()) {
+    shown = null;
+    for (const id of ["main", "nav", "who", "toast"]) $(id).replaceChildren();
+  }
   $("ask").close();
   $("refusal").textContent = why;
   document.title = "Holdline";
@@ -327,6 +331,7 @@ document.addEventListener("visibilitychange", () => {
   follow();
 });
 
+setInterval(() => $("link").matches(".good") && Date.now() - shown?.at > BUSY_MS && link("warn", `Slow${asOf()}`), 1000);
 document.documentElement.dataset.theme = localStorage.theme ?? "";
 $("keys").checked = localStorage.keys !== "false";
 const query = new URLSearchParams(location.search);

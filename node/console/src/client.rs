@@ -94,7 +94,9 @@ impl Visitor {
         // Whoever is slow to send holds no turn meanwhile.
         let is_editor = self.identity.may(&Method::PUT, "/v1/config");
         let form = receive(body, if is_editor { CONFIG_FORM_BYTES } else { FORM_BYTES }).await?;
-        let turn = self.client.console.budget.actions.turn_soon().await?;
+        let budget = &self.client.console.budget;
+        let lane = if self.identity.tenant.is_some() { &budget.tenants } else { &budget.actions };
+        let turn = lane.turn_soon().await?;
         self.client.connection.keep();
         Ok((turn, form))
     }

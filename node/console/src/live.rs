@@ -31,7 +31,7 @@ pub(crate) async fn stream(
     headers: HeaderMap,
 ) -> impl IntoResponse {
     let stop = visitor.client.console.options.stop.clone().cancelled_owned();
-    let place = visitor.client.console.budget.stream();
+    let place = visitor.client.console.budget.stream(&visitor.identity);
     if place.is_some() {
         visitor.client.connection.keep();
     }
@@ -71,6 +71,7 @@ impl LivePage {
         let busy = || Event::default().event("busy").data("{}");
         let lane = match (self.sent, &self.place) {
             (Some(_), None) => return Err(busy()),
+            (None, _) if self.visitor.identity.tenant.is_some() => &budget.tenants,
             (None, _) if !self.is_resumed => &budget.opened,
             (None, None) => &budget.polled,
             (_, Some(_)) => &budget.live,
@@ -95,13 +96,13 @@ impl LivePage {
     /// It is made in a task of its own: a client that does not read stops its stream, and must not hold a turn.
     async fn frame(&self, lane: &Lane) -> Option<Frame> {
         let (visitor, request, lane) = (self.visitor.clone(), self.request.clone(), lane.clone());
+        let caught_up = timeout(CATCH_UP, visitor.client.console.options.cluster.linearize()).await;
+        let is_stale = !matches!(caught_up, Ok(Ok(())));
         let waits = self.place.is_some();
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move {
             let _turn = if waits { lane.turn().await } else { lane.turn_soon().await.ok()? };
             metrics::counter!("holdline_console_renders_total", "lane" => lane.name).increment(1);
-            let caught_up = timeout(CATCH_UP, visitor.client.console.options.cluster.linearize());
-            let is_stale = !matches!(caught_up.await, Ok(Ok(())));
             Some(request.frame(&visitor, is_stale).await)
         });
         task.join_next().await?.ok()?

@@ -35,10 +35,13 @@ struct CodeGrant {
 /// Where the browser is to go, and what it keeps meanwhile.
 pub(crate) async fn begin(
     State(console): State<Arc<WebConsole>>,
+    connection: ClientConnection,
     headers: HeaderMap,
 ) -> Result<Json<Value>, Problem> {
     let (config, redirect) = (config(&console)?, redirect_uri(&headers)?);
-    let endpoint = ask(&console, |provider| Ok(provider.endpoints.authorization_endpoint)).await?;
+    let endpoint =
+        ask(&console, &connection, |provider| Ok(provider.endpoints.authorization_endpoint))
+            .await?;
     let mut random = [0; 32];
     getrandom::fill(&mut random)
         .map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error, "ask another node"))?;
@@ -71,7 +74,8 @@ pub(crate) async fn finish(
     let form = receive(body, FORM_BYTES).await?;
     let grant: CodeGrant = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
     let (api, nonce) = (&*console.options.cluster, hash("nonce", &grant.verifier));
-    let redeemed = ask(&console, move |provider| provider.redeem(&grant, &redirect)).await;
+    let redeemed =
+        ask(&console, &connection, move |provider| provider.redeem(&grant, &redirect)).await;
     let person = redeemed.and_then(|(token, keys)| {
         id_token::verify(&token, &keys, config, &nonce, api.now()).map_err(|error| {
             problem(StatusCode::FORBIDDEN, error, "ask an admin to look at [admin.oidc]")
@@ -95,11 +99,15 @@ pub(crate) async fn sign_out(Visitor { client, .. }: Visitor) -> Result<StatusCo
 /// Nothing is cached: sign-ins are rare, and so a provider's new keys count at once.
 async fn ask<T: Send + 'static>(
     console: &WebConsole,
+    connection: &ClientConnection,
     question: impl FnOnce(Provider) -> Result<T, ProviderError> + Send + 'static,
 ) -> Result<T, Problem> {
+    // Strangers get this far: one address cannot fill the lane.
+    let share = console.budget.share(format!("sign-in of {:?}", connection.source()), 2);
+    let share = share.ok_or_else(|| console.budget.sign_ins.refuse())?;
     let (config, turn) = (config(console)?.clone(), console.budget.sign_ins.turn_soon().await?);
     let answer = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
+        let _held = (turn, share);
         question(Provider::discover(config)?)
     });
     let next_step = "try again, or sign in with a token and look at [admin.oidc]";

@@ -220,13 +220,22 @@ async fn a_stream_sends_changes_and_ends_with_its_token() {
 
 #[tokio::test(start_paused = true)]
 async fn of_a_thousand_consoles_few_get_a_stream_and_pages_come_at_a_pace() {
-    let (console, began) = (console(&Fake::populated().shared()), tokio::time::Instant::now());
-    let all = futures::future::join_all((0..1_000).map(|_| async {
-        let mut stream = open(&console, ROOT, "none").await;
+    let (fake, began) = (Fake::populated().shared(), tokio::time::Instant::now());
+    let (console, tenant) = (console(&fake), fake.access.grant("acme", Viewer, Some("acme")));
+    let others: Vec<_> =
+        (0..9).map(|n| fake.access.grant(&format!("t{n}"), Billing, None)).collect();
+    let tokens = std::iter::repeat_n(&tenant, 100).chain(others.iter().cycle().take(900));
+    let all = futures::future::join_all(tokens.map(async |token| {
+        let mut stream = open(&console, token, "none").await;
         let is_live = event(&mut stream).await.0 == "page" && event(&mut stream).await.0 == "same";
         is_live.then_some(stream)
     }));
-    assert_eq!(all.await.iter().flatten().count(), budget::STREAMS);
+    let all = all.await;
+    assert_eq!(
+        [&all[..100], &all[..]].map(|it| it.iter().flatten().count()),
+        [16, budget::STREAMS]
+    );
+    drop(all);
     assert!(began.elapsed() > Duration::from_secs(4), "64 pages at 20 a second, and a pause");
     let mut stream = open(&console, ROOT, "none").await;
     assert_eq!([event(&mut stream).await.0, event(&mut stream).await.0], ["page", "same"]);

@@ -142,7 +142,7 @@ impl std::fmt::Debug for Sessions<'_> {
     }
 }
 
-fn is_session(token: &ApiToken) -> bool {
+pub(crate) fn is_session(token: &ApiToken) -> bool {
     token.created_by.starts_with(MAKER)
 }
 

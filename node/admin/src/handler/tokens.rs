@@ -181,6 +181,10 @@ pub(crate) async fn renew(
 ) -> Result<Uncached, Problem> {
     let expires_at = expiry(options.api.now(), query.ttl_s)?;
     let old = find(&options, &caller, &path.name).await?;
+    if crate::auth::session::is_session(&old) {
+        let detail = format!("token \"{}\" is a session of single sign-on", old.name);
+        return Err(ChangeRefused::problem(detail, "sign in again"));
+    }
     if query.rotate && old.is_certificate {
         let detail = format!("token \"{}\" is a certificate and has no secret", old.name);
         return Err(BadRequest::problem(detail, "revoke it, and create it with the new one"));

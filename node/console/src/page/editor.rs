@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::action::ConsoleAction;
 use crate::client::{Visitor, decode};
 use crate::malformed;
-use crate::text::with_options;
+use crate::text::{visible, with_options};
 use crate::widget::{Tone, card, notice, select, shown, table};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,7 +44,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     }
     let times = [("", "never"), ("300", "after 5 minutes"), ("1800", "after 30 minutes")];
     shown(&visitor.read::<ConfigView>("/v1/config").await, |config| {
-        html! { div #editor .columns data-keep {
+        html! { div.columns id={ "editor-" (config.version) } data-keep {
             (card(&format!("Edit version {}", config.version), "config edit", &html! { form data-submit="plan" {
                 input type="hidden" name="version" value=(config.version);
                 // HTML drops a first line break.
@@ -70,7 +70,7 @@ pub(crate) async fn plan(visitor: Visitor, body: Body) -> Result<Html<String>, P
     let planned = shown(&answer.and_then(|it| decode::<ConfigChangedView>(&it)), |plan| {
         html! {
             (table("What would change", "Nothing would change for calls.", &html! {
-                @for change in &plan.changes { tr { td.wrap { (change) } } }
+                @for change in &plan.changes { tr { td.wrap { (visible(change)) } } }
             }))
             @for warning in &plan.warnings { (notice(Tone::Warn, warning, "")) }
             @if let Some(calls) = &plan.rerouted { div.more {
