@@ -55,9 +55,11 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
         ["group bad", "503"],
     ];
     assert_eq!((code, lines.map(count)), (5, [3; 4]));
+    let why = said.lines().find_map(|line| line.trim().strip_prefix("why: holdline ")).unwrap();
+    println!("{}", says(&cluster, why, &["INVITE", "404"]).await);
     let cdrs = cluster.admin(1).document("/v1/cdrs?account=selftest").await.unwrap();
     assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
-    assert!(run(&cluster, "selftest --to 112").1.contains("that is an emergency number"));
+    assert!(run(&cluster, "selftest --to 9999").1.contains("may be an emergency number"));
     let place = async |via| {
         cluster.admin(via).put("/v1/nodes/3/test-calls/twice", &json!({})).await.unwrap()
     };
@@ -80,6 +82,8 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     for wanted in ["selftest.ended", "holdline_commit_seconds", "in_order", "nodes/3/report"] {
         assert!(bundle.contains(wanted), "{wanted} is missing");
     }
+    let missing = &serde_json::from_str::<Value>(&bundle).unwrap()["missing"];
+    assert_eq!(missing.as_array().unwrap().len(), 2, "{missing}");
     let token = cluster.admin(1).token().unwrap();
     for private in ["44777123", "4930555", "ursula", "sesame", &a.ip().to_string(), &token] {
         assert_eq!(bundle.lines().find(|line| line.contains(private)), None);

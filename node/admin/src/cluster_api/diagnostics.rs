@@ -63,10 +63,13 @@ pub enum DiagnosticsError {
     #[error("no route leads to a trunk group \"{0}\"")]
     UnknownGroup(String),
     /// A test call would reach the emergency services.
-    #[error("that is an emergency number")]
+    #[error("that may be an emergency number")]
     Emergency,
-    /// Too many are under way.
-    #[error("node {0} has too many test calls under way")]
+    /// The name was used for a call elsewhere.
+    #[error("another test call has that name")]
+    NameTaken,
+    /// Too many were placed in the last minute.
+    #[error("node {0} takes no more test calls now")]
     Busy(NodeId),
     /// It has forgotten the test call, or never had it.
     #[error("node {0} knows no such test call")]
@@ -83,10 +86,11 @@ impl From<DiagnosticsError> for Problem {
             E::UnknownNode(_) => NotFound::problem(detail, "see holdline member list"),
             E::UnknownGroup(_) => NotFound::problem(detail, "see holdline route list"),
             E::UnknownTest(_) => NotFound::problem(detail, "see holdline cdr list"),
-            E::Emergency => ChangeRefused::problem(detail, "call a test number"),
+            E::Emergency => ChangeRefused::problem(detail, "call a number of seven digits or more"),
+            E::NameTaken => ChangeRefused::problem(detail, "choose another name"),
             E::NoAddress(_) => ChangeRefused::problem(detail, "see holdline listener list"),
             E::Silent(..) => NotAvailable::problem(detail, "see holdline status"),
-            E::Busy(_) => NotAvailable::problem(detail, "ask again in half a minute"),
+            E::Busy(_) => NotAvailable::problem(detail, "ask again in a minute"),
         }
     }
 }

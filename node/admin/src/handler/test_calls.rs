@@ -15,7 +15,7 @@ use crate::problem::kind::{BadRequest, ChangeRefused, NotFound};
 use crate::{AdminOptions, Caller, Problem};
 
 /// Where a test call goes.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TestCallBody {
     /// The number, as routes know it. Without it the node calls itself, and no trunk is used.
@@ -33,6 +33,8 @@ pub struct TestCallView {
     pub passed: Option<bool>,
     /// What happened, in words.
     pub detail: String,
+    /// The call's id, once it has a record.
+    pub call: Option<String>,
     /// Its Call-ID, by which its trace is found.
     pub call_id: String,
     /// The trunk that was tried last.
@@ -87,11 +89,11 @@ pub(crate) async fn place(
     if call.group.is_some() && call.to.is_none() {
         return Err(BadRequest::problem("a call through a group needs a number", example));
     }
-    let called = call.to.clone().unwrap_or_else(|| "loopback".to_owned());
+    // Also if the node's answer is lost.
+    caller.changed("test_call", &(), &serde_json::json!({ "node": id, "call": call }));
     let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
     let order = TestCallOrder { call, trace_id: traceparent.and_then(trace_id) };
     let view = options.api.test_call(NodeId(id), name, Some(order)).await?;
-    caller.changed("test_call.to", &(), &called);
     Ok((StatusCode::ACCEPTED, Json(view)))
 }
 

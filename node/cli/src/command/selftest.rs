@@ -58,6 +58,7 @@ pub(crate) fn run(
     if args.to.is_empty() {
         output.note("not tested: trunks; name a number that may ring, with --to NUMBER");
     } else {
+        output.note("a group passes by any one of its trunks; those in no group are tested only where a number is routed");
         for group in
             groups.iter().filter(|it| calls.iter().all(|call| call.group.as_ref() != Some(it)))
         {

@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use holdline_model::Name;
 
-use super::{EMERGENCY_NUMBERS, ResolvedRoute, Route, Routing};
+use super::{ResolvedRoute, Route, Routing};
+use crate::{Conditions, Rules};
 
 impl Routing {
-    /// Whether a number is one of emergency for any caller.
+    /// Whether a number may be one of emergency for any caller. Every short code may, in some country.
     #[must_use]
     pub fn may_be_emergency(&self, number: &str) -> bool {
-        EMERGENCY_NUMBERS.contains(&number)
+        number.trim_start_matches('+').len() < 7
             || self.routes_of(number).any(|it| it.route.is_emergency(number))
     }
 
-    /// The same, but every number goes to this group: by the group's own routes, with their rules, where one fits.
+    /// The same, but every number goes to this group: by the group's own routes, with their rules, where a prefix fits.
     /// `None` if no route leads there.
     #[must_use]
     pub fn only_through(mut self, name: &Name) -> Option<Self> {
@@ -23,16 +24,20 @@ impl Routing {
         for places in self.by_prefix.values_mut() {
             places.retain(|place| self.routes.get(*place).is_some_and(leads_there));
         }
+        for resolved in &mut self.routes {
+            resolved.route.when = Conditions::default();
+        }
         self.by_prefix.entry(String::new()).or_default().push(self.routes.len());
         let route = Route { group: Some(name.clone()), ..Route::default() };
         self.routes.push(ResolvedRoute { route, group });
         Some(self)
     }
 
-    /// The same, but calls of this tenant's users are ended after so long.
+    /// The same, but calls of this tenant's users have one rule: they are ended after so long.
     #[must_use]
     pub fn with_max_duration(mut self, tenant: Name, longest: Duration) -> Self {
-        self.user_rules.entry(tenant).or_default().max_duration = Some(longest);
+        self.user_rules
+            .insert(tenant, Rules { max_duration: Some(longest), ..Rules::NONE.clone() });
         self
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
@@ -35,7 +36,10 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     if takes_calls {
         let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
         findings.extend(floating(&config.sip.floating, &addresses, config.cluster.rpc.ip()));
-        findings.extend(api.trunks().await.iter().flatten().filter_map(trunk));
+        let trunks = api.trunks().await.unwrap_or_default();
+        let routing = Arc::clone(&api.config.borrow().routing);
+        let enabled = trunks.iter().filter(|it| it.disabled_since.is_none());
+        findings.extend(enabled.filter_map(|it| trunk(it, routing.trunk(&it.name)?.transport)));
     }
     let members = api.raft.status().members;
     let mtu = members.iter().filter_map(|(node, it)| Some((node.0, path_mtu(it.rpc).ok()?)));
@@ -71,7 +75,7 @@ async fn port(facts: &ListenerFacts) -> Option<FindingView> {
             "SIP at {addr} ({}), held by node {holder}, does not answer: {error}",
             transport.param()
         ),
-        "look at the route to that address, and at the firewall, unless that is to let only peers through",
+        "look at the route to that address, and let the nodes' hosts through the firewall",
     ))
 }
 
@@ -125,7 +129,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
 }
 
 /// Whether a trunk's name leads somewhere, and an INVITE gets there in one piece.
-fn trunk(facts: &TrunkFacts) -> Option<FindingView> {
+fn trunk(facts: &TrunkFacts, transport: Transport) -> Option<FindingView> {
     let TrunkView { name, address, leads_to, lookup_error, .. } = facts.into();
     if let Some(error) = lookup_error {
         let next_step =
@@ -137,7 +141,8 @@ fn trunk(facts: &TrunkFacts) -> Option<FindingView> {
         ));
     }
     let addresses = leads_to.into_iter().flat_map(|it| it.addresses).chain(address.parse().ok());
-    way_to(&name, addresses.map(|to| path_mtu(to).ok()).max()?)
+    let mtu = addresses.map(|to| path_mtu(to).ok()).max()?;
+    way_to(&name, mtu).filter(|_| mtu.is_none() || transport == Transport::Udp)
 }
 
 /// `mtu`: of the best way to a trunk; `None` if there is no way.
@@ -153,7 +158,7 @@ fn way_to(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
             format!(
                 "the MTU to trunk {trunk} is {mtu} bytes: an INVITE over UDP is fragmented, and often dropped"
             ),
-            &format!("raise it to {SIP_MTU} or more, unless the trunk is reached over TCP or TLS"),
+            &format!("raise it to {SIP_MTU} or more, or reach the trunk over TCP"),
         )),
         Some(_) => None,
     }

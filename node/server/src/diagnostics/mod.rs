@@ -17,6 +17,8 @@ use holdline_telemetry::{process, recent_events};
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use crate::admin_backend::api::NodeApi;
 use test_call::TestCalls;
@@ -26,6 +28,8 @@ use test_call::TestCalls;
 pub(crate) struct Diagnostics {
     node: Arc<OnceLock<(Weak<NodeApi>, PrometheusHandle)>>,
     test_calls: TestCalls,
+    /// The last checkup, and when it ended: all who ask within a second share it.
+    checkup: Arc<Mutex<Option<(Instant, Checkup)>>>,
 }
 
 /// What a node is asked, in JSON.
@@ -44,6 +48,15 @@ impl Diagnostics {
         api
     }
 
+    async fn checkup(&self, api: &NodeApi) -> Checkup {
+        let mut last = self.checkup.lock().await;
+        if let Some((_, fresh)) = last.as_ref().filter(|(at, _)| at.elapsed().as_secs() < 1) {
+            return fresh.clone();
+        }
+        let found = checkup::run(api).await;
+        last.insert((Instant::now(), found)).1.clone()
+    }
+
     /// A `Result` with [`DiagnosticsError`], in JSON.
     pub(crate) async fn answer(&self, me: NodeId, question: DiagnosticQuestion) -> Bytes {
         fn json<T: Serialize>(answer: &Result<T, DiagnosticsError>) -> Bytes {
@@ -56,7 +69,7 @@ impl Diagnostics {
             ))));
         };
         match question {
-            DiagnosticQuestion::Checkup => json(&Ok(checkup::run(&api).await)),
+            DiagnosticQuestion::Checkup => json(&Ok(self.checkup(&api).await)),
             DiagnosticQuestion::SupportReport => json(&Ok(report(metrics))),
             DiagnosticQuestion::TestCall { name, order } => {
                 json(&self.test_calls.find_or_place(&api, &name, order))
@@ -117,6 +130,8 @@ fn report(metrics: &PrometheusHandle) -> NodeReportView {
     ];
     let text = metrics.render() + &process::render();
     let samples = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    // A prefix may be a whole extension.
+    let samples = samples.filter(|line| !line.contains("by=\"destination\""));
     NodeReportView {
         host: host.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect(),
         metrics: samples.map(str::to_owned).collect(),

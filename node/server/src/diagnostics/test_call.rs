@@ -22,11 +22,17 @@ use crate::admin_backend::api::NodeApi;
 use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
 
-/// The latest test calls of this node, oldest first. Clones share them.
+/// The latest test calls of this node, newest first. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TestCalls(Arc<Mutex<VecDeque<NamedTest>>>);
 
-type NamedTest = (String, watch::Receiver<TestCallView>);
+#[derive(Debug)]
+struct NamedTest {
+    name: String,
+    call: TestCallBody,
+    began: Instant,
+    view: watch::Receiver<TestCallView>,
+}
 
 impl TestCalls {
     pub(super) fn find_or_place(
@@ -36,32 +42,34 @@ impl TestCalls {
         order: Option<TestCallOrder>,
     ) -> Result<TestCallView, DiagnosticsError> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, view)) = all.iter().find(|(known, _)| known == name) {
-            return Ok(view.borrow().clone());
+        if let Some(known) = all.iter().find(|known| known.name == name) {
+            let is_another = order.is_some_and(|order| order.call != known.call);
+            return if is_another {
+                Err(DiagnosticsError::NameTaken)
+            } else {
+                Ok(known.view.borrow().clone())
+            };
         }
         let TestCallOrder { call, trace_id } =
             order.ok_or(DiagnosticsError::UnknownTest(api.me))?;
-        let is_over = |(_, view): &NamedTest| view.borrow().passed.is_some();
-        if all.iter().filter(|test| !is_over(test)).count() >= MAX_UNDER_WAY {
+        if all.iter().filter(|test| test.began.elapsed().as_secs() < 60).count() >= PER_MINUTE {
             return Err(DiagnosticsError::Busy(api.me));
         }
-        let agent = place(api, call)?;
+        let agent = place(api, call.clone())?;
         let call_id = agent.call_id.clone();
         info!(event = "selftest.began", trace_id, call_id, "a test call is placed");
         let begun =
             TestCallView { call_id, detail: "under way".to_owned(), ..TestCallView::default() };
         let (tell, view) = watch::channel(begun.clone());
-        if let Some(oldest) = all.iter().position(is_over).filter(|_| all.len() >= MAX_KEPT) {
-            all.remove(oldest);
-        }
-        all.push_back((name.to_owned(), view));
+        all.push_front(NamedTest { name: name.to_owned(), call, began: Instant::now(), view });
+        all.truncate(MAX_KEPT);
         let node = Arc::clone(api);
         api.tasks.spawn(async move {
             let view = judge(&node, agent).await;
-            let TestCallView { call_id, passed, status, trunk, .. } = &view;
+            let TestCallView { call, call_id, passed, status, trunk, .. } = &view;
             info!(
                 event = "selftest.ended",
-                trace_id, call_id, passed, status, trunk, "a test call is over"
+                trace_id, call, call_id, passed, status, trunk, "a test call is over"
             );
             tell.send_replace(view);
         });
@@ -122,6 +130,7 @@ async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
         (_, Some(status), Some(cdr)) => (false, format!("{status}: {}", cdr.cause.text)),
         (_, Some(status), None) => (false, format!("{status}: {}", reason_phrase(status))),
     };
+    let call = cdr.as_ref().map(|cdr| cdr.call.to_string());
     let trunk = cdr.and_then(|cdr| cdr.trunk_out).filter(|trunk| trunk.as_str() != USERS);
     TestCallView {
         passed: Some(passed),
@@ -129,6 +138,7 @@ async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
         trunk: trunk.map(|trunk| trunk.to_string()),
         status,
         pdd_ms: heard.first_at.and_then(|at| (at - began).as_millis().try_into().ok()),
+        call,
         call_id: agent.call_id,
     }
 }
@@ -149,6 +159,7 @@ async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
 const PATIENCE: Duration = Duration::from_secs(15);
 /// How long hanging up may take, and then the record.
 const GRACE: Duration = Duration::from_secs(5);
-const MAX_UNDER_WAY: usize = 8;
+/// Carriers charge for them.
+const PER_MINUTE: usize = 60;
 const MAX_KEPT: usize = 256;
 const MAX_DRAWS: usize = 64;
