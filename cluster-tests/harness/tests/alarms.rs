@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, FakeClocks};
 use holdline_cluster_tests::peers::Program;
+use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use holdline_cluster_tests::ua::{AUTHORITY, UaCertificates};
 use holdline_cluster_tests::webhook::WebhookSink;
 use serde_json::{Value, json};
@@ -13,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::configuration::{refused, say, write};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(100);
 const QUICK: &str = "[alarms]\nbegin_after_ms = 200\nend_after_ms = 200\n";
 const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0J3Mgd2ViaG9vaw==";
 
@@ -205,5 +206,34 @@ async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
     until("it fires again", async || alerts().await?.get(0).cloned()).await;
     say(&cluster, "trunk disable nobody");
     until("it is resolved", async || alerts().await.filter(|all| *all == json!([]))).await;
+    cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "figures go by minutes: make chaos"]
+#[expect(clippy::disallowed_methods, reason = "minutes go by the time of day")]
+async fn a_carrier_that_turns_busy_is_a_breakaway() {
+    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
+    let (from, carrier) = (cluster.site().sipp_caller(), cluster.site().address(61, 5060));
+    let route = "[[route]]\nprefix = '+33'\ntrunks = ['b']\n";
+    cluster
+        .bootstrap(&format!("[[trunk]]\nname = 'b'\naddress = '{carrier}'\n{route}{QUICK}"))
+        .unwrap();
+    cluster.start_all().await.unwrap();
+    let call = async |uac: &'static str, uas: &'static str| {
+        let callee = SippPlan::callee(Scenario::Ours(uas), carrier).start(cluster.folder(), uas);
+        let plan = SippPlan::caller(Scenario::Ours(uac), from, cluster.sip(1), 40, 20);
+        let caller = SippPlan { number: "+33123456".into(), ..plan }.start(cluster.folder(), uac);
+        caller.unwrap().wait(LIMIT).await.unwrap();
+        callee.unwrap().end().await.unwrap();
+    };
+    call("uac.xml", "uas.xml").await;
+    let minute =
+        || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() / 60;
+    let good = minute();
+    until("the next minute", async || (minute() > good).then_some(())).await;
+    call("uac_busy.xml", "uas_busy.xml").await;
+    let alarm = began(&cluster, "breakaway", "+33 by b").await;
+    assert!(alarm.to_string().contains("→ 0 %, 486 since"), "{alarm}");
     cluster.pass().unwrap();
 }

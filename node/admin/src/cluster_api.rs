@@ -19,6 +19,8 @@ mod limits;
 mod protection;
 mod query;
 mod routes;
+mod stats;
+mod traces;
 
 use async_trait::async_trait;
 use holdline_model::limit::LimitConfig;
@@ -48,6 +50,8 @@ pub use limits::LimitFacts;
 pub use protection::{BanRequest, ProtectionApi, ProtectionFacts};
 pub use query::{CallFilter, CallQuery, Page};
 pub use routes::RouteApi;
+pub use stats::StatsApi;
+pub use traces::TraceApi;
 
 /// The cluster, as one node sees it and can change it.
 ///
@@ -63,9 +67,11 @@ pub trait ClusterApi:
     + CdrApi
     + ConfigApi
     + DeckApi
+    + StatsApi
     + DiagnosticsApi
     + RouteApi
     + BackupApi
+    + TraceApi
     + ConsistencyApi
     + KeyApi
     + Send

@@ -11,6 +11,8 @@ mod diagnostics;
 mod local;
 mod protection;
 mod routes;
+mod stats;
+mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
@@ -579,5 +581,6 @@ pub fn cdr(n: u64) -> Cdr {
         owners: slot(SlotId(1)).history,
         takeovers: 2,
         decision: None,
+        setup: None,
     }
 }

@@ -6,6 +6,7 @@ mod cdr;
 mod config;
 mod deck;
 mod route;
+pub(super) mod trace;
 mod user;
 
 use std::net::SocketAddr;
@@ -198,6 +199,10 @@ pub(super) enum CliCommand {
     Alarm(alarm::AlarmArgs),
     #[command(flatten)]
     Access(access::AccessArgs),
+    /// Show figures of calls: ASR, NER, ACD, PDD and more
+    Stats(Box<crate::command::stats::StatsArgs>),
+    /// Watch nodes, calls per second, trunks and failures on one screen
+    Monitor,
     /// Show who comes most often
     Top(TopArgs),
     /// Show a node's overload control, shield and bans
@@ -386,6 +391,8 @@ pub(super) enum CallArgs {
         /// Its id
         id: String,
     },
+    /// Draw the ladder of a call from all nodes, and say why it failed
+    Trace(trace::TraceArgs),
     /// Hang up both sides of a call
     Hangup {
         /// Its id
@@ -454,6 +461,9 @@ pub(super) struct CallListArgs {
     /// Only this tenant's calls
     #[arg(long)]
     pub(super) tenant: Option<String>,
+    /// Only calls from or to this number; +4930* for all that begin so
+    #[arg(long)]
+    pub(super) number: Option<String>,
     /// Calls at most, 1 to 1000
     #[arg(long)]
     pub(super) limit: Option<usize>,

@@ -9,6 +9,7 @@
 //! | `admin_backend` | what the admin API asks of a node |
 //! | `alarms` | finds what is wrong, and notifies |
 //! | `controller` | what the leader has the cluster do |
+//! | `figures` | folds call detail records into figures |
 //! | `diagnostics` | the doctor's checks, reports for support, test calls |
 //! | [`clock`] | the process's one clock |
 //! | [`bootstrap`] | makes a running node of all the parts |
@@ -16,6 +17,7 @@
 //! | [`open_files`] | how many files the process may have open |
 //! | `protect` | shield, bans, heavy hitters, overload control |
 //! | `switch` | between the sockets and the pure call engines |
+//! | `traces` | from what shards observe to the ring and the collectors |
 //! | [`trust`] | certificates of nodes |
 
 mod active_config;
@@ -26,9 +28,11 @@ pub mod bootstrap;
 pub mod clock;
 mod controller;
 mod diagnostics;
+mod figures;
 pub mod node_runner;
 pub mod open_files;
 mod protect;
 mod rate_cache;
 mod switch;
+mod traces;
 pub mod trust;

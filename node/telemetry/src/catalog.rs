@@ -9,11 +9,16 @@ mod alarms;
 mod buckets;
 mod calls;
 mod connections;
+mod console;
+#[cfg(test)]
+mod deploy;
+mod figures;
 mod limits;
 mod members;
 mod process;
 mod protection;
 mod sockets;
+mod traces;
 mod trunks;
 
 pub use buckets::HistogramBuckets;
@@ -473,9 +478,12 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         sockets::METRICS,
         admin::METRICS,
         alarms::METRICS,
+        console::METRICS,
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,
+        figures::METRICS,
+        traces::METRICS,
         limits::METRICS,
         members::METRICS,
         connections::METRICS,

@@ -56,10 +56,13 @@ impl Right {
         }
     }
 
+    pub(crate) fn allows(self, role: AccessRole, tenant: Option<&str>) -> bool {
+        (tenant.is_none() || self.scope == OwnTenant) && self.roles.contains(&role)
+    }
+
     /// 403 with the role that is lacking.
     pub(super) fn check(self, caller: &Caller) -> Result<(), Problem> {
-        let is_in_scope = caller.tenant.is_none() || self.scope == OwnTenant;
-        if is_in_scope && self.roles.contains(&caller.role) {
+        if self.allows(caller.role, caller.tenant.as_deref()) {
             return Ok(());
         }
         let least = self.roles.first().unwrap_or(&Admin).as_str();
@@ -153,6 +156,9 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/calls", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/calls/{id}", OPERATOR, OwnTenant, Read),
     ("DELETE", "/v1/calls/{id}", OPERATOR, OwnTenant, Change),
+    ("GET", "/v1/traces", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/traces/{id}", OPERATOR, OwnTenant, Read),
+    ("GET", "/v1/traces/{id}/pcap", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/users", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/users/{id}", OPERATOR, OwnTenant, Read),
     ("PUT DELETE", "/v1/users/{id}", OPERATOR, OwnTenant, Change),
@@ -167,6 +173,9 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     // A consumer says every second how far it has read: as changes these would evict all others.
     ("PUT", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read),
     ("DELETE", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change),
+    // Figures name nobody.
+    ("GET", "/v1/stats", ANY, OwnTenant, Never),
+    ("GET", "/v1/stats/compare", ANY, OwnTenant, Never),
     // Access itself.
     ("GET", "/v1/tokens", ADMIN, OwnTenant, Never),
     ("POST", "/v1/tokens", ADMIN, OwnTenant, Change),

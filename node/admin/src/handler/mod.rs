@@ -13,6 +13,7 @@ mod caps;
 pub(super) mod cdr_export;
 mod cdr_keeping;
 mod cdrs;
+mod cdrs_reverse;
 mod certificates;
 mod cluster_health;
 mod config;
@@ -37,9 +38,11 @@ mod registrations;
 mod route_tests;
 mod slots;
 pub(super) mod snapshot;
+mod stats;
 mod test_calls;
 mod tokens;
 mod top;
+mod traces;
 mod trunk;
 mod trunks;
 pub(super) mod users;
@@ -99,6 +102,9 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(key::show, key::exchange))
         .routes(routes!(slots::list))
         .routes(routes!(top::top))
+        .routes(routes!(traces::list))
+        .routes(routes!(traces::show))
+        .routes(routes!(traces::pcap))
         .routes(routes!(protection::protection))
         .routes(routes!(bans::add, bans::remove))
         .routes(routes!(listeners::list))
@@ -116,6 +122,8 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_keeping::show, cdr_keeping::retain))
         .routes(routes!(cdr_keeping::purge))
         .routes(routes!(cdr_keeping::sink, cdr_keeping::set_cursor, cdr_keeping::remove))
+        .routes(routes!(stats::show))
+        .routes(routes!(stats::compare))
         .routes(routes!(snapshot::back_up))
         .routes(routes!(config::show, config::replace))
         .routes(routes!(config::versions))

@@ -15,7 +15,9 @@ mod page;
 mod protection;
 mod rerouted;
 mod slot;
+mod stats;
 pub mod time;
+mod trace;
 mod trunk;
 mod user;
 pub(crate) mod words;
@@ -23,8 +25,8 @@ pub(crate) mod words;
 pub use super::handler::*;
 pub use alarm::{AcknowledgementView, AlarmReceiverView, AlarmView, AlarmsView, SilenceView};
 pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
-pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView};
-pub use cdr::CdrView;
+pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView, number_of};
+pub use cdr::{AttemptView, CdrView};
 pub use cdr_csv::CSV_HEADER;
 pub use certificate::CertificateView;
 pub use certificate::days_left;
@@ -38,5 +40,13 @@ pub use page::PageView;
 pub use protection::{BanView, OverloadView, ProtectionView, TokenLeaseView, TopItemView, TopView};
 pub use rerouted::{CallMoveView, ReroutedView};
 pub use slot::{OwnerView, SlotView};
+pub use stats::{
+    BreakawayView, FiguresView, StatsComparisonView, StatsPointView, StatsRowView,
+    StatsSubjectView, StatsView, StatusCountView,
+};
+pub use trace::{
+    Blame, Participant, ParticipantRole, RowKind, TraceRowView, TraceVerdict, TraceView,
+    TracedCallView, TracesView,
+};
 pub use trunk::{TrunkServerView, TrunkView};
 pub use user::{BindingView, RegistrationView, UserView};

@@ -5,6 +5,7 @@ mod alarm;
 mod ban;
 mod call;
 mod call_cap;
+mod call_trace;
 mod cdr;
 mod cdr_export;
 mod cdr_keeping;
@@ -28,7 +29,8 @@ mod registration;
 mod route;
 pub(super) mod selftest;
 pub(super) mod snapshot;
-mod status;
+pub(super) mod stats;
+pub(super) mod status;
 mod support_bundle;
 mod top;
 mod trunk;
@@ -102,6 +104,8 @@ pub(super) fn run(
         CliCommand::Access(command) => access::run(&target, &command, output),
         CliCommand::Alarm(command) => alarm::run(&target, &command, output),
         CliCommand::Ban { command } => ban::run(&target, &command, output),
+        CliCommand::Stats(args) => stats::run(&target, &args, output),
+        CliCommand::Monitor => crate::monitor::run(&target),
         CliCommand::Top(args) => top::run(&target, &args, output),
         CliCommand::Protection => protection::run(&target, output),
     }

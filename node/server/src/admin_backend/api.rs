@@ -40,6 +40,7 @@ use crate::bootstrap::round_trips;
 use crate::clock::Clock;
 use crate::controller::formats;
 use crate::controller::leader;
+use crate::figures::FigureKeeper;
 use crate::protect::Protection;
 use crate::protect::disk::DiskFill;
 use crate::switch::SharedTable;
@@ -73,6 +74,7 @@ pub(crate) struct NodeApi {
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// What this node's file says.
     pub(crate) of_node: Arc<Config>,
+    pub(crate) figures: Arc<FigureKeeper>,
     pub(crate) fit: RaftTiming,
     pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
     pub(crate) locator: Locator,
@@ -98,6 +100,7 @@ impl ClusterApi for NodeApi {
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
             lease_held: self.raft.lease().is_valid(self.clock.monotonic()),
+            applied_index: self.raft.applied_index().unwrap_or(0),
             apply_lag: committed.saturating_sub(status.applied.unwrap_or(0)),
             disk_free_bytes: self.data_dir.free_bytes().ok(),
             disk_min_free_bytes: self.min_free_bytes,

@@ -20,6 +20,7 @@ use crate::clock::Clock;
 use crate::diagnostics::Diagnostics;
 use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
+use crate::traces::Traces;
 
 /// Hangs up calls whose slot is ours. Asked by our own admin API and by other nodes.
 #[derive(Clone, Debug)]
@@ -34,6 +35,7 @@ pub(crate) struct HangUps {
     pub(crate) clock: Clock,
     pub(crate) tasks: TaskTracker,
     /// What else other nodes ask for.
+    pub(crate) traces: Arc<Traces>,
     pub(crate) keys: KeyExchange,
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
 }
@@ -71,6 +73,9 @@ impl PeerRequests for HangUps {
     async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal> {
         if question == crate::alarms::REPORT_QUESTION {
             return Ok(serde_json::to_vec(&*self.alarm_report.borrow()).unwrap_or_default().into());
+        }
+        if let Ok(question) = serde_json::from_slice(&question) {
+            return self.traces.answer(question).await;
         }
         if let Ok(question) = serde_json::from_slice(&question) {
             return Ok(self.diagnostics.answer(self.me, question).await);

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdline_admin::alarm::{AlarmKind, NodeReport, NodeVitals};
-use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _};
+use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _, StatsApi as _};
 use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
 use holdline_transport::Tls;
@@ -59,7 +59,9 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         is_disk_filling: api.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
         clock_ahead_ms: api.clock.machine_ahead_ms(),
         dropped_per_s,
-        breakaways: None,
+        breakaways: api
+            .breakaways()
+            .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > in_force),
     }

@@ -41,6 +41,7 @@ use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
 use crate::diagnostics::Diagnostics;
+use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -59,6 +60,7 @@ use crate::switch::shard::{self, ToShard};
 use crate::switch::tls_peers::{ShownCertificates, TlsPeers};
 use crate::switch::trunks::{self, TellTrunks, TrunkChannels};
 use crate::switch::unanswered::UnansweredRequests;
+use crate::traces::{Traces, tap::TraceTap};
 use crate::trust::Revocations;
 
 /// A running node.
@@ -98,6 +100,7 @@ struct NodeShared<'a> {
     shards: Vec<mpsc::Sender<ToShard>>,
     protection: Arc<Protection>,
     locator: Locator,
+    traces: Arc<Traces>,
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
@@ -160,6 +163,7 @@ impl RunningNode {
             halt,
             raft: node.handle.clone(),
             table: SharedTable::default(),
+            traces: Traces::start(context, node.handle.state(), &active, fill.clone(), halt),
             forwarder,
             ports,
             again,
@@ -233,6 +237,7 @@ impl NodeShared<'_> {
             state: self.raft.state(),
             diagnostics: Diagnostics::default(),
             shards: self.shards.clone(),
+            traces: Arc::clone(&self.traces),
             lease: self.raft.lease(),
             alarm_report: watch::Sender::default(),
             clock: self.context.clock.clone(),
@@ -294,6 +299,7 @@ impl NodeShared<'_> {
                 trunks: wires.view.clone(),
                 trunk_calls: watch::Sender::default(),
                 tell_trunks: wires.tell.clone(),
+                tap: TraceTap::new(&self.traces),
                 lookups: PendingLookups::new(self.locator.clone()),
             };
             counts.calls.push(Arc::clone(&parts.calls));
@@ -548,6 +554,7 @@ impl NodeShared<'_> {
             protection: Arc::clone(&self.protection),
             heard: seen.broadcast.heard(),
             changes: MemberChanges::default(),
+            figures: FigureKeeper::start(self.context, self.raft.state(), self.halt),
             fit: self.fit.clone(),
             table: self.table.clone(),
             ports: self.ports.clone(),
