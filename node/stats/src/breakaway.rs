@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use holdline_model::{Millis, Name};
+use serde::{Deserialize, Serialize};
 
 use crate::Dimension::{Destination, Tenant, Trunk};
 use crate::{
@@ -28,7 +29,7 @@ pub struct Comparison {
 }
 
 /// A figure that has become worse, and still is. Shown, it is one sentence.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Breakaway {
     /// Whose.
     pub subject: Subject,
@@ -45,7 +46,7 @@ pub struct Breakaway {
 }
 
 /// A figure that is watched.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrokenFigure {
     /// Answer-seizure ratio.
     Asr,
@@ -75,20 +76,21 @@ impl<S: RollupStore> Reading<'_, S> {
             limit: MAX_SUBJECTS,
             ..StatsQuery::default()
         };
-        let (mut found, mut judged, mut is_crowded) = (Vec::new(), 0, false);
+        let (mut found, mut judged, mut flaw) = (Vec::new(), 0, None);
+        let named: Vec<_> = known.iter().map(|it| &it.subject).collect();
         for by in [vec![Destination], vec![Trunk], vec![Destination, Trunk]] {
             if self.is_behind || (query.filter.has(Tenant) && by.contains(&Trunk)) {
                 continue;
             }
             query.by = by;
-            let mut set = self.sums(&query)?;
-            is_crowded |= set.is_crowded;
+            let mut set = self.sums(&query, &named)?;
+            flaw = set.flaw.max(flaw);
             set.rows.retain(|subject, row| {
                 let is_mixed = query
                     .by
                     .iter()
                     .any(|it| subject.value(*it).is_some_and(|it| it.as_str() == OTHER));
-                let is_known = known.iter().any(|it| it.subject == *subject);
+                let is_known = named.contains(&subject);
                 !is_mixed && (is_known || row.figures.tally.attempts() >= MIN_BEFORE + MIN_AFTER)
             });
             self.add_series(&mut set)?;
@@ -98,9 +100,9 @@ impl<S: RollupStore> Reading<'_, S> {
         let from = query.period(self.now).start;
         Ok(Comparison {
             from,
-            coverage: self.coverage(from, is_crowded),
+            coverage: self.coverage(from, flaw),
             judged,
-            breakaways: causes(&found),
+            breakaways: causes(&found, &named),
         })
     }
 }
@@ -175,12 +177,14 @@ fn sum(points: &[(Millis, Figures)]) -> Figures {
 }
 
 /// One fault shows in several subjects. A trunk is named unless one of its destinations makes up most of the harm;
-/// a destination alone, if no trunk is to blame.
-fn causes(found: &[Breakaway]) -> Vec<Breakaway> {
+/// a destination alone, if no trunk is to blame. What was `named` before is preferred, so that alarms do not flap.
+fn causes(found: &[Breakaway], named: &[&Subject]) -> Vec<Breakaway> {
     let pairs = || found.iter().filter(|it| it.subject.has(Trunk) && it.subject.has(Destination));
     let is_whole_trunk = |trunk: &Breakaway| {
         let mut own = pairs().filter(|it| it.subject.only(&[Trunk]) == trunk.subject);
-        own.all(|pair| pair.harmed() * 5 < trunk.harmed() * 4)
+        let fifths = |pair: &Breakaway| if named.contains(&&pair.subject) { 3 } else { 4 };
+        named.contains(&&trunk.subject)
+            || own.all(|pair| pair.harmed() * 5 < trunk.harmed() * fifths(pair))
     };
     let is_cause = |one: &&Breakaway| match (one.subject.has(Trunk), one.subject.has(Destination)) {
         (true, true) => {

@@ -4,6 +4,8 @@ use holdline_model::Name;
 
 /// Its country code (ITU-T E.164), or the prefix of its route if that is longer. A national number has three digits.
 pub(crate) fn destination(number: &str, route: Option<&str>) -> Name {
+    // RFC 3966 section 5.1.1: a record has the number as it was written.
+    let number = &*number.replace(['-', '.', '(', ')'], "");
     let international = number.strip_prefix('+').or_else(|| number.strip_prefix("00"));
     let rest = international.unwrap_or(number);
     let digits = rest.bytes().take_while(u8::is_ascii_digit).count();
@@ -45,6 +47,7 @@ mod tests {
             ("+33612345678", Some("+33612345678"), "+33612"),
             ("+14155550100", Some("+"), "+1"),
             ("+353123456", None, "+353"),
+            ("+4-9(30)123", Some("+4930"), "+4930"),
             ("4969123", None, "49"),
             ("0301234", None, "030"),
             ("+3é\u{1b}[2J", Some("+3é"), "+3"),

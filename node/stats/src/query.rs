@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use holdline_model::Millis;
+use serde::{Deserialize, Serialize};
 
 use crate::{Dimension, Peak, Resolution, Subject, Tally};
 
@@ -77,6 +78,10 @@ pub enum Coverage {
     PurgedUntil(Millis),
     /// It has, but some stand under [`crate::OTHER`].
     Crowded,
+    /// A rollup could not be read.
+    Unreadable,
+    /// Calls of an older format are up: they are pending until they end.
+    OldFormat,
 }
 
 /// The figures of one subject.
@@ -95,7 +100,7 @@ pub struct FigureRow {
 }
 
 /// The figures of one subject and period.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figures {
     /// The sums.
     pub tally: Tally,

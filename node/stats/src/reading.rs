@@ -12,6 +12,7 @@ use holdline_model::Millis;
 use crate::Resolution::Minute;
 use crate::load::MinuteLoad;
 use crate::query::MAX_POINTS;
+use crate::rollup::RollupFlaw;
 use crate::rollups::{RollupKey, recent};
 use crate::{
     Coverage, Dimension, FigureRow, Figures, Peak, Resolution, Rollup, RollupStore, Rollups,
@@ -37,7 +38,7 @@ pub(crate) struct RowSet<'a> {
     period: Range<Millis>,
     pub(crate) rows: BTreeMap<Subject, FigureRow>,
     omitted: usize,
-    pub(crate) is_crowded: bool,
+    pub(crate) flaw: Option<RollupFlaw>,
 }
 
 impl<S: RollupStore> Reading<'_, S> {
@@ -59,41 +60,48 @@ impl<S: RollupStore> Reading<'_, S> {
         {
             return Ok(Err(StatsQueryError::TooFine));
         }
-        let set = self.sums(query)?;
+        let set = self.sums(query, &[])?;
         let points =
             set.rows.len() * query.step.map_or(0, |step| step.within(period.clone()).count());
         if points > MAX_POINTS {
             return Ok(Err(StatsQueryError::TooManyPoints(points)));
         }
-        let is_crowded = set.is_crowded && Dimension::ALL.into_iter().any(|it| query.names(it));
-        let (coverage, omitted) = (self.coverage(period.start, is_crowded), set.omitted);
+        let is_total = !Dimension::ALL.into_iter().any(|it| query.names(it));
+        let flaw = set.flaw.filter(|it| !is_total || *it != RollupFlaw::Crowded);
+        let (coverage, omitted) = (self.coverage(period.start, flaw), set.omitted);
         let mut rows = self.finished(set)?;
         if !query.by.is_empty() {
             let all = StatsQuery { by: Vec::new(), ..query.clone() };
-            rows.extend(self.finished(self.sums(&all)?)?);
+            rows.extend(self.finished(self.sums(&all, &[])?)?);
         }
         let total = FigureRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
         Ok(Ok(StatsReport { period, coverage, total, rows, omitted }))
     }
 
-    pub(crate) fn coverage(&self, from: Millis, is_crowded: bool) -> Coverage {
+    pub(crate) fn coverage(&self, from: Millis, flaw: Option<RollupFlaw>) -> Coverage {
         let progress = self.rollups.progress();
         match progress.purged_until {
             _ if self.is_behind => Coverage::CatchingUp(progress.ended_at),
             Some(until) if from < until => Coverage::PurgedUntil(until),
-            _ if is_crowded => Coverage::Crowded,
+            _ if flaw == Some(RollupFlaw::Unreadable) => Coverage::Unreadable,
+            _ if self.live.iter().any(|it| it.is_of_old_format) => Coverage::OldFormat,
+            _ if flaw.is_some() => Coverage::Crowded,
             _ => Coverage::Whole,
         }
     }
 
-    /// The busiest rows, with their tallies.
-    pub(crate) fn sums<'q>(&self, query: &'q StatsQuery) -> Result<RowSet<'q>, S::Error> {
+    /// The busiest rows and some more, with their tallies.
+    pub(crate) fn sums<'q>(
+        &self,
+        query: &'q StatsQuery,
+        also: &[&Subject],
+    ) -> Result<RowSet<'q>, S::Error> {
         let (period, rows) = (query.period(self.now), BTreeMap::new());
-        let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, is_crowded: false };
+        let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, flaw: None };
         set.rows.extend(query.by.is_empty().then(<(Subject, FigureRow)>::default));
         for key in set.keys() {
             let rollup = self.rollups.read(key)?;
-            set.is_crowded |= rollup.is_crowded;
+            set.flaw = set.flaw.max(rollup.flaw);
             for (subject, tally) in &rollup.tallies {
                 if let Some(row) = set.row(subject) {
                     row.figures.tally.merge(tally);
@@ -108,8 +116,9 @@ impl<S: RollupStore> Reading<'_, S> {
             }
         }
         set.omitted = set.rows.len().saturating_sub(query.limit);
-        let rows = busiest_first(set.rows).into_iter().take(query.limit);
-        set.rows = rows.map(|row| (row.subject.clone(), row)).collect();
+        let rows = busiest_first(set.rows).into_iter().enumerate();
+        let rows = rows.filter(|(rank, row)| *rank < query.limit || also.contains(&&row.subject));
+        set.rows = rows.map(|(_, row)| (row.subject.clone(), row)).collect();
         Ok(set)
     }
 
@@ -196,7 +205,7 @@ impl RowSet<'_> {
     fn row(&mut self, subject: &Subject) -> Option<&mut FigureRow> {
         let mut subject = self.query.row_of(subject)?;
         if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&subject) {
-            self.is_crowded = true;
+            self.flaw.get_or_insert(RollupFlaw::Crowded);
             subject = self
                 .query
                 .by

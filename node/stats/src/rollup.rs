@@ -57,11 +57,25 @@ pub struct Rollup {
     pub(crate) loads: BTreeMap<Subject, MinuteLoad>,
     /// Of an hour or a day: the highest of its minutes, as they were last written.
     pub(crate) peaks: BTreeMap<Subject, Peak>,
+    pub(crate) flaw: Option<RollupFlaw>,
+}
+
+/// What a rollup lacks; the worse last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum RollupFlaw {
     /// Some subject found no room.
-    pub(crate) is_crowded: bool,
+    Crowded,
+    /// It was begun anew.
+    Unreadable,
 }
 
 impl Rollup {
+    /// What takes the place of one that cannot be read.
+    #[must_use]
+    pub fn unreadable() -> Self {
+        Self { flaw: Some(RollupFlaw::Unreadable), ..Self::default() }
+    }
+
     /// Whether a record is new to it; from now on it is not.
     pub(crate) fn admits(&mut self, id: CdrId) -> bool {
         let is_new = self.through < Some(id);
@@ -81,7 +95,7 @@ impl Rollup {
                 && !self.tallies.contains_key(&subject)
             {
                 subject = subject.with(dimension, Some(OTHER.into()));
-                self.is_crowded = true;
+                self.flaw.get_or_insert(RollupFlaw::Crowded);
             }
         }
         self.tallies.entry(subject).or_default().add(seizure);
@@ -89,11 +103,15 @@ impl Rollup {
 
     pub(crate) fn load(&mut self, minute: Millis, subject: &Subject, seizure: &Seizure) {
         let add = |load: &mut MinuteLoad| load.add(minute, seizure.began_at, seizure.ended_at);
-        self.is_crowded |= !change(&mut self.loads, MAX_LOADS, subject, add);
+        if !change(&mut self.loads, MAX_LOADS, subject, add) {
+            self.flaw.get_or_insert(RollupFlaw::Crowded);
+        }
     }
 
     pub(crate) fn raise(&mut self, subject: &Subject, peak: Peak) {
-        self.is_crowded |= !change(&mut self.peaks, MAX_PEAKS, subject, |it| it.raise(peak));
+        if !change(&mut self.peaks, MAX_PEAKS, subject, |it| it.raise(peak)) {
+            self.flaw.get_or_insert(RollupFlaw::Crowded);
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use holdline_model::{Cdr, CdrId, Millis};
 use serde::{Deserialize, Serialize};
 
 use crate::Resolution::{Day, Hour, Minute};
+use crate::rollup::RollupFlaw;
 use crate::{Dimension, Resolution, Rollup, RollupStore, Seizure, Subject};
 
 /// All rollups of a node. Every error is the store's; what failed may be done again.
@@ -17,6 +18,9 @@ pub struct Rollups<S> {
     progress: FoldProgress,
     pub(crate) cached: BTreeMap<RollupKey, Rollup>,
     unwritten: BTreeSet<RollupKey>,
+    /// The checkpoint that is under way, and those of the unwritten that it waits for.
+    saving: Option<FoldProgress>,
+    due: BTreeSet<RollupKey>,
 }
 
 pub(crate) type RollupKey = (Resolution, Millis);
@@ -40,7 +44,14 @@ impl<S: RollupStore> Rollups<S> {
         for at in Minute.within(recent(last)..last) {
             cached.extend(store.read(Minute, at)?.map(|rollup| ((Minute, at), rollup)));
         }
-        Ok(Self { store, progress, cached, unwritten: BTreeSet::new() })
+        Ok(Self {
+            store,
+            progress,
+            cached,
+            unwritten: BTreeSet::new(),
+            saving: None,
+            due: BTreeSet::new(),
+        })
     }
 
     /// How far it has come.
@@ -84,15 +95,38 @@ impl<S: RollupStore> Rollups<S> {
         (self.progress.cursor, self.progress.purged_until) = (Some(last), Some(until));
     }
 
-    /// Writes what has changed, then how far it has come; removes what is too old.
-    pub fn checkpoint(&mut self, now: Millis) -> Result<(), S::Error> {
-        self.evict(now)?;
-        while let Some(key) = self.unwritten.first().copied() {
+    /// Begins a checkpoint of what was counted so far; false if the last one is still under way.
+    pub fn begin_checkpoint(&mut self) -> bool {
+        if self.is_saving() {
+            return false;
+        }
+        (self.saving, self.due) = (Some(self.progress), self.unwritten.clone());
+        true
+    }
+
+    /// Whether a checkpoint is under way.
+    #[must_use]
+    pub const fn is_saving(&self) -> bool {
+        self.saving.is_some()
+    }
+
+    /// Writes rollups of the checkpoint until they had so many `entries`; counting may go on in between. After the
+    /// last one: how far it had come, and what is too old is removed.
+    pub fn save_some(&mut self, now: Millis, mut entries: usize) -> Result<(), S::Error> {
+        let Some(progress) = self.saving else { return Ok(()) };
+        while let Some(key) = self.due.first().copied() {
+            if entries == 0 {
+                return Ok(());
+            }
+            let rollup = &self.cached[&key];
+            entries = entries.saturating_sub(rollup.tallies.len() + rollup.loads.len());
             self.write(key, true)?;
         }
-        self.store.set_progress(self.progress)?;
+        self.store.set_progress(progress)?;
+        self.saving = None;
+        self.evict(now)?;
         // While old records are counted, their recent minutes are needed after a crash.
-        let needed = recent(self.progress.ended_at.unwrap_or_default());
+        let needed = recent(progress.ended_at.unwrap_or_default());
         let mut all = Resolution::ALL.into_iter();
         all.try_for_each(|it| self.store.remove_before(it, it.oldest(now).min(it.floor(needed))))
     }
@@ -112,7 +146,7 @@ impl<S: RollupStore> Rollups<S> {
         };
         while let Some(key) = self.cached.keys().copied().find(is_cold) {
             if self.unwritten.contains(&key) {
-                self.write(key, key.1 >= key.0.oldest(now))?;
+                self.write(key, key.1 >= key.0.oldest(now) || self.due.contains(&key))?;
             }
             self.cached.remove(&key);
         }
@@ -127,13 +161,17 @@ impl<S: RollupStore> Rollups<S> {
         }
         let peaks: Vec<_> =
             rollup.loads.iter().map(|(it, load)| (it.clone(), load.peak())).collect();
-        let is_crowded = rollup.is_crowded;
+        let flaw = rollup.flaw.filter(|it| *it == RollupFlaw::Crowded);
         for resolution in [Hour, Day].into_iter().filter(|_| key.0 == Minute) {
             let longer = self.changed((resolution, resolution.floor(key.1)))?;
-            longer.is_crowded |= is_crowded;
+            longer.flaw = longer.flaw.max(flaw);
             peaks.iter().for_each(|(subject, peak)| longer.raise(subject, *peak));
+            if self.due.contains(&key) {
+                self.due.insert((resolution, resolution.floor(key.1)));
+            }
         }
         self.unwritten.remove(&key);
+        self.due.remove(&key);
         Ok(())
     }
 

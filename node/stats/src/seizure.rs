@@ -25,6 +25,10 @@ pub struct Seizure {
     pub is_completed: bool,
     /// Its status is the switch's own verdict.
     is_ours: bool,
+    /// It rang at the trunk that had it last.
+    has_rung: bool,
+    /// It lasts, and its record does not tell whether it was answered.
+    pub(crate) is_of_old_format: bool,
 }
 
 /// How far a seizure came.
@@ -66,6 +70,10 @@ impl Seizure {
             is_completed: is_answered
                 && matches!(cdr.hangup_by, HangupBy::Caller | HangupBy::Callee),
             is_ours: matches!(cdr.hangup_by, HangupBy::Switch | HangupBy::Admin),
+            has_rung: attempts
+                .iter()
+                .any(|it| it.rang_ms.is_some() && Some(&it.trunk) == cdr.trunk_out.as_ref()),
+            is_of_old_format: false,
         };
         let mut all = call.at_trunks(attempts, cdr.trunk_out.as_ref());
         // A record of an older format knows its last trunk only.
@@ -85,6 +93,7 @@ impl Seizure {
         let call = Self {
             subject: subject(to, &up.trunk, &up.tenant, up.pop.clone()),
             began_at: up.started_at,
+            is_of_old_format: up.attempts.is_none(),
             status: attempts.iter().any(is_success).then_some(200),
             pdd_ms: attempts.iter().filter_map(progress_ms).min(),
             ..Self::default()
@@ -105,7 +114,7 @@ impl Seizure {
             200..=299 => SeizureOutcome::Answered,
             _ if self.is_ours => SeizureOutcome::Failed,
             404 | 410 | 480 | 484 | 486 | 600 | 603 | 604 => SeizureOutcome::Reached,
-            408 | 487 if self.pdd_ms.is_some() => SeizureOutcome::Reached,
+            408 | 487 if self.has_rung => SeizureOutcome::Reached,
             _ => SeizureOutcome::Failed,
         })
     }
@@ -123,6 +132,7 @@ impl Seizure {
             seizure.began_at = self.began_at.plus_ms(first.sent_ms.into());
             seizure.pdd_ms =
                 own().filter_map(progress_ms).min().map(|ms| ms.saturating_sub(first.sent_ms));
+            seizure.has_rung = seizure.pdd_ms.is_some();
             let has_the_call =
                 present == Some(&first.trunk) && matches!(self.status, None | Some(200));
             if !has_the_call {

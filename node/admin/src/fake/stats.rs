@@ -19,7 +19,11 @@ impl Fake {
             rollups.fold(now, cdr).unwrap();
         }
         let up = self.calls.values().filter(|call| call.phase != Phase::Finished);
-        let live: Vec<_> = up.flat_map(|call| Seizure::of_live(&UpCall::new(call))).collect();
+        let seizures = |mut up: UpCall| {
+            up.attempts.get_or_insert_default();
+            Seizure::of_live(&up)
+        };
+        let live: Vec<_> = up.map(UpCall::new).flat_map(seizures).collect();
         read(Reading { rollups: &rollups, live: &live, now, is_behind: false })
     }
 }

@@ -131,6 +131,8 @@ impl StatsArgs {
             );
         }
         output.table(&header, &right, rows)?;
+        output
+            .line("not counted: calls refused by a limit, by overload, or with all trunks down")?;
         if stats.omitted > 0 {
             output.line(&format!("{} more with a higher --limit", stats.omitted))?;
         }

@@ -18,7 +18,7 @@ use crate::contexts::ClusterContext;
 pub(crate) struct MonitorState {
     pub(super) health: ClusterHealthView,
     pub(super) trunks: Vec<TrunkView>,
-    pub(super) stats: Option<StatsView>,
+    pub(super) stats: Result<StatsView, String>,
     pub(super) breakaways: Vec<String>,
     /// Tenths of calls per second at each poll, the newest first; `None` where nobody answered.
     pub(super) rates: VecDeque<Option<u64>>,
@@ -44,7 +44,8 @@ impl MonitorFeed {
         target.stale = true;
         let context = ClusterContext::of(&target)?;
         let client = AdminClient::of(&target, context.clone())?.within(PATIENCE);
-        let (trunks, stats, breakaways, rates, fault) = Default::default();
+        let stats = Err("not asked yet".to_owned());
+        let (trunks, breakaways, rates, fault) = Default::default();
         let state =
             MonitorState { health: health(&client)?, trunks, stats, breakaways, rates, fault };
         Ok(Self {
@@ -67,7 +68,7 @@ impl MonitorFeed {
                 break;
             }
         }
-        let stats = self.state.stats.as_ref().filter(|_| self.state.fault.is_none());
+        let stats = self.state.stats.as_ref().ok().filter(|_| self.state.fault.is_none());
         let rate = stats.and_then(|it| it.total.cps_now).map(|cps| (cps * 10.0).round() as u64);
         self.state.rates.push_front(rate);
         self.state.rates.truncate(MAX_RATES);
@@ -85,21 +86,26 @@ impl MonitorFeed {
                 (AdminClient::of(&self.target, context)?.within(PATIENCE), 0)
             }
         };
-        // For its health a node looks at every call.
-        if polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
+        let figures = self.ask_figures(&client, polls);
+        // For its health a node looks at every call. That alone says whether it is there.
+        if figures.is_err() || polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
             self.state.health = health(&client)?;
             self.learn_members(&url);
         }
-        self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
-        self.state.stats = Some(client.get("/v1/stats?by=trunk&last=5m&limit=1000", &[])?.read()?);
-        if polls.is_multiple_of(COMPARE_EVERY) {
-            let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;
-            self.state.breakaways = found.breakaways.into_iter().map(|it| it.summary).collect();
-        }
+        self.state.stats = figures.map_err(|error| error.to_string());
         let health = &self.state.health;
         let is_with_majority = health.leader.is_some() && health.voters_alive >= health.quorum;
         self.asked = is_with_majority.then_some((client, polls + 1));
         Ok(())
+    }
+
+    fn ask_figures(&mut self, client: &AdminClient, polls: u64) -> Result<StatsView, ClientError> {
+        self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
+        if polls.is_multiple_of(COMPARE_EVERY) {
+            let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;
+            self.state.breakaways = found.breakaways.into_iter().map(|it| it.summary).collect();
+        }
+        client.get("/v1/stats?by=trunk&last=5m&limit=1000", &[])?.read()
     }
 
     /// Through a tunnel in clear the members' addresses are somebody else's, who must not get the token.
@@ -122,7 +128,7 @@ impl MonitorFeed {
 }
 
 /// A node that takes longer is passed over.
-const PATIENCE: Duration = Duration::from_secs(4);
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// In polls.
 const COMPARE_EVERY: u64 = 15;

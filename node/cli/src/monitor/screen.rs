@@ -52,6 +52,8 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
     lines.extend(state.breakaways.iter().map(|it| line(it).red()));
+    lines
+        .extend(state.stats.as_ref().err().map(|why| line(&format!("no figures: {why}")).yellow()));
     let incomplete = state.stats.iter().flat_map(|it| &it.incomplete);
     lines.extend(incomplete.map(|why| line(&format!("incomplete: {why}")).yellow()));
     lines.extend(health.reasons.first().map(|it| line(&format!("next: {}", it.next_step))));
@@ -71,7 +73,7 @@ fn nodes(state: &MonitorState) -> Table<'static> {
 }
 
 fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
-    let total = state.stats.as_ref().map(|it| &it.total);
+    let total = state.stats.as_ref().ok().map(|it| &it.total);
     let now = human::dash(total.and_then(|it| it.cps_now));
     let peak = human::dash(total.and_then(|it| it.figures.cps_peak));
     let chart = Sparkline::default().data(state.rates.iter().copied().take(area.width.into()));
@@ -100,7 +102,7 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
     let mut rows: Vec<_> = used.iter().map(|it| row(&it.subject.name, Some(it))).collect();
     rows.extend(idle.map(|it| row(&it.name, None)));
     rows.sort_by_key(|(_, is_bad)| !is_bad);
-    let title = format!("Trunks ({}), last 5 minutes", rows.len());
+    let title = format!("Trunks ({}): admitted calls of the last 5 minutes", rows.len());
     *scroll = (*scroll).min(rows.len().saturating_sub(area.height.saturating_sub(3).into()));
     rows.splice(
         ..*scroll,

@@ -11,6 +11,9 @@ use crate::monitor::feed::{MonitorFeed, MonitorState};
 fn broken() -> Fake {
     let records = (0..60).map(|n| {
         let mut cdr = cdr(n);
+        if n == 1 {
+            cdr.cause.status = 404;
+        }
         if n >= 40 {
             (cdr.answered_at, cdr.cause.status) = (None, 503);
         }
@@ -36,7 +39,8 @@ fn screen(state: &MonitorState, width: u16, height: u16) -> String {
 #[test]
 fn figures_are_a_table_and_a_breakaway_is_a_sentence() {
     let served = serve(broken());
-    has(&shown(&served, &["stats"]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×486"]);
+    has(&shown(&served, &["stats"]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×404"]);
+    has(&shown(&served, &["stats", "--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0 1"]);
     has(
         &shown(&served, &["stats", "--step", "minute", "--destination", "4"]),
         &["00:39:00 1 100.0%", "00:40:00 1 0.0%"],

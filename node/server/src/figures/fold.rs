@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use holdline_model::{CdrId, Millis};
-use holdline_stats::{FoldProgress, Reading, Resolution, Rollup, RollupStore, Rollups, Seizure};
+use holdline_stats::{
+    Breakaway, FoldProgress, Reading, Resolution, Rollup, RollupStore, Rollups, Seizure,
+};
 use holdline_storage::{RollupTable, StateError, StateReader};
 use metrics::counter;
 
@@ -51,6 +53,15 @@ impl CdrFold {
         }
     }
 
+    pub(super) const fn is_saving(&self) -> bool {
+        self.rollups.is_saving()
+    }
+
+    /// The next sync of the Raft log pays for what is written, so it is little at a time.
+    pub(super) fn save_some(&mut self) -> Result<(), StateError> {
+        self.rollups.save_some(self.clock.for_removal(), SAVED_AT_ONCE)
+    }
+
     /// What is to be counted next. A question gets the calls that are up, and does not hasten catching up.
     pub(super) fn fetch(&self, is_asked: bool) -> Result<Option<FigureLot>, StateError> {
         if self.clock.elapsed_ms() < self.fresh_until_ms {
@@ -96,8 +107,7 @@ impl CdrFold {
                 // What is purged cannot be counted again after a crash.
                 || first < self.state.cdr_keeping().floor
         });
-        if is_due {
-            self.rollups.checkpoint(now)?;
+        if is_due && self.rollups.begin_checkpoint() {
             self.unsaved = None;
         }
         Ok(())
@@ -112,7 +122,7 @@ impl RollupStore for DiskRollups {
     type Error = StateError;
 
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, StateError> {
-        self.0.read(resolution as u8, at)
+        or_instead(self.0.read(resolution as u8, at), Rollup::unreadable)
     }
 
     fn write(
@@ -129,7 +139,8 @@ impl RollupStore for DiskRollups {
     }
 
     fn progress(&self) -> Result<FoldProgress, StateError> {
-        Ok(self.0.read(PROGRESS_TIER, Millis(0))?.unwrap_or_default())
+        Ok(or_instead(self.0.read(PROGRESS_TIER, Millis(0)), FoldProgress::default)?
+            .unwrap_or_default())
     }
 
     fn set_progress(&mut self, progress: FoldProgress) -> Result<(), StateError> {
@@ -137,7 +148,28 @@ impl RollupStore for DiskRollups {
     }
 }
 
+/// What this node last found broken away: an outage may be older than the process.
+pub(super) fn known_breakaways(state: &StateReader) -> Result<Vec<Breakaway>, StateError> {
+    Ok(or_instead(state.rollups().read(BREAKAWAY_TIER, Millis(0)), Vec::new)?.unwrap_or_default())
+}
+
+pub(super) fn keep_breakaways(state: &StateReader, all: &[Breakaway]) -> Result<(), StateError> {
+    state.rollups().write(BREAKAWAY_TIER, Millis(0), &all)
+}
+
+/// What another version of the program wrote must not end the counting.
+fn or_instead<T>(
+    read: Result<Option<T>, StateError>,
+    instead: fn() -> T,
+) -> Result<Option<T>, StateError> {
+    if let Err(StateError::Corrupt { .. }) = read { Ok(Some(instead())) } else { read }
+}
+
 const PROGRESS_TIER: u8 = 3;
+const BREAKAWAY_TIER: u8 = 4;
+
+/// Entries of rollups, of some 100 bytes each.
+const SAVED_AT_ONCE: usize = 2_000;
 
 /// With more records to count than this a node is catching up, a [`LOT`] at a time.
 const BEHIND_FROM: usize = 16_000;
@@ -147,4 +179,4 @@ const LOT: usize = 2_000;
 const CHECKPOINT_MS: u64 = 300_000;
 const CHECKPOINT_RECORDS: usize = 300_000;
 
-const METERED_WITHIN_MS: u64 = 30_000;
+const METERED_WITHIN_MS: u64 = 300_000;

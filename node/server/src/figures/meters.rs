@@ -8,9 +8,12 @@ use metrics::{Counter, Histogram, counter, histogram};
 
 /// The series of each dimension. Peers choose statuses and destinations, so their number is bounded.
 #[derive(Debug, Default)]
-pub(super) struct FigureMeters(BTreeMap<Dimension, BTreeMap<SeriesKey, SeriesMeters>>);
+pub(super) struct FigureMeters(BTreeMap<Dimension, BTreeMap<Name, NamedSeries>>);
 
-type SeriesKey = (Option<u16>, SeizureOutcome, Name);
+type NamedSeries = BTreeMap<SeriesKey, SeriesMeters>;
+
+/// The status, or its first digit.
+type SeriesKey = (u16, SeizureOutcome);
 
 #[derive(Debug)]
 struct SeriesMeters {
@@ -22,17 +25,14 @@ struct SeriesMeters {
 
 impl FigureMeters {
     pub(super) fn count(&mut self, seizure: &Seizure) {
-        let Some(outcome) = seizure.outcome() else { return };
+        let Some((status, outcome)) = seizure.status.zip(seizure.outcome()) else { return };
+        let status = if STATUSES.contains(&status) { status } else { status / 100 };
         for (by, name) in seizure.subject.counts_in() {
             let known = self.0.entry(by).or_default();
-            let mut key = (seizure.status, outcome, name.clone());
-            if known.len() >= MAX_SERIES && !known.contains_key(&key) {
-                key.0 = None;
-            }
-            if known.len() >= 2 * MAX_SERIES && !known.contains_key(&key) {
-                key.2 = OTHER.into();
-            }
-            let meters = known.entry(key).or_insert_with_key(|key| SeriesMeters::new(by, key));
+            let has_room = known.len() < MAX_NAMES || known.contains_key(name);
+            let name = if has_room { name.clone() } else { OTHER.into() };
+            let series = known.entry(name.clone()).or_default().entry((status, outcome));
+            let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, (status, outcome)));
             meters.attempts.increment(1);
             meters.completed.increment(seizure.is_completed.into());
             meters.talk.increment(seizure.duration_ms.unwrap_or(0));
@@ -44,9 +44,9 @@ impl FigureMeters {
 }
 
 impl SeriesMeters {
-    fn new(by: Dimension, (status, outcome, name): &SeriesKey) -> Self {
+    fn new(by: Dimension, name: &Name, (status, outcome): SeriesKey) -> Self {
         let whose = vec![("by", by.as_str().to_owned()), ("name", name.to_string())];
-        let status = status.map_or_else(|| OTHER.to_owned(), |it| it.to_string());
+        let status = format!("{status:x<3}");
         let how =
             [whose.clone(), vec![("outcome", outcome.as_str().to_owned()), ("status", status)]]
                 .concat();
@@ -64,5 +64,9 @@ impl SeriesMeters {
     }
 }
 
-/// Further series of a dimension lose their status, and from twice as many on their name.
-const MAX_SERIES: usize = 1_024;
+/// Any other counts as its class: `4xx`.
+const STATUSES: [u16; 17] =
+    [200, 403, 404, 408, 410, 480, 484, 486, 487, 488, 500, 502, 503, 504, 600, 603, 604];
+
+/// Further names of a dimension stand under [`OTHER`].
+const MAX_NAMES: usize = 1_024;

@@ -1,6 +1,7 @@
 //! Figures of calls: the task that folds this node's call detail records into rollups, and reads of them.
 //!
-//! What shares a lock with apply is fetched on an ordinary thread ([`lot`]). Counting and answering happen on one
+//! Fetching ([`lot`]) and checkpoints share locks with commits, and run on an ordinary thread.
+//! Counting and answering happen on one
 //! that yields to all others, one piece of work at a time.
 
 mod fold;
@@ -31,6 +32,8 @@ pub(crate) struct FigureKeeper {
     tasks: TaskTracker,
     /// `None` until it is read from the disk.
     fold: Arc<Mutex<Option<CdrFold>>>,
+    /// Questions queue here, so that the task waits for one of them and not for all.
+    asking: Mutex<()>,
     breakaways: watch::Sender<Option<Vec<Breakaway>>>,
 }
 
@@ -42,8 +45,8 @@ impl FigureKeeper {
         halt: &CancellationToken,
     ) -> Arc<Self> {
         let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
-        let (fold, breakaways) = Default::default();
-        let keeper = Arc::new(Self { state, clock, tasks, fold, breakaways });
+        let (fold, asking, breakaways) = Default::default();
+        let keeper = Arc::new(Self { state, clock, tasks, fold, asking, breakaways });
         context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&keeper).run()));
         keeper
     }
@@ -58,15 +61,16 @@ impl FigureKeeper {
         &self,
         look: impl FnOnce(Reading<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
-        self.advance(true, look).await
+        let _turn = self.asking.lock().await;
+        self.advance(true, |fold| look(fold.reading())).await
     }
 
     async fn run(self: Arc<Self>) {
         self.clock.wait_until_set().await;
-        let (mut pause, mut judged_ms, mut known) = (FOLD_EVERY, None, Vec::new());
+        let (mut pause, mut judged_ms) = (FOLD_EVERY, None);
         loop {
             tokio::time::sleep(pause).await;
-            pause = match self.turn(&mut judged_ms, &mut known).await {
+            pause = match self.turn(&mut judged_ms).await {
                 Ok(pause) => pause,
                 Err(ClusterApiError::Stopping) => return,
                 Err(error) => {
@@ -79,12 +83,9 @@ impl FigureKeeper {
     }
 
     /// Counts a lot, and judges if that is due; how long to pause.
-    async fn turn(
-        &self,
-        judged_ms: &mut Option<u64>,
-        known: &mut Vec<Breakaway>,
-    ) -> Result<Duration, ClusterApiError> {
-        let is_behind = self.advance(false, |reading| Ok(reading.is_behind)).await?;
+    async fn turn(&self, judged_ms: &mut Option<u64>) -> Result<Duration, ClusterApiError> {
+        let (is_behind, is_saving) =
+            self.advance(false, |fold| Ok((fold.reading().is_behind, fold.is_saving()))).await?;
         gauge!("holdline_figures_catching_up").set(u8::from(is_behind));
         if is_behind {
             self.breakaways.send_replace(None);
@@ -92,21 +93,35 @@ impl FigureKeeper {
         }
         let now_ms = self.clock.elapsed_ms();
         if judged_ms.is_none_or(|then| now_ms >= then + JUDGE_EVERY_MS) {
-            let before = known.clone();
-            let found = self.read(move |reading| reading.compare(RECENT_MS, None, &before)).await?;
-            if !matches!(found.coverage, Coverage::CatchingUp(_)) {
-                (*judged_ms, *known) = (Some(now_ms), found.breakaways);
-                gauge!("holdline_figures_breakaways").set(known.len() as f64);
-                self.breakaways.send_replace(Some(known.clone()));
-            }
+            self.judge().await?;
+            *judged_ms = Some(now_ms);
         }
-        Ok(FOLD_EVERY)
+        Ok(if is_saving { BETWEEN_LOTS } else { FOLD_EVERY })
+    }
+
+    async fn judge(&self) -> Result<(), ClusterApiError> {
+        let state = self.state.clone();
+        let compared = self.advance(true, move |fold| {
+            let known = fold::known_breakaways(&state)?;
+            Ok((fold.reading().compare(RECENT_MS, None, &known)?, known))
+        });
+        let (found, known) = compared.await?;
+        if matches!(found.coverage, Coverage::CatchingUp(_)) {
+            return Ok(());
+        }
+        let (state, found) = (self.state.clone(), found.breakaways);
+        gauge!("holdline_figures_breakaways").set(found.len() as f64);
+        self.breakaways.send_replace(Some(found.clone()));
+        if found != known {
+            told(offload(&self.tasks, move || fold::keep_breakaways(&state, &found)).await)?;
+        }
+        Ok(())
     }
 
     async fn advance<T: Send + 'static>(
         &self,
         is_asked: bool,
-        look: impl FnOnce(Reading<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
+        look: impl FnOnce(&CdrFold) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
         let mut turn = Arc::clone(&self.fold).lock_owned().await;
         let (state, clock) = (self.state.clone(), self.clock.clone());
@@ -119,9 +134,17 @@ impl FigureKeeper {
         let looked = aside(&self.tasks, move || {
             let fold = turn.as_mut().expect("it was opened under the same lock");
             lot.map_or(Ok(()), |lot| fold.count(lot))?;
-            look(fold.reading())
+            let seen = look(fold)?;
+            Ok((turn, seen))
         });
-        told(looked.await)
+        let (mut turn, seen) = told(looked.await)?;
+        if turn.as_ref().is_some_and(CdrFold::is_saving) {
+            told(
+                offload(&self.tasks, move || turn.as_mut().map_or(Ok(()), CdrFold::save_some))
+                    .await,
+            )?;
+        }
+        Ok(seen)
     }
 }
 

@@ -56,3 +56,9 @@ fn an_answer_says_what_it_lacks_and_what_is_not_kept_is_refused() {
         assert_eq!(node.report(&query).total.figures.tally.attempts(), attempts);
     }
 }
+
+#[test]
+fn ringing_at_an_earlier_trunk_does_not_excuse_a_timeout() {
+    let seizures = Seizure::of_record(&call(0, "+331", &[("a", 487), ("b", 408)]));
+    assert_eq!(seizures.last().unwrap().outcome(), Some(SeizureOutcome::Failed));
+}

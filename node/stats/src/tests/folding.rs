@@ -54,26 +54,22 @@ fn a_node_that_crashes_anywhere_comes_to_the_same_rollups_and_old_minutes_go() {
     let mut steady = Node::at(31 * HOUR, &log);
     let now = steady.now;
     assert!(steady.rollups.cached.len() < 160);
-    steady.rollups.checkpoint(now).unwrap();
+    let checkpoint = |rollups: &mut Rollups<MemoryRollups>| {
+        rollups.save_some(now, usize::MAX).unwrap();
+        assert!(rollups.begin_checkpoint());
+        rollups.save_some(now, usize::MAX).unwrap();
+    };
+    checkpoint(&mut steady.rollups);
     let (mut rollups, mut draw, mut crashes) = (Node::at(0, &[]).rollups, dice(7), 0);
     while let Some(cdr) = log.get(rollups.progress().cursor.map_or(0, |id| id.index as usize)) {
         rollups.fold(now, cdr).unwrap();
         match draw(60) {
-            0 => rollups.checkpoint(now).unwrap(),
-            1 => (rollups, crashes) = (Rollups::open(rollups.store).unwrap(), crashes + 1),
-            2 => {
-                // Of a checkpoint, only the first writes reach the disk.
-                let mut disk = rollups.store.clone();
-                rollups.checkpoint(now).unwrap();
-                let written =
-                    rollups.cached.len() - draw(5).min(rollups.cached.len() as u64) as usize;
-                disk.rollups.extend(rollups.cached.into_iter().take(written));
-                rollups = Rollups::open(disk).unwrap();
-            }
-            _ => {}
+            0 | 1 => _ = rollups.begin_checkpoint(),
+            2 => (rollups, crashes) = (Rollups::open(rollups.store).unwrap(), crashes + 1),
+            _ => rollups.save_some(now, draw(60) as usize).unwrap(),
         }
     }
-    rollups.checkpoint(now).unwrap();
+    checkpoint(&mut rollups);
     assert!(crashes > 10 && rollups.store == steady.rollups.store);
     assert!(rollups.store.rollups.keys().next().unwrap().1 >= START.plus_ms(6 * HOUR));
 }

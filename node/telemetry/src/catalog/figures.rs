@@ -1,4 +1,4 @@
-//! The metrics of figures. `by` is a dimension, `name` its value; at most some 2,000 series for each dimension.
+//! The metrics of figures. `by` is a dimension, `name` its value; at most 1,024 values for each dimension.
 
 use super::{HistogramBuckets, Metric, MetricKind, metric};
 
