@@ -8,6 +8,7 @@ mod admin;
 mod buckets;
 mod calls;
 mod connections;
+mod console;
 mod figures;
 mod limits;
 mod members;
@@ -473,6 +474,7 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         calls::METRICS,
         sockets::METRICS,
         admin::METRICS,
+        console::METRICS,
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,
