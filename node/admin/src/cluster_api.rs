@@ -5,6 +5,7 @@
 //! look like outside is in [`super::view`], what they mean for health in [`super::health`].
 
 mod access;
+mod alarm;
 mod backup;
 mod cdrs;
 mod config;
@@ -18,6 +19,7 @@ mod limits;
 mod protection;
 mod query;
 mod routes;
+mod stats;
 mod traces;
 
 use async_trait::async_trait;
@@ -31,6 +33,7 @@ use holdline_storage::CdrQuery;
 use holdline_raft::{ChangedMembership, MemberChange};
 
 pub use access::AccessApi;
+pub use alarm::AlarmApi;
 pub use backup::{BackupApi, BackupStream};
 pub use cdrs::CdrApi;
 pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
@@ -47,6 +50,7 @@ pub use limits::LimitFacts;
 pub use protection::{BanRequest, ProtectionApi, ProtectionFacts};
 pub use query::{CallFilter, CallQuery, Page};
 pub use routes::RouteApi;
+pub use stats::StatsApi;
 pub use traces::TraceApi;
 
 /// The cluster, as one node sees it and can change it.
@@ -58,10 +62,12 @@ pub use traces::TraceApi;
 #[async_trait]
 pub trait ClusterApi:
     AccessApi
+    + AlarmApi
     + ProtectionApi
     + CdrApi
     + ConfigApi
     + DeckApi
+    + StatsApi
     + DiagnosticsApi
     + RouteApi
     + BackupApi

@@ -1,6 +1,7 @@
 //! The command line's grammar.
 
 pub(super) mod access;
+pub(super) mod alarm;
 mod cdr;
 mod config;
 mod deck;
@@ -193,8 +194,15 @@ pub(super) enum CliCommand {
         #[command(subcommand)]
         command: BanCommand,
     },
+    /// List, acknowledge and silence alarms
+    #[command(subcommand)]
+    Alarm(alarm::AlarmArgs),
     #[command(flatten)]
     Access(access::AccessArgs),
+    /// Show figures of calls: ASR, NER, ACD, PDD and more
+    Stats(Box<crate::command::stats::StatsArgs>),
+    /// Watch nodes, calls per second, trunks and failures on one screen
+    Monitor,
     /// Show who comes most often
     Top(TopArgs),
     /// Show a node's overload control, shield and bans
@@ -453,6 +461,9 @@ pub(super) struct CallListArgs {
     /// Only this tenant's calls
     #[arg(long)]
     pub(super) tenant: Option<String>,
+    /// Only calls from or to this number; +4930* for all that begin so
+    #[arg(long)]
+    pub(super) number: Option<String>,
     /// Calls at most, 1 to 1000
     #[arg(long)]
     pub(super) limit: Option<usize>,

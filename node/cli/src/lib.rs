@@ -11,7 +11,7 @@
 //! | 2 | the command line or a configuration file is wrong |
 //! | 3 | no node could be reached |
 //! | 4 | what was asked for does not exist |
-//! | 5 | `status`: red; `doctor` or `selftest` has found something |
+//! | 5 | `status`: red; `doctor`, `selftest` or `stats compare` has found something |
 //! | 6 | `cdr list`, `cdr export`: records after the one that was named are gone; standard error says which |
 //! | 7 | `--wait`: the time is over |
 
@@ -22,6 +22,7 @@ mod contexts;
 mod credentials;
 mod dev;
 mod human;
+mod monitor;
 mod node;
 pub mod output;
 mod repeat;
@@ -218,6 +219,12 @@ pub enum CliError {
         /// Which line, from 1.
         line: usize,
     },
+    /// An alarm that was named does not last.
+    #[error("alarm {0} has ended, or never began; see: holdline alarm list")]
+    NoAlarm(u64),
+    /// The monitor has nothing to draw on.
+    #[error("monitor needs a terminal; for a script: holdline stats --watch")]
+    NoTerminal,
     /// `--watch` would repeat a change.
     #[error("--watch is for commands that only look: {}", repeat::LOOKING.join(", "))]
     NotWatchable,
@@ -251,6 +258,7 @@ impl CliError {
             | Self::NodeFile
             | Self::Password { .. }
             | Self::NotWatchable
+            | Self::NoTerminal
             | Self::Line { .. } => USAGE,
             Self::Waited { .. } => WAITED,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
@@ -260,7 +268,7 @@ impl CliError {
             {
                 USAGE
             }
-            Self::UnknownConfigVersion(_) | Self::NoTrace { .. } => NOT_FOUND,
+            Self::UnknownConfigVersion(_) | Self::NoAlarm(_) | Self::NoTrace { .. } => NOT_FOUND,
             Self::Client(error) if error.is_of_missed_records() => MISSED,
             Self::Snapshot(
                 command::snapshot::BackupCommandError::NoKey

@@ -17,6 +17,7 @@ use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
+use super::alarms::{AlarmsConfig, RawAlarms};
 use super::barring::RawBarring;
 use super::calls::RawCalls;
 use super::deck::{self, DeckConfig, RawDeck};
@@ -56,6 +57,8 @@ pub struct SharedConfig {
     pub registrar: RegistrarOptions,
     /// What each node does against noisy neighbours and overload.
     pub protection: ProtectionConfig,
+    /// When alarms begin and end, and who is notified.
+    pub alarms: AlarmsConfig,
     /// Which calls are traced.
     pub trace: TraceOptions,
     /// Limits and retention.
@@ -89,6 +92,8 @@ pub(super) struct RawShared {
     pub(super) registrar: RawRegistrar,
     #[serde(default)]
     pub(super) protection: RawProtection,
+    #[serde(default)]
+    pub(super) alarms: RawAlarms,
     #[serde(default)]
     pub(super) trace: RawTrace,
     pub(super) limits: Option<Spanned<LimitConfig>>,
@@ -243,6 +248,7 @@ impl RawShared {
             calls,
             registrar,
             protection,
+            alarms: self.alarms.build(check),
             quotas,
             decks,
         }

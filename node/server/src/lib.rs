@@ -7,7 +7,9 @@
 //! |---|---|
 //! | `active_config` | the configuration by which the node acts |
 //! | `admin_backend` | what the admin API asks of a node |
+//! | `alarms` | finds what is wrong, and notifies |
 //! | `controller` | what the leader has the cluster do |
+//! | `figures` | folds call detail records into figures |
 //! | `diagnostics` | the doctor's checks, reports for support, test calls |
 //! | [`clock`] | the process's one clock |
 //! | [`bootstrap`] | makes a running node of all the parts |
@@ -20,11 +22,13 @@
 
 mod active_config;
 mod admin_backend;
+mod alarms;
 mod audit_trail;
 pub mod bootstrap;
 pub mod clock;
 mod controller;
 mod diagnostics;
+mod figures;
 pub mod node_runner;
 pub mod open_files;
 mod protect;

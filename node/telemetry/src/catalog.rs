@@ -5,9 +5,14 @@
 //! the configuration bounds.
 
 mod admin;
+mod alarms;
 mod buckets;
 mod calls;
 mod connections;
+mod console;
+#[cfg(test)]
+mod deploy;
+mod figures;
 mod limits;
 mod members;
 mod process;
@@ -472,9 +477,12 @@ pub fn all() -> impl Iterator<Item = &'static Metric> {
         calls::METRICS,
         sockets::METRICS,
         admin::METRICS,
+        alarms::METRICS,
+        console::METRICS,
         process::METRICS,
         protection::METRICS,
         trunks::METRICS,
+        figures::METRICS,
         traces::METRICS,
         limits::METRICS,
         members::METRICS,

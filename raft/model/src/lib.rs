@@ -9,6 +9,7 @@
 //! the end; a changed field is a new format version with an upgrade file in `storage`.
 
 pub mod access;
+pub mod alarm;
 mod aor;
 mod certified;
 mod cidr;
@@ -53,6 +54,7 @@ pub use record::{
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
+pub use record::{CallSetup, TrunkAttempt, TrunkAttempts};
 pub use seal::{Seal, TokenKey};
 pub use state::State;
 pub use time::Millis;

@@ -56,10 +56,13 @@ impl Right {
         }
     }
 
+    pub(crate) fn allows(self, role: AccessRole, tenant: Option<&str>) -> bool {
+        (tenant.is_none() || self.scope == OwnTenant) && self.roles.contains(&role)
+    }
+
     /// 403 with the role that is lacking.
     pub(super) fn check(self, caller: &Caller) -> Result<(), Problem> {
-        let is_in_scope = caller.tenant.is_none() || self.scope == OwnTenant;
-        if is_in_scope && self.roles.contains(&caller.role) {
+        if self.allows(caller.role, caller.tenant.as_deref()) {
             return Ok(());
         }
         let least = self.roles.first().unwrap_or(&Admin).as_str();
@@ -128,6 +131,12 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change),
     // It can tell of an old call.
     ("POST", "/v1/route-tests", OPERATOR, AllTenants, Read),
+    // Alarms.
+    ("GET", "/v1/alarms", VIEWER, AllTenants, Never),
+    ("GET", "/v1/alarms/history", VIEWER, AllTenants, Never),
+    ("POST", "/v1/alarms/{id}/ack", OPERATOR, AllTenants, Change),
+    ("POST", "/v1/silences", OPERATOR, AllTenants, Change),
+    ("DELETE", "/v1/silences/{id}", OPERATOR, AllTenants, Change),
     // What carriers charge.
     ("GET", "/v1/decks", ANY, AllTenants, Never),
     ("GET", "/v1/decks/{name}", ANY, AllTenants, Never),
@@ -164,6 +173,9 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     // A consumer says every second how far it has read: as changes these would evict all others.
     ("PUT", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read),
     ("DELETE", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change),
+    // Figures name nobody.
+    ("GET", "/v1/stats", ANY, OwnTenant, Never),
+    ("GET", "/v1/stats/compare", ANY, OwnTenant, Never),
     // Access itself.
     ("GET", "/v1/tokens", ADMIN, OwnTenant, Never),
     ("POST", "/v1/tokens", ADMIN, OwnTenant, Change),

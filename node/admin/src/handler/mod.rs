@@ -4,6 +4,7 @@
 //! also named in `routes::PROBES`. What only its
 //! own file answers lies in that file; what several answer with is in [`crate::view`].
 
+mod alarms;
 mod audit;
 mod bans;
 mod call;
@@ -12,6 +13,7 @@ mod caps;
 pub(super) mod cdr_export;
 mod cdr_keeping;
 mod cdrs;
+mod cdrs_reverse;
 mod certificates;
 mod cluster_health;
 mod config;
@@ -36,6 +38,7 @@ mod registrations;
 mod route_tests;
 mod slots;
 pub(super) mod snapshot;
+mod stats;
 mod test_calls;
 mod tokens;
 mod top;
@@ -84,6 +87,7 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(openapi::openapi))
         .routes(routes!(cluster_health::cluster_health))
         .routes(routes!(nodes::list))
+        .routes(routes!(alarms::list))
         .routes(routes!(doctor::doctor))
         .routes(routes!(doctor::report))
         .routes(routes!(test_calls::show, test_calls::place))
@@ -118,6 +122,8 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(cdr_keeping::show, cdr_keeping::retain))
         .routes(routes!(cdr_keeping::purge))
         .routes(routes!(cdr_keeping::sink, cdr_keeping::set_cursor, cdr_keeping::remove))
+        .routes(routes!(stats::show))
+        .routes(routes!(stats::compare))
         .routes(routes!(snapshot::back_up))
         .routes(routes!(config::show, config::replace))
         .routes(routes!(config::versions))
@@ -141,6 +147,10 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(users::show, users::put, users::remove))
         .routes(routes!(registrations::list))
         .routes(routes!(registrations::show, registrations::remove))
+        .routes(routes!(alarms::history))
+        .routes(routes!(alarms::acknowledge))
+        .routes(routes!(alarms::silence))
+        .routes(routes!(alarms::unsilence))
         .routes(routes!(bans::list))
         .routes(routes!(tokens::list, tokens::create))
         .routes(routes!(tokens::renew))

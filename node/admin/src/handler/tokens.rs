@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderName, StatusCode, header};
+use axum::http::{HeaderName, Method, StatusCode, header};
 use holdline_config::hex::hex;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
@@ -13,6 +13,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use utoipa::{IntoParams, ToSchema};
 
+use crate::auth::rights::Right;
 use crate::params::{PathParams, QueryParams, RequestBody, shortened};
 use crate::problem::kind::{BadRequest, ChangeRefused, NotAvailable, NotFound};
 use crate::view::time::{self, Timestamp};
@@ -31,6 +32,14 @@ pub struct IdentityView {
     pub tenant: Option<String>,
     /// From when on it is refused; `null`: never.
     pub expires_at: Option<Timestamp>,
+}
+
+impl IdentityView {
+    /// Whether it has the right to a request; `path` as the OpenAPI document has it.
+    #[must_use]
+    pub fn may(&self, method: &Method, path: &str) -> bool {
+        Right::of(method, path).allows(self.role, self.tenant.as_deref())
+    }
 }
 
 /// A token.
@@ -172,6 +181,10 @@ pub(crate) async fn renew(
 ) -> Result<Uncached, Problem> {
     let expires_at = expiry(options.api.now(), query.ttl_s)?;
     let old = find(&options, &caller, &path.name).await?;
+    if crate::auth::session::is_session(&old) {
+        let detail = format!("token \"{}\" is a session of single sign-on", old.name);
+        return Err(ChangeRefused::problem(detail, "sign in again"));
+    }
     if query.rotate && old.is_certificate {
         let detail = format!("token \"{}\" is a certificate and has no secret", old.name);
         return Err(BadRequest::problem(detail, "revoke it, and create it with the new one"));

@@ -1,10 +1,12 @@
 //! The admin port: its first token, its certificate, its server.
 
 use std::error::Error;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdline_admin::{AdminLimits, AdminOptions, AdminServer, ClusterApi, token};
 use holdline_config::{Config, files};
+use holdline_console::ConsoleOptions;
 use holdline_transport::Tls;
 use tokio_util::sync::CancellationToken;
 
@@ -13,17 +15,18 @@ use super::tls::CERTIFICATES_EVERY;
 use crate::node_runner::NodeContext;
 use crate::trust::{ClusterKeyring, admin_identity};
 
-/// Listens for administrators.
+/// Listens for administrators. Its certificate and that file, if one is configured.
 pub(super) async fn start(
     context: &NodeContext,
     api: Arc<dyn ClusterApi>,
     keyring: &ClusterKeyring,
     halt: &CancellationToken,
-) -> Result<(), NodeError> {
+) -> Result<Option<(PathBuf, Tls)>, NodeError> {
     let (admin, folder) = (&context.config.admin, &context.config.node.data_dir);
     let token = token::publish(folder, admin.token.as_ref())
         .map_err(|cause| NodeError::Note { path: folder.join(token::TOKEN_FILE), cause })?;
     let tls = Tls::told_as("holdline_admin_certificate_expiry_seconds");
+    let certificate = admin.tls.as_ref().map(|files| (files.certificate.clone(), tls.clone()));
     match &admin.tls {
         Some(files) => {
             tls.load(files).map_err(NodeError::AdminTls)?;
@@ -35,6 +38,12 @@ pub(super) async fn start(
         }
         None => follow_key(&context.config, keyring, tls.clone()),
     }
+    let console = ConsoleOptions {
+        cluster: Arc::clone(&api),
+        urls: admin.console_urls.clone(),
+        oidc: admin.oidc.clone(),
+        stop: halt.clone(),
+    };
     let options = AdminOptions {
         api,
         metrics: context.metrics.clone(),
@@ -43,8 +52,9 @@ pub(super) async fn start(
         tls,
         limits: AdminLimits::default(),
     };
-    AdminServer::start(admin.listen, options, &context.tasks, halt.clone()).await?;
-    Ok(())
+    let around = |api| holdline_console::router(api, console);
+    AdminServer::start_with(admin.listen, options, around, &context.tasks, halt.clone()).await?;
+    Ok(certificate)
 }
 
 /// Makes the certificate from the cluster's key, now and when that is exchanged.

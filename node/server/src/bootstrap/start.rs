@@ -41,6 +41,7 @@ use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
 use crate::diagnostics::Diagnostics;
+use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -103,6 +104,7 @@ struct NodeShared<'a> {
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
+    peer_certificate: Option<(std::path::PathBuf, Tls)>,
     active: watch::Sender<Arc<ActiveConfig>>,
     config_changed: Arc<Notify>,
     /// How full the disk is, if that is watched.
@@ -171,6 +173,7 @@ impl RunningNode {
             locator,
             tls_peers,
             tls,
+            peer_certificate: links.certificate(),
             active,
             config_changed: Arc::default(),
             fill,
@@ -211,10 +214,14 @@ impl RunningNode {
 impl NodeShared<'_> {
     /// Shows the machine the node that was started, and listens for administrators if it is to.
     async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
-        let api: Arc<dyn ClusterApi> = Diagnostics::attach(api, &self.context.metrics);
+        let node = Diagnostics::attach(api, &self.context.metrics);
+        let mut certificates = Vec::from_iter(self.peer_certificate.clone());
+        let api: Arc<dyn ClusterApi> = node.clone();
         if machine.started(&self.raft, &api) {
-            admin::start(self.context, api, &self.keys.keyring, self.halt).await?;
+            certificates
+                .extend(admin::start(self.context, api, &self.keys.keyring, self.halt).await?);
         }
+        crate::alarms::start(&node, machine.alarm_sender(), certificates, self.halt);
         Ok(())
     }
 
@@ -232,6 +239,7 @@ impl NodeShared<'_> {
             shards: self.shards.clone(),
             traces: Arc::clone(&self.traces),
             lease: self.raft.lease(),
+            alarm_report: watch::Sender::default(),
             clock: self.context.clock.clone(),
             tasks: self.context.tasks.clone(),
         }
@@ -546,6 +554,7 @@ impl NodeShared<'_> {
             protection: Arc::clone(&self.protection),
             heard: seen.broadcast.heard(),
             changes: MemberChanges::default(),
+            figures: FigureKeeper::start(self.context, self.raft.state(), self.halt),
             fit: self.fit.clone(),
             table: self.table.clone(),
             ports: self.ports.clone(),

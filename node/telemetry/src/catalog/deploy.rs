@@ -1,0 +1,82 @@
+//! The rules and dashboards in `deploy/` against the list: they name no metric and no label that is not there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::{MetricKind, all};
+
+/// Labels, by the name of a series.
+type SeriesLabels = BTreeMap<String, BTreeSet<String>>;
+
+fn deploy(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy").join(path)
+}
+
+fn scraped() -> SeriesLabels {
+    let series = all().map(|metric| match metric.kind {
+        MetricKind::Histogram(_) => {
+            (format!("{}_bucket", metric.name), [metric.labels, &["le"]].concat())
+        }
+        MetricKind::Counter | MetricKind::Gauge => (metric.name.to_owned(), metric.labels.to_vec()),
+    });
+    let whole = |own: Vec<&str>| {
+        own.into_iter().chain(["job", "instance", "cluster"]).map(str::to_owned).collect()
+    };
+    series.chain([("up".to_owned(), Vec::new())]).map(|(name, own)| (name, whole(own))).collect()
+}
+
+/// The labels of the series in a query; or a word that is neither of these, nor PromQL.
+fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String> {
+    const PROMQL: &str = "absent and by ceil count histogram_quantile increase label_values max min on or rate \
+        sum topk unless vector without";
+    let unquoted = query.split('"').step_by(2);
+    let words =
+        unquoted.flat_map(|it| it.split(|c: char| !c.is_alphanumeric() && !"_:$".contains(c)));
+    let mut words = words.filter(|word| word.starts_with(char::is_alphabetic));
+    let labels: BTreeSet<_> =
+        words.clone().filter_map(|it| known.get(it)).flatten().cloned().collect();
+    let is_known = |word: &str| {
+        known.contains_key(word) || labels.contains(word) || PROMQL.split(' ').any(|it| it == word)
+    };
+    words.find(|word| !is_known(word)).map_or(Ok(labels), |word| Err(word.to_owned()))
+}
+
+#[test]
+fn rules_and_dashboards_name_what_there_is() {
+    let read = |path| std::fs::read_to_string(path).unwrap();
+    let (rules, tests) =
+        (read(deploy("prometheus/rules.yml")), read(deploy("prometheus/rules_test.yml")));
+    let (mut known, mut record, mut queries) = (scraped(), None, 0);
+    assert_eq!(labels("rate(holdline_gone_total[5m])", &known), Err("holdline_gone_total".into()));
+    assert_eq!(labels("holdline_bans{trunk=\"a\"}", &known), Err("trunk".into()));
+    for (key, value) in rules.lines().filter_map(|line| line.trim().split_once(": ")) {
+        match key {
+            "- record" => record = Some(value.to_owned()),
+            "- alert" => assert!(tests.contains(&format!("\"{value}\"")), "{value} has no test"),
+            "expr" => {
+                let labels = labels(value, &known).expect(value);
+                known.extend(record.take().map(|name| (name, labels)));
+                queries += 1;
+            }
+            _ => {}
+        }
+    }
+    for file in std::fs::read_dir(deploy("grafana")).unwrap() {
+        let board: Value = serde_json::from_str(&read(file.unwrap().path())).unwrap();
+        let list = |value: &Value| value.as_array().unwrap().clone();
+        let variables =
+            list(&board["templating"]["list"]).into_iter().filter(|it| it["type"] == "query");
+        for one in
+            list(&board["panels"]).iter().flat_map(|it| list(&it["targets"])).chain(variables)
+        {
+            let query = ["expr", "legendFormat", "query"]
+                .map(|key| one[key].as_str().unwrap_or(""))
+                .join(" ");
+            assert!(!labels(&query, &known).expect(&query).is_empty(), "{one}");
+            queries += 1;
+        }
+    }
+    assert!(queries > 50, "{queries}");
+}
