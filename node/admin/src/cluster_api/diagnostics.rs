@@ -56,7 +56,7 @@ pub enum DiagnosticsError {
     /// It is down, cut off, or of an older version.
     #[error("{0}")]
     Silent(String),
-    /// It is drained, or a witness.
+    /// It is drained, a witness, or without its lease.
     #[error("node {0} holds no SIP address")]
     NoAddress(NodeId),
     /// The group does not exist, or carries no calls.
@@ -88,7 +88,7 @@ impl From<DiagnosticsError> for Problem {
             E::UnknownTest(_) => NotFound::problem(detail, "see holdline cdr list"),
             E::Emergency => ChangeRefused::problem(detail, "call a number of seven digits or more"),
             E::NameTaken => ChangeRefused::problem(detail, "choose another name"),
-            E::NoAddress(_) => ChangeRefused::problem(detail, "see holdline listener list"),
+            E::NoAddress(_) => NotAvailable::problem(detail, "see holdline listener list"),
             E::Silent(..) => NotAvailable::problem(detail, "see holdline status"),
             E::Busy(_) => NotAvailable::problem(detail, "ask again in a minute"),
         }

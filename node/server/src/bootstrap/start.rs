@@ -1,11 +1,12 @@
 //! Makes the parts of a node, in order, and starts their tasks.
 
+mod api;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
-use holdline_admin::ClusterApi;
 use holdline_call::{CallEngine, CallRoom, Directory};
 use holdline_cluster::forward::{self, Forwarder};
 use holdline_cluster::gossip::{ClusterView, Gossip, GossipBroadcast};
@@ -29,19 +30,15 @@ use super::options::{GROUP, announcement, forward_options, mover, owners, raft_o
 use super::raft_timing::RaftTiming;
 use super::round_trips::RttReporter;
 use super::tls::{ports, tls, tls_peers};
-use super::{NodeError, admin, gossip, keys, peers, round_trips};
+use super::{NodeError, gossip, keys, peers, round_trips};
 use crate::active_config::{self, ActiveConfig, ConfigFollower};
-use crate::admin_backend::api::NodeApi;
 use crate::admin_backend::hang_up::HangUps;
-use crate::admin_backend::member_changes::MemberChanges;
-use crate::audit_trail::AuditTrail;
 use crate::clock::Clock;
 use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
 use crate::diagnostics::Diagnostics;
-use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -212,19 +209,6 @@ impl RunningNode {
 }
 
 impl NodeShared<'_> {
-    /// Shows the machine the node that was started, and listens for administrators if it is to.
-    async fn start_api<M: Machine>(&self, machine: &M, api: NodeApi) -> Result<(), NodeError> {
-        let node = Diagnostics::attach(api, &self.context.metrics);
-        let mut certificates = Vec::from_iter(self.peer_certificate.clone());
-        let api: Arc<dyn ClusterApi> = node.clone();
-        if machine.started(&self.raft, &api) {
-            certificates
-                .extend(admin::start(self.context, api, &self.keys.keyring, self.halt).await?);
-        }
-        crate::alarms::start(&node, machine.alarm_sender(), certificates, self.halt);
-        Ok(())
-    }
-
     fn config(&self) -> &Config {
         &self.context.config
     }
@@ -519,48 +503,6 @@ impl NodeShared<'_> {
             tasks: self.context.tasks.clone(),
         };
         self.context.tasks.spawn(cdrs::run(keeper, self.halt.clone()));
-    }
-
-    /// What administrators ask.
-    fn api(
-        &self,
-        hang_ups: HangUps,
-        data_dir: Arc<DataDir>,
-        seen: ApiViews,
-    ) -> Result<NodeApi, NodeError> {
-        let ours = self.config().sip.tls.as_ref();
-        Ok(NodeApi {
-            audit: AuditTrail::start(self.context, &self.raft, self.halt)?,
-            me: self.config().node.id,
-            pop: self.config().node.pop.clone(),
-            cluster: self.config().cluster.name.as_str().into(),
-            min_free_bytes: self.config().storage.min_free_bytes,
-            raft: self.raft.clone(),
-            state: self.raft.state(),
-            clock: self.context.clock.clone(),
-            forwarder: self.forwarder.clone(),
-            tasks: self.context.tasks.clone(),
-            hang_ups,
-            data_dir,
-            fill: self.fill.clone(),
-            progress: seen.progress,
-            stopping: seen.stopping,
-            refused: seen.refused,
-            view: seen.view,
-            trunk_view: seen.trunk_view,
-            config: self.active.subscribe(),
-            of_node: Arc::new(self.config().clone()),
-            locator: self.locator.clone(),
-            protection: Arc::clone(&self.protection),
-            heard: seen.broadcast.heard(),
-            changes: MemberChanges::default(),
-            figures: FigureKeeper::start(self.context, self.raft.state(), self.halt),
-            fit: self.fit.clone(),
-            table: self.table.clone(),
-            ports: self.ports.clone(),
-            certificate: ours.map(|it| (it.certificate.clone(), self.tls.clone())),
-            tls_peers: Arc::clone(&self.tls_peers),
-        })
     }
 }
 

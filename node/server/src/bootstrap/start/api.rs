@@ -1,0 +1,77 @@
+//! The last part of a node's start: what administrators ask, and the alarms.
+
+use std::sync::Arc;
+
+use holdline_admin::ClusterApi;
+use holdline_storage::DataDir;
+
+use super::{ApiViews, NodeShared};
+use crate::admin_backend::api::NodeApi;
+use crate::admin_backend::hang_up::HangUps;
+use crate::admin_backend::member_changes::MemberChanges;
+use crate::audit_trail::AuditTrail;
+use crate::bootstrap::machine::Machine;
+use crate::bootstrap::{NodeError, admin};
+use crate::diagnostics::Diagnostics;
+use crate::figures::FigureKeeper;
+
+impl NodeShared<'_> {
+    /// Shows the machine the node that was started, and listens for administrators if it is to.
+    pub(super) async fn start_api<M: Machine>(
+        &self,
+        machine: &M,
+        api: NodeApi,
+    ) -> Result<(), NodeError> {
+        let node = Diagnostics::attach(api, &self.context.metrics);
+        let mut certificates = Vec::from_iter(self.peer_certificate.clone());
+        let api: Arc<dyn ClusterApi> = node.clone();
+        if machine.started(&self.raft, &api) {
+            certificates
+                .extend(admin::start(self.context, api, &self.keys.keyring, self.halt).await?);
+        }
+        crate::alarms::start(&node, machine.alarm_sender(), certificates, self.halt);
+        Ok(())
+    }
+
+    /// What administrators ask.
+    pub(super) fn api(
+        &self,
+        hang_ups: HangUps,
+        data_dir: Arc<DataDir>,
+        seen: ApiViews,
+    ) -> Result<NodeApi, NodeError> {
+        let ours = self.config().sip.tls.as_ref();
+        Ok(NodeApi {
+            audit: AuditTrail::start(self.context, &self.raft, self.halt)?,
+            me: self.config().node.id,
+            pop: self.config().node.pop.clone(),
+            cluster: self.config().cluster.name.as_str().into(),
+            min_free_bytes: self.config().storage.min_free_bytes,
+            raft: self.raft.clone(),
+            state: self.raft.state(),
+            clock: self.context.clock.clone(),
+            forwarder: self.forwarder.clone(),
+            tasks: self.context.tasks.clone(),
+            hang_ups,
+            data_dir,
+            fill: self.fill.clone(),
+            progress: seen.progress,
+            stopping: seen.stopping,
+            refused: seen.refused,
+            view: seen.view,
+            trunk_view: seen.trunk_view,
+            config: self.active.subscribe(),
+            of_node: Arc::new(self.config().clone()),
+            locator: self.locator.clone(),
+            protection: Arc::clone(&self.protection),
+            heard: seen.broadcast.heard(),
+            changes: MemberChanges::default(),
+            figures: FigureKeeper::start(self.context, self.raft.state(), self.halt),
+            fit: self.fit.clone(),
+            table: self.table.clone(),
+            ports: self.ports.clone(),
+            certificate: ours.map(|it| (it.certificate.clone(), self.tls.clone())),
+            tls_peers: Arc::clone(&self.tls_peers),
+        })
+    }
+}
