@@ -385,9 +385,10 @@ async fn tshark_and_sngrep_read_the_pcapng_and_sngrep_collects_the_same_by_hep()
     let mut stage = one_node(site, collector("sngrep", address, "udp")).await;
     let numbers = stage.bring_up(1, 1).await.unwrap();
     stage.hang_up(&numbers).await.unwrap();
+    let call_id = stage.caller.ledger().entries()[0].call_id.clone();
     let text = trace(
         &stage.cluster,
-        &[&numbers[0], "--follow", "--pcap", file("ours.pcapng").to_str().unwrap()],
+        &[&call_id, "--follow", "--pcap", file("ours.pcapng").to_str().unwrap()],
     );
     let fields = "ip.src udp.srcport ip.dst udp.dstport sip.Call-ID sip.CSeq sip.Status-Code";
     let ours = dissected(&file("ours.pcapng"), fields);
