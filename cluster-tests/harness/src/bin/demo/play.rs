@@ -102,8 +102,8 @@ async fn phases(
 /// Keeps the ladder of a call beside the program, since the cluster is about to end.
 fn name_trace(screen: &Screen, stage: &Stage, number: &str) -> Result<()> {
     let file = stage.cluster.program().with_file_name("demo-trace.txt");
-    let mut command = stage.cluster.operator(&["call", "trace", number, "--pcap"]);
-    let drawn = command.arg(file.with_extension("pcapng")).output()?;
+    let mut command = stage.cluster.operator(&["call", "trace", number]);
+    let drawn = command.arg("--pcap").arg(file.with_extension("pcapng")).output()?;
     ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
     std::fs::write(&file, drawn.stdout).with_context(|| file.display().to_string())?;
     screen.line(&format!(
