@@ -281,9 +281,19 @@ const submits = {
     } catch (error) {
       plan.textContent = explain(error);
     }
-    plan.focus();
+    const [, line] = /:(\d+):\d+: /.exec(plan.querySelector(".bad")?.textContent) ?? [];
+    if (line) selectLine($("text"), line - 1);
+    else plan.focus();
   },
 };
+
+function selectLine(field, index) {
+  const lines = field.value.split("\n");
+  const start = lines.slice(0, index).reduce((sum, it) => sum + it.length + 1, 0);
+  field.focus();
+  field.setSelectionRange(start, start + (lines[index]?.length ?? 0));
+  field.scrollTop = (field.scrollHeight * index) / lines.length - field.clientHeight / 2;
+}
 
 function step(by) {
   const rows = [...$("main").querySelectorAll("tbody th a, summary")];

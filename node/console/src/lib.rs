@@ -58,7 +58,6 @@ pub fn router(api: Router, options: ConsoleOptions) -> Router {
         api: api.clone(),
         options,
         budget: budget::ConsoleBudget::default(),
-        origins: origins::MemberOrigins::default(),
         shared: client::SharedAnswers::default(),
     });
     let home = get(async || Redirect::temporary("/console/"));
@@ -84,7 +83,6 @@ struct WebConsole {
     api: Router,
     options: ConsoleOptions,
     budget: budget::ConsoleBudget,
-    origins: origins::MemberOrigins,
     shared: client::SharedAnswers,
 }
 

@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
@@ -11,35 +10,24 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdline_admin::ClientConnection;
 use holdline_config::SecureUrl;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use crate::{WebConsole, problem};
-
-/// As they were a moment ago: strangers cause this question, too.
-#[derive(Default)]
-pub(crate) struct MemberOrigins(Mutex<Option<(Instant, Vec<String>)>>);
 
 impl WebConsole {
     /// Where a page may go on when this node dies. None if it was reached through a tunnel or a proxy: there the
     /// members' addresses may be somebody else's.
-    pub(crate) async fn fallbacks(&self, headers: &HeaderMap) -> Vec<String> {
-        let members = self.members().await;
+    pub(crate) fn fallbacks(&self, headers: &HeaderMap) -> Vec<String> {
+        let members = self.members();
         if members.iter().any(|origin| is_asked(origin, headers)) { members } else { Vec::new() }
     }
 
-    async fn members(&self) -> Vec<String> {
+    fn members(&self) -> Vec<String> {
         if !self.options.urls.is_empty() {
             return self.options.urls.iter().map(|url| url.origin().to_owned()).collect();
         }
-        let mut known = self.origins.0.lock().await;
-        if let Some((_, origins)) = known.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
-            return origins.clone();
-        }
-        let members = self.options.cluster.cluster().await.map(|it| it.members).unwrap_or_default();
+        let members = self.options.cluster.quick_facts().members;
         let records = members.iter().filter_map(|member| member.record.as_ref());
-        let origins = records.flat_map(|record| of_member(record.admin, record.rpc)).collect();
-        known.insert((Instant::now(), origins)).1.clone()
+        records.flat_map(|record| of_member(record.admin, record.rpc)).collect()
     }
 }
 
@@ -65,7 +53,7 @@ pub(crate) async fn guard(
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_allowed = match origin.as_ref().map(|origin| origin.to_str().unwrap_or_default()) {
         Some(origin) if !is_asked(origin, request.headers()) => {
-            console.members().await.iter().any(|member| member == origin)
+            console.members().iter().any(|member| member == origin)
         }
         Some(_) | None => true,
     };
@@ -109,8 +97,6 @@ fn is_asked(origin: &str, headers: &HeaderMap) -> bool {
 fn host(headers: &HeaderMap) -> &str {
     headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default()
 }
-
-const FRESH: Duration = Duration::from_secs(5);
 
 const PREFLIGHT: [(&str, &str); 2] = [
     ("access-control-allow-headers", "authorization, last-event-id"),

@@ -14,7 +14,7 @@ pub(crate) async fn document(
     State(console): State<Arc<WebConsole>>,
     headers: HeaderMap,
 ) -> Response {
-    let fallbacks = console.fallbacks(&headers).await;
+    let fallbacks = console.fallbacks(&headers);
     let document = html! {
         (DOCTYPE)
         html lang="en" {

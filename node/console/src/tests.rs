@@ -92,8 +92,7 @@ async fn each_role_is_offered_what_it_may_and_all_of_that_works() {
             let main = html(&console, &token, section.path, "main").await;
             let is_offered = keys.contains(section.key);
             assert_eq!(main.contains("This needs the role"), !is_offered, "{role:?}: {main}");
-            let has_failed = main.contains("notice bad") && section.path != "overview";
-            assert!(!is_offered || !has_failed, "{role:?}: {main}");
+            assert!(!is_offered || !main.contains("data-status"), "{role:?}: {main}");
             assert!(tenant.is_none() || !main.contains("49691"), "another tenant's call: {main}");
             actions.extend(attributes(&main, "data-action"));
         }

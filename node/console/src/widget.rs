@@ -64,15 +64,22 @@ pub(crate) fn table(columns: &str, if_empty: &str, rows: &Markup) -> Markup {
 pub(crate) fn notice(tone: Tone, what: &str, next_step: &str) -> Markup {
     html! {
         div.notice.(tone) {
-            p { (sentence(what)) }
-            @if !next_step.is_empty() { p.next { (next_step) } }
+            p { (prose(&sentence(what))) }
+            @if !next_step.is_empty() { p.next { (prose(next_step)) } }
         }
     }
 }
 
+/// What stands between backticks is code.
+fn prose(text: &str) -> Markup {
+    html! { @for (at, part) in text.split('`').enumerate() {
+        @if at % 2 == 1 { code { (part) } } @else { (part) }
+    } }
+}
+
 pub(crate) fn failure(problem: &Problem) -> Markup {
     let tone = if problem.status == 404 { Tone::Plain } else { Tone::Bad };
-    notice(tone, &problem.detail, &problem.next_step)
+    html! { div data-status=(problem.status) { (notice(tone, &problem.detail, &problem.next_step)) } }
 }
 
 /// An answer, or in its place why there is none: the rest of the page stays.

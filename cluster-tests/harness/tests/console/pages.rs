@@ -1,13 +1,13 @@
 //! The console in Chromium, as an operator uses it.
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 use serde_json::json;
 
 use super::browser::Browser;
 use super::provider::Provider;
-use super::run;
+use super::{run, start_patient};
 
 const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 
@@ -15,8 +15,9 @@ const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 #[ignore = "it needs Chromium: make chaos"]
 async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
     let pops = ["fra", "ams", "par"].map(Into::into).into();
-    let mut stage =
-        Stage::open(&ClusterOptions { pops, ..ClusterOptions::default() }, 1).await.unwrap();
+    let options = ClusterOptions { pops, ..ClusterOptions::default() };
+    let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
+    start_patient(&mut stage.cluster).await;
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]
         .map(|it| run(&stage.cluster, &format!("token create {it}")));
     let mut tab = Browser::start(stage.cluster.folder()).await;
@@ -65,8 +66,10 @@ async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
 #[ignore = "it needs Chromium: make chaos"]
 async fn single_sign_on_over_https_outlives_a_node_that_hangs_and_the_majority() {
     let provider = Provider::start().await;
-    let options = ClusterOptions { more: provider.section(), ..ClusterOptions::default() };
-    let mut cluster = Cluster::start(&options).await.unwrap();
+    let options =
+        ClusterOptions { more: provider.section(), admin_token: None, ..ClusterOptions::default() };
+    let mut cluster = Cluster::prepare(&options).unwrap();
+    start_patient(&mut cluster).await;
     let mut tab = Browser::start(cluster.folder()).await;
     let url = cluster.admin(1).url().replace("http:", "https:");
     tab.open(&format!("{url}/console/?code=planted&state=planted")).await;
@@ -84,8 +87,17 @@ async fn single_sign_on_over_https_outlives_a_node_that_hangs_and_the_majority()
     tab.inspect("no-majority").await;
     cluster.kill(3).unwrap();
     tab.sees("#link", "No answer · as of").await;
-    cluster.start_all().await.unwrap();
+    cluster.restart(2).unwrap();
+    cluster.restart(3).unwrap();
+    tab.sees("#link", "Live").await;
+    cluster.restart(1).unwrap();
     tab.sees(".verdict", "3 of 3 nodes up").await;
+
+    cluster.wait_home(std::time::Duration::from_secs(60)).await.unwrap();
+    // The others refuse node 1's own token, which must not sign its holder out.
+    tab.click("button", "Sign out").await;
+    sign_in(&mut tab, &cluster.admin(1).token().unwrap()).await;
+    tab.sees("#link", "Live · node 1").await;
     assert!(tab.faults.is_empty(), "{:#?}", tab.faults);
     drop(tab);
     cluster.pass().unwrap();
@@ -114,6 +126,7 @@ async fn configure(tab: &mut Browser, cluster: &Cluster) {
     .await;
     tab.click("button.primary", "Plan").await;
     tab.sees("#plan .bad", "").await;
+    assert_eq!(tab.eval("getSelection().toString()").await, "trunks = [");
     tab.write("#text", "\"backup\"]\n").await;
     tab.write("[name=comment]", SCRIPT).await;
     tab.eval("document.querySelector('select').value = 1800").await;
@@ -173,7 +186,7 @@ async fn look_around(tab: &mut Browser) {
         ("Trunks", "#trunk-callee", "486 × 2"),
         ("Audit", "td", "POST /v1/nodes/3/drain"),
         ("Figures", "td", "502 × 2"),
-        ("Limits", "td", "per-source: 1/h"),
+        ("Limits", "td", "no tokens"),
         ("Calls", "td", "486 busy"),
     ] {
         tab.click("nav a", page).await;
@@ -190,6 +203,8 @@ async fn look_around(tab: &mut Browser) {
 
 /// Node 1 owns the call, and serves the page.
 async fn watch_a_takeover(tab: &mut Browser, stage: &mut Stage, number: &str) {
+    tab.open(stage.cluster.admin(1).url()).await;
+    tab.sees(".verdict", "").await;
     tab.press(&["/"]).await;
     tab.write("#search:focus", number).await;
     tab.press(&["Enter"]).await;

@@ -44,7 +44,12 @@ fn row(visitor: &Visitor, entry: &AuditEntryView) -> Markup {
     html! { tr id={ "entry-" (entry.seq) } {
         td { (moment(&entry.at, visitor.now())) }
         th { (entry.actor.as_deref().unwrap_or("a stranger")) }
-        td.wrap { code { (entry.action) } @for line in &entry.details { small { (line) } } }
+        td.wrap {
+            code { (entry.action) }
+            @let lines = html! { @for line in &entry.details { small { (line) } } };
+            @if entry.details.len() > 3 { details { summary.muted { (entry.details.len()) " changes" } (lines) } }
+            @else { (lines) }
+        }
         td { (result) @if entry.count > 1 { " × " (entry.count) } }
         td { (dash(entry.source.as_ref())) }
         td.num { (dash(entry.node)) }

@@ -9,7 +9,10 @@ pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
     let most = series.iter().map(|it| it.figures.attempts).max().unwrap_or(0);
     // An even number with two digits that count.
     let top = most.max(1).next_multiple_of(2 * 10_u64.pow(most.max(10).ilog10() - 1));
-    let when = |point: &StatsPointView| point.at.get(5..16).unwrap_or_default().replace('T', " ");
+    let is_daily = series.iter().all(|it| it.at.contains("T00:00"));
+    let when = |point: &StatsPointView| {
+        point.at.get(if is_daily { 0..10 } else { 11..16 }).unwrap_or_default().to_owned()
+    };
     let marks = [series.first(), series.get(series.len() / 2), series.last()];
     html! {
         div.chart {

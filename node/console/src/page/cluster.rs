@@ -18,13 +18,14 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     );
     let all = slots.as_ref().map_or(&[][..], |it| &it.items);
     shown(&health, |health| {
-        let sites: BTreeSet<_> = health.members.iter().map(|node| &node.pop).collect();
+        let mut seen = BTreeSet::new();
+        let sites = health.members.iter().map(|node| &node.pop).filter(|site| seen.insert(*site));
         html! {
             (card("Sites and nodes", "status", &html! {
                 div.sites { @for site in sites { div.site {
                     h3 { "Site " (site) }
                     div.nodes { @for it in health.members.iter().filter(|it| it.pop == *site) {
-                        (node(visitor, it, all))
+                        (node(visitor, it, all, health.may_fail))
                     } }
                 } } }
                 p.legend {
@@ -69,7 +70,7 @@ fn state(node: &NodeView) -> Markup {
     }
 }
 
-fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView]) -> Markup {
+fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView], may_fail: usize) -> Markup {
     let action = if node.draining { ConsoleAction::Undrain } else { ConsoleAction::Drain };
     let home = slots.iter().filter(|it| it.home == node.id);
     let guests = slots.iter().filter(|it| it.owner == node.id && it.home != node.id);
@@ -89,9 +90,10 @@ fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView]) -> Markup {
                     title={ "Slot " (slot.slot) ": home " (slot.home) ", owner " (slot.owner) } {}
             }
         }
-        @if node.draining { label {
-            @if node.slots_owned == 0 { "It owns nothing, and can be stopped." }
-            @else { (counted(node.slots_owned, "slot")) " still to move" }
+        @if node.draining && node.alive { label {
+            @if node.slots_owned > 0 { (counted(node.slots_owned, "slot")) " still to move" }
+            @else if node.voter && may_fail == 0 { b { "Do not stop it: the majority needs its vote." } }
+            @else { "It owns nothing, and can be stopped." }
             progress value=(moved) max=(moved + node.slots_owned) {}
         } }
     } }
@@ -120,6 +122,7 @@ fn moves(visitor: &Visitor, slots: &[SlotView]) -> Markup {
         let key = (new.since.get(..19), old.node, new.node, &new.reason);
         moves.entry(key).or_insert((&new.since, 0_usize)).1 += 1;
     }
+    moves.retain(|(_, from, to, _), _| from != to);
     table(
         "When|Nodes|Why|>Slots",
         "No slot has moved.",

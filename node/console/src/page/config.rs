@@ -20,7 +20,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
                 @if visitor.identity.may(&Method::PUT, "/v1/config") { a.button href="#/config/edit" { "Edit" } }
             }
             @if let Some(by) = &config.confirm_by { div #unconfirmed .notice.warn.heading {
-                p { "It is taken back at " (moment(by, visitor.now())) " unless it is confirmed." }
+                p { "It is taken back at " (moment(by, visitor.now())) " UTC unless it is confirmed." }
                 (ConsoleAction::Confirm(config.version).button(visitor))
             } }
             div #config .columns {

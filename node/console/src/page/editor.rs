@@ -73,7 +73,7 @@ pub(crate) async fn plan(visitor: Visitor, body: Body) -> Result<Html<String>, P
                 @for change in &plan.changes { tr { td.wrap { (visible(change)) } } }
             }))
             @for warning in &plan.warnings { (notice(Tone::Warn, warning, "")) }
-            @if let Some(calls) = &plan.rerouted { div.more {
+            @if let Some(calls) = plan.rerouted.as_ref().filter(|it| it.calls > 0) { div.more {
                 p { "Of " (calls.calls) " calls of the last hour, " (calls.elsewhere) " would have gone elsewhere." }
                 @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
             } }

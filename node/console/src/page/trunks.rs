@@ -53,6 +53,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
         div #trunks {
             (card(&format!("Trunks, and the last hour's calls {side} them"), &format!("stats --by {by} --last 1h"), &list))
         }
+        p { a href="#/figures?by=source" { "Figures of the calls that come from them" } }
     }
 }
 
