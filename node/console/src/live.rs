@@ -8,10 +8,12 @@
 //! | `signed-out` | the token counts no more |
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Path, Query};
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::{FromRequestParts as _, Path, Query, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::IntoResponse;
 use axum::response::sse::{Event, KeepAlive, Sse};
 use futures::{StreamExt as _, stream};
@@ -20,28 +22,37 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tokio::time::{sleep, timeout};
 
+use crate::WebConsole;
 use crate::budget::{Lane, StreamPlace};
 use crate::client::Visitor;
 use crate::page::{Frame, PageQuery, PageRequest};
 
 pub(crate) async fn stream(
-    visitor: Visitor,
+    State(console): State<Arc<WebConsole>>,
     Path(path): Path<String>,
     Query(query): Query<PageQuery>,
-    headers: HeaderMap,
-) -> impl IntoResponse {
-    let stop = visitor.client.console.options.stop.clone().cancelled_owned();
-    let place = visitor.client.console.budget.stream(&visitor.identity);
-    if place.is_some() {
-        visitor.client.connection.keep();
-    }
-    let page = LivePage {
-        visitor,
-        request: PageRequest { path, query },
-        place,
-        is_resumed: headers.contains_key("last-event-id"),
-        sent: None,
+    mut parts: Parts,
+) -> Result<impl IntoResponse, Problem> {
+    let (budget, is_resumed) = (&console.budget, parts.headers.contains_key("last-event-id"));
+    // Load is shed before the token is looked up: connections that wait crowd out those of the command line.
+    let queue = if is_resumed { &budget.polled } else { &budget.opened };
+    let waiting =
+        budget.share(format!("queue {}", queue.name), QUEUE).ok_or_else(|| queue.refuse())?;
+    let visitor = Visitor::from_request_parts(&mut parts, &console).await?;
+    let place = budget.stream(&visitor.identity);
+    let waiting = match (&place, &visitor.identity.tenant) {
+        (Some(_), _) => {
+            visitor.client.connection.keep();
+            None
+        }
+        (None, Some(_)) => Some(
+            budget.share("queue tenant".into(), QUEUE).ok_or_else(|| budget.tenants.refuse())?,
+        ),
+        (None, None) => Some(waiting),
     };
+    let request = PageRequest { path, query };
+    let page = LivePage { visitor, request, place, _waiting: waiting, is_resumed, sent: None };
+    let stop = console.options.stop.clone().cancelled_owned();
     let events = stream::unfold(Some(page), |page| async move {
         let mut page = page?;
         Some(match Box::pin(page.next()).await {
@@ -51,13 +62,14 @@ pub(crate) async fn stream(
     });
     // By their absence a page notices a node that hangs.
     let heartbeats = KeepAlive::new().interval(Duration::from_secs(1));
-    Sse::new(events.take_until(stop).map(Ok::<_, Infallible>)).keep_alive(heartbeats)
+    Ok(Sse::new(events.take_until(stop).map(Ok::<_, Infallible>)).keep_alive(heartbeats))
 }
 
 struct LivePage {
     visitor: Visitor,
     request: PageRequest,
     place: Option<StreamPlace>,
+    _waiting: Option<Arc<()>>,
     /// Nobody has clicked: the script asks by itself.
     is_resumed: bool,
     /// The hash of the last frame.
@@ -109,4 +121,6 @@ impl LivePage {
     }
 }
 
+/// Requests without a stream that may wait for one lane.
+const QUEUE: usize = 16;
 const CATCH_UP: Duration = Duration::from_secs(1);

@@ -225,7 +225,8 @@ async fn of_a_thousand_consoles_few_get_a_stream_and_pages_come_at_a_pace() {
         (0..9).map(|n| fake.access.grant(&format!("t{n}"), Billing, None)).collect();
     let tokens = std::iter::repeat_n(&tenant, 100).chain(others.iter().cycle().take(900));
     let all = futures::future::join_all(tokens.map(async |token| {
-        let mut stream = open(&console, token, "none").await;
+        let answer = send(&console, token, "GET /console/live/none").await;
+        let mut stream = (answer.status() != 503).then(|| answer.into_body().into_data_stream())?;
         let is_live = event(&mut stream).await.0 == "page" && event(&mut stream).await.0 == "same";
         is_live.then_some(stream)
     }));
