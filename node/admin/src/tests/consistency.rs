@@ -56,8 +56,8 @@ async fn without_a_majority_only_stale_answers_are_given() {
 
 #[tokio::test]
 async fn every_change_goes_by_what_was_committed_before() {
-    // The leader looks for itself, or it is gossip.
-    let passed_on = ["/v1/members", "/v1/leader", "/v1/key", "/v1/bans"];
+    // The leader or the named node looks for itself, or it is gossip.
+    let passed_on = ["/v1/members", "/v1/leader", "/v1/key", "/v1/bans", "/v1/nodes/{id}/test"];
     for operation in document::operations().iter().filter(|it| it.0 != Method::GET) {
         let fake = document::populated(false).await;
         *fake.old_limits.lock().unwrap() = Some(fake.limits().await.unwrap());

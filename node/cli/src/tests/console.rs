@@ -34,13 +34,14 @@ fn every_command_on_a_page_of_the_console_parses() {
         let lines = BufReader::new(asked.call().unwrap().into_body().into_reader()).lines();
         html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
     };
-    let pages = "overview calls?number=49 trunks figures?trunk=a limits config config/edit alarms audit?actor=a";
+    let pages =
+        "calls?number=49 trunks figures?trunk=a limits config config/edit alarms audit?actor=a";
     pages.split(' ').for_each(&mut read);
     read(&format!("calls/{}", holdline_admin::fake::call(1).call));
     for line in ["node drain 2", "config confirm", "barring remove premium -y"] {
         shown(&served, &line.split(' ').collect::<Vec<_>>());
     }
-    ["nodes", "config"].into_iter().for_each(read);
+    ["overview", "nodes", "config"].into_iter().for_each(read);
 
     let html = html.replace(['\\', '\''], "").replace("Copy\">", "");
     let lines = html.split("title=\"holdline ").skip(1);

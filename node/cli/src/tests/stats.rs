@@ -66,7 +66,7 @@ fn the_monitor_goes_on_at_the_next_node_and_says_when_there_is_none() {
         &["is green", BROKEN, "Calls per second: 0, peak 1", "carrier-a open 0 5 0.0%", "5×503"],
     );
     drop(first);
-    has(&screen(&feed.poll(), 80, 24), &["is yellow", " down ", "x�[2J"]);
+    has(&screen(&feed.poll(), 80, 24), &["is red", " down ", "x�[2J"]);
     drop(second);
     let state = feed.poll();
     has(&screen(&state, 80, 24), &["NO NODE ANSWERS", "5×503"]);

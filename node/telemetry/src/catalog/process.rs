@@ -20,7 +20,7 @@ pub(super) const METRICS: &[Metric] = &[
         "File descriptors that may be open.",
     ),
     metric(
-        "process",
+        "log",
         MetricKind::Counter,
         "holdline_otlp_dropped_total",
         &[],
