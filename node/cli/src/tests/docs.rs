@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use clap::{Command, CommandFactory as _};
 
@@ -40,8 +41,12 @@ fn commands(text: &str) -> Vec<String> {
 
 /// What is wrong with a command line, as far as commands and options go.
 fn fault(line: &str) -> Option<String> {
-    let mut known: Command = Args::command();
-    known.build();
+    static ALL: LazyLock<Command> = LazyLock::new(|| {
+        let mut all = Args::command();
+        all.build();
+        all
+    });
+    let mut known = &*ALL;
     for word in line.split_whitespace().skip(1) {
         let name = word.split('=').next().unwrap().trim_start_matches('-');
         let is_option = word.starts_with('-') && !name.is_empty();
@@ -55,11 +60,11 @@ fn fault(line: &str) -> Option<String> {
         if is_option || word.starts_with('[') {
             continue;
         }
-        match known.find_subcommand(word).cloned() {
+        match known.find_subcommand(word) {
             Some(next) => known = next,
             None if known.has_subcommands()
                 && known.get_positionals().next().is_none()
-                && !takes_value(&known) =>
+                && !takes_value(known) =>
             {
                 return Some(format!("there is no command {word}"));
             }
