@@ -237,7 +237,9 @@ impl GatheredTraces {
     #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let silent = self.silent.iter().map(|node| {
-            format!("node {node} does not answer: what it saw is missing until it is back")
+            format!(
+                "node {node} does not answer: if it saw a part, that is missing until it is back"
+            )
         });
         let partial = self.nodes.iter().filter_map(|(node, it)| match (it.is_damaged, it.is_cut) {
             (true, _) => {

@@ -59,7 +59,7 @@ pub struct NodeReportView {
 pub(crate) async fn doctor(
     State(options): State<AdminOptions>,
 ) -> Result<Json<DoctorView>, Problem> {
-    let facts = options.api.cluster().await?;
+    let facts = options.api.quick_facts();
     let answers = join_all(facts.members.iter().map(|it| options.api.checkup(it.node))).await;
     let mut view = DoctorView { asked: 0, members: answers.len(), items: Vec::new() };
     let mut checkups = BTreeMap::new();

@@ -76,8 +76,17 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
     let (for_s, comment) = (Some(args.for_s.to_string()), args.comment.clone());
     let query = [("kind", kind), ("subject", subject), ("for_s", for_s), ("comment", comment)];
     let answer = client.post(&format!("/v1/silences{}", query_string(&query)))?;
-    let line = silenced(&answer.read()?);
-    Ok((Some(answer.body), vec![line]))
+    let mut lines = vec![silenced(&answer.read()?)];
+    if let Some(subject) = &args.subject {
+        let all = client.get(ALARMS, &[])?.read::<AlarmsView>()?.items;
+        if all.iter().all(|alarm| alarm.subject != *subject) {
+            lines.push(
+                "no alarm has that subject now; it must be exact, and a node's is like node-2"
+                    .to_owned(),
+            );
+        }
+    }
+    Ok((Some(answer.body), lines))
 }
 
 fn active(alarm: &AlarmView) -> Vec<String> {

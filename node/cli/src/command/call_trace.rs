@@ -75,7 +75,7 @@ fn list(answer: &HttpAnswer, is_json: bool, output: &mut Console) -> Result<(), 
     }
     let found: TracesView = answer.read()?;
     found.gaps.iter().for_each(|gap| output.note(gap));
-    let header = ["ID", "STARTED", "TRUNK", "FROM", "TO", "STATUS"];
+    let header = ["ID", "STARTED", "SOURCE", "FROM", "TO", "STATUS"];
     Ok(output.table(&header, &[], found.items.iter().map(cells).collect())?)
 }
 

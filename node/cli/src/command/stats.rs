@@ -131,6 +131,9 @@ impl StatsArgs {
             );
         }
         output.table(&header, &right, rows)?;
+        if stats.total.figures.attempts == 0 {
+            output.note("no call fits: look at the period, and at the spelling of names");
+        }
         output
             .line("not counted: calls refused by a limit, by overload, or with all trunks down")?;
         if stats.omitted > 0 {

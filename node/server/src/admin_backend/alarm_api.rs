@@ -28,7 +28,7 @@ impl AlarmApi for NodeApi {
     }
 
     fn alarm_report(&self) -> Option<NodeReport> {
-        self.hang_ups.alarm_report.borrow().clone()
+        self.peer_service.alarm_report.borrow().clone()
     }
 
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {

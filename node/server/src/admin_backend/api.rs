@@ -30,8 +30,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::config_digest;
-use super::hang_up::HangUps;
 use super::member_changes::MemberChanges;
+use super::peer_service::PeerService;
 use super::presence::Presence;
 use crate::active_config::ActiveConfig;
 use crate::audit_trail::AuditTrail;
@@ -60,7 +60,7 @@ pub(crate) struct NodeApi {
     pub(crate) forwarder: Forwarder,
     pub(crate) tasks: TaskTracker,
     pub(crate) audit: Arc<AuditTrail>,
-    pub(crate) hang_ups: HangUps,
+    pub(crate) peer_service: PeerService,
     pub(crate) data_dir: Arc<DataDir>,
     pub(crate) fill: Option<watch::Receiver<DiskFill>>,
     pub(crate) progress: watch::Receiver<OwnershipProgress>,
@@ -178,7 +178,7 @@ impl ClusterApi for NodeApi {
     }
 
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
-        let mut outcome = self.hang_ups.hang_up(call).await;
+        let mut outcome = self.peer_service.hang_up(call).await;
         // The slot may move while it is asked for: followed once.
         for _ in 0..2 {
             let HangUpOutcome::Moved(owner) = outcome else { break };

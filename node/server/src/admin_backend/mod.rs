@@ -16,7 +16,7 @@
 //! | `presence` | who is there, and whose messages do not arrive |
 //! | `registrar_api` | users and their registrations |
 //! | `trace_api` | traces, gathered from all nodes |
-//! | `hang_up` | ends a call for an administrator, here or through its owner |
+//! | `peer_service` | what only this node can do for an administrator, whichever node was asked |
 
 mod access_api;
 mod alarm_api;
@@ -28,9 +28,9 @@ mod config_api;
 pub(crate) mod config_digest;
 mod consistency_api;
 mod deck_api;
-pub(crate) mod hang_up;
 mod limits_api;
 pub(crate) mod member_changes;
+pub(crate) mod peer_service;
 mod presence;
 mod registrar_api;
 mod route_api;

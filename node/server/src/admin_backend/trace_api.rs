@@ -20,7 +20,7 @@ impl TraceApi for NodeApi {
             if silent.contains(&node) {
                 None
             } else if node == self.me {
-                self.hang_ups.traces.read(question.clone()).await.ok()
+                self.peer_service.traces.read(question.clone()).await.ok()
             } else {
                 NodeTraces::decode(&self.forwarder.ask(node, encoded.clone()).await.ok()?)
             }

@@ -28,7 +28,7 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
         let mut report = std::pin::pin!(report(&api, &vitals));
         let in_time = tokio::time::timeout(STALE_AFTER, &mut report).await;
         let is_late = in_time.is_err();
-        api.hang_ups.alarm_report.send_replace(in_time.unwrap_or_default());
+        api.peer_service.alarm_report.send_replace(in_time.unwrap_or_default());
         if is_late {
             // A disk that hangs is asked once.
             report.await;

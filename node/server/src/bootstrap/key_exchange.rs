@@ -182,14 +182,14 @@ impl KeyExchange {
 #[async_trait]
 impl KeyApi for NodeApi {
     fn cluster_key(&self) -> KeyFacts {
-        let keys = &self.hang_ups.keys;
+        let keys = &self.peer_service.keys;
         let waits_for = keys.waits_for.borrow().clone();
         let RingFacts { spoken, taken } = keys.keyring.ring().said();
         KeyFacts { spoken, taken, waits_for }
     }
 
     async fn exchange_key(&self) -> Result<(), ClusterApiError> {
-        let keys = &self.hang_ups.keys;
+        let keys = &self.peer_service.keys;
         if !self.raft.lease().is_valid(self.clock.monotonic()) {
             return Err(ClusterApiError::NoMajority);
         }

@@ -32,7 +32,7 @@ use super::round_trips::RttReporter;
 use super::tls::{ports, tls, tls_peers};
 use super::{NodeError, gossip, keys, peers, round_trips};
 use crate::active_config::{self, ActiveConfig, ConfigFollower};
-use crate::admin_backend::hang_up::HangUps;
+use crate::admin_backend::peer_service::PeerService;
 use crate::clock::Clock;
 use crate::controller::cdrs::{self, CdrKeeper};
 use crate::controller::formats;
@@ -177,31 +177,29 @@ impl RunningNode {
             fit: place.fit,
             keys,
         };
-        let (tasks, hang_ups) = (context.tasks.clone(), shared.hang_ups());
+        let (tasks, peer_service) = (context.tasks.clone(), shared.peer_service());
         let (service, from_nodes) =
-            forward::service(&options, Arc::new(hang_ups.clone()), tasks, halt.clone());
+            forward::service(&options, Arc::new(peer_service.clone()), tasks, halt.clone());
         let (routes, state) = (node.routes.add_service(service), shared.raft.state());
         links::serve::<M>(links.trust, incoming, routes, state, context, halt);
-        let wires = TrunkChannels::new();
+        let (wires, announcement) = (TrunkChannels::new(), announcement(config)?);
         let ShardCounts { calls, trunk_calls } = shared.start_shards(inputs, &wires)?;
         let refused = shared.ports.sockets().refused();
         let sources = Sources { sockets: datagrams, refused, streams, nodes: from_nodes };
         shared.start_dispatcher(sources, wires.tell.clone(), put_by);
-        let announcement = announcement(config)?;
         let (network, fill) = (machine.gossip(), shared.fill.clone());
         let gossip =
             gossip::start(network, context, &announcement, &shared.keys, calls, fill, halt).await?;
         let (view, broadcast) = (gossip.view(), gossip.broadcast());
         shared.start_protection(news, broadcast.clone(), announcement.incarnation);
         let trunk_view = shared.start_trunks(wires, trunk_calls, gossip)?;
-        let (fail, failed) = mpsc::channel(1);
+        let ((fail, failed), (stop, stopping)) = (mpsc::channel(1), watch::channel(false));
         let data_dir = shared.start_formats(data_dir, fail.clone());
         let progress = shared.start_ownership(announcement, node.applied, fail);
         let refused = shared.start_duties(&view, broadcast.clone());
-        let (stop, stopping) = watch::channel(false);
         let seen = ApiViews { progress, stopping, refused, view, trunk_view, broadcast };
         let progress = seen.progress.clone();
-        shared.start_api(machine, shared.api(hang_ups, data_dir, seen)?).await?;
+        shared.start_api(machine, shared.api(peer_service, data_dir, seen)?).await?;
         let unanswered = shared.unanswered;
         let KeyExchange { me, raft, book, clock, .. } = shared.keys;
         Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, unanswered })
@@ -213,8 +211,8 @@ impl NodeShared<'_> {
         &self.context.config
     }
 
-    fn hang_ups(&self) -> HangUps {
-        HangUps {
+    fn peer_service(&self) -> PeerService {
+        PeerService {
             keys: self.keys.clone(),
             config: self.active.subscribe(),
             me: self.config().node.id,

@@ -44,7 +44,7 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let members = api.raft.status().members;
     let mtu = members.iter().filter_map(|(node, it)| Some((node.0, path_mtu(it.rpc).ok()?)));
     let ours = api.certificates().into_iter().find(|it| it.trunk.is_none());
-    let names = ours.map(|it| [it.facts.names.clone(), it.facts.sip_domains.clone()].concat());
+    let names = ours.map(|it| [it.facts.names, it.facts.sip_domains].concat());
     let certified = takes_calls.then(|| names.unwrap_or_default());
     Checkup { findings, mtu: mtu.collect(), certified }
 }

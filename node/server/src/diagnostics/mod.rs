@@ -44,7 +44,7 @@ impl Diagnostics {
     /// Shares a node that is started, and answers for it from now on.
     pub(crate) fn attach(api: NodeApi, metrics: &PrometheusHandle) -> Arc<NodeApi> {
         let api = Arc::new(api);
-        api.hang_ups.diagnostics.node.get_or_init(|| (Arc::downgrade(&api), metrics.clone()));
+        api.peer_service.diagnostics.node.get_or_init(|| (Arc::downgrade(&api), metrics.clone()));
         api
     }
 
@@ -105,7 +105,7 @@ async fn ask<T: DeserializeOwned>(
 ) -> Result<T, DiagnosticsError> {
     let silent = DiagnosticsError::Silent;
     let answer = if node == api.me {
-        api.hang_ups.diagnostics.answer(node, question).await
+        api.peer_service.diagnostics.answer(node, question).await
     } else if api.raft.status().members.contains_key(&node) {
         let question = serde_json::to_vec(&question).unwrap_or_default();
         api.forwarder.ask(node, question.into()).await.map_err(|error| silent(error.to_string()))?

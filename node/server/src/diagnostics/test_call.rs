@@ -104,7 +104,7 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsErro
     });
     let (message, slot, agent) = drawn.ok_or(DiagnosticsError::NoAddress(api.me))?;
     let invite = TestInvite { hop: agent.hop(), message, slot, routing, is_loopback };
-    let shards = &api.hang_ups.shards;
+    let shards = &api.peer_service.shards;
     let sent = shards[shard_of(slot, shards.len())].try_send(ToShard::TestCall(Box::new(invite)));
     sent.map(|()| agent).map_err(|_| DiagnosticsError::Busy(api.me))
 }

@@ -170,8 +170,10 @@ impl<'a> LadderBuilder<'a> {
             TraceEvent::Remark(text) => self.decision(text),
             TraceEvent::TakenOver(handover, target) => {
                 self.targets.splice(..0, target.clone());
-                self.ending = None;
                 self.taken_over(node, *handover);
+                if self.ending.take().is_some_and(|it| it.phase != EndingPhase::Admission) {
+                    self.decision("it had ended: the new owner repeats what may not have arrived");
+                }
             }
             TraceEvent::AfterFailureOf(failed) => self.note(
                 RowKind::Gap,

@@ -41,7 +41,7 @@ pub(super) fn of(ending: &CallEnding, heard: Option<u16>, silent_ms: u64) -> Tra
         Switch => "This cluster's fault",
     };
     let (peer, show) = match trunk {
-        Some(trunk) => (format!("trunk {trunk}"), format!("`holdline trunk show {trunk}`")),
+        Some(trunk) => (format!("trunk {trunk}"), format!("`holdline stats --trunk {trunk}`")),
         None => ("the callee".to_owned(), "`holdline registration list`".to_owned()),
     };
     let sentence = sentence
@@ -144,7 +144,10 @@ fn refused(cause: &str) -> (Blame, &'static str) {
         "trunks_down" => {
             (Trunk, "no trunk of its route was usable (503); see `holdline trunk list`")
         }
-        "too_many_hops" | "merged" => {
+        "too_many_hops" => {
+            (Caller, "it came with Max-Forwards: 0 (483); look for a loop in its routes and ours")
+        }
+        "merged" => {
             (Configuration, "it went in a loop ({status}); look for a route that leads back here")
         }
         "overload" => {

@@ -7,8 +7,8 @@ use holdline_storage::DataDir;
 
 use super::{ApiViews, NodeShared};
 use crate::admin_backend::api::NodeApi;
-use crate::admin_backend::hang_up::HangUps;
 use crate::admin_backend::member_changes::MemberChanges;
+use crate::admin_backend::peer_service::PeerService;
 use crate::audit_trail::AuditTrail;
 use crate::bootstrap::machine::Machine;
 use crate::bootstrap::{NodeError, admin};
@@ -36,7 +36,7 @@ impl NodeShared<'_> {
     /// What administrators ask.
     pub(super) fn api(
         &self,
-        hang_ups: HangUps,
+        peer_service: PeerService,
         data_dir: Arc<DataDir>,
         seen: ApiViews,
     ) -> Result<NodeApi, NodeError> {
@@ -52,7 +52,7 @@ impl NodeShared<'_> {
             clock: self.context.clock.clone(),
             forwarder: self.forwarder.clone(),
             tasks: self.context.tasks.clone(),
-            hang_ups,
+            peer_service,
             data_dir,
             fill: self.fill.clone(),
             progress: seen.progress,

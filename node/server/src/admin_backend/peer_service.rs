@@ -1,4 +1,4 @@
-//! Ends a call for an administrator: here if its slot is ours, else through its owner.
+//! What only this node can do for an administrator: end its calls, read its traces, check its host.
 
 use std::sync::Arc;
 
@@ -22,9 +22,9 @@ use crate::switch::shard::ToShard;
 use crate::switch::shard_of;
 use crate::traces::Traces;
 
-/// Hangs up calls whose slot is ours. Asked by our own admin API and by other nodes.
+/// Asked by our own admin API and by other nodes.
 #[derive(Clone, Debug)]
-pub(crate) struct HangUps {
+pub(crate) struct PeerService {
     pub(crate) me: NodeId,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) state: StateReader,
@@ -41,7 +41,7 @@ pub(crate) struct HangUps {
 }
 
 #[async_trait]
-impl PeerRequests for HangUps {
+impl PeerRequests for PeerService {
     async fn hang_up(&self, call: CallId) -> HangUpOutcome {
         let state = self.state.clone();
         let record = holdline_raft::offload(&self.tasks, move || state.call(call)).await;
