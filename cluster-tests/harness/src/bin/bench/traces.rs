@@ -1,12 +1,11 @@
 //! What tracing costs: clusters without it, with it, and with a collector that hangs.
 //!
-//! All three are loaded at the same time, so that a noisy machine is as noisy for each. Each run has new clusters.
+//! They take turns: side by side they saturate a small machine, which makes calls cheaper. Each run has new clusters.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use futures::future::try_join_all;
 use holdline_cluster_tests::cluster::ClusterOptions;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -47,15 +46,11 @@ pub(crate) async fn measure(
     let options = ClusterOptions { storage, overload: false, ..options.clone() };
     let mut all = Vec::new();
     for _ in 0..runs {
-        let mut stands = Vec::new();
         for (name, more) in variants {
             let options = ClusterOptions { more: more.to_owned(), ..options.clone() };
-            stands.push((name, Stand::open(Kind::Holdline3, &options).await?));
+            let stand = Stand::open(Kind::Holdline3, &options).await?;
+            all.push(Box::pin(load(name, stand, plan)).await?);
         }
-        all.extend(
-            try_join_all(stands.into_iter().map(|(name, it)| Box::pin(load(name, it, plan))))
-                .await?,
-        );
     }
     for (place, (name, _)) in variants.iter().enumerate().skip(1) {
         let more = all.chunks(variants.len()).map(|it| it[place].run.cpu_s / it[0].run.cpu_s - 1.0);
