@@ -53,12 +53,17 @@ pub(crate) async fn measure(
         }
     }
     for (place, (name, _)) in variants.iter().enumerate().skip(1) {
-        let more = all.chunks(variants.len()).map(|it| it[place].run.cpu_s / it[0].run.cpu_s - 1.0);
-        let mut more: Vec<f64> = more.map(|part| round(part * 100.0)).collect();
-        more.sort_by(f64::total_cmp);
+        let more = |cost: fn(&Run) -> f64| {
+            let ratios =
+                all.chunks(variants.len()).map(|it| cost(&it[place].run) / cost(&it[0].run));
+            let mut more: Vec<f64> = ratios.map(|ratio| round((ratio - 1.0) * 100.0)).collect();
+            more.sort_by(f64::total_cmp);
+            format!("{:+.1} %, the median of {more:?}", more[more.len() / 2])
+        };
+        say(&format!("Tracing {name}: CPU per call {}", more(|run| run.cpu_s)));
         say(&format!(
-            "Tracing {name}: {:+.1} % CPU per call, the median of {more:?}",
-            more[more.len() / 2]
+            "Tracing {name}: CPU for each second of SIPp's {}",
+            more(|run| run.cpu_s / run.sipp_cpu_s)
         ));
     }
     Ok(all)
