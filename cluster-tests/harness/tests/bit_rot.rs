@@ -132,6 +132,8 @@ async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_l
     stage.hang_up(&over).await.unwrap();
     // An end in order writes tables to their files.
     stage.cluster.node(3).unwrap().terminate(LIMIT).await.unwrap();
+    let end = stage.cluster.node(3).unwrap().log_tail(5);
+    assert!(!end.contains("node.tasks_abandoned"), "{end}");
     let data = stage.cluster.node(3).unwrap().data_dir.clone();
     let table = flip(&data.join("db"), "sst", 10);
     stage.cluster.restart(3).unwrap();

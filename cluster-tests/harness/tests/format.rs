@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 /// The oldest format, and that of this program.
 const OLDEST: u32 = Format::OLDEST.0 as u32;
-const FORMAT: u32 = Format::NEWEST.0 as u32;
+pub(crate) const FORMAT: u32 = Format::NEWEST.0 as u32;
 
 fn golden(format: u32, ending: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("golden").join(format!("format-{format}.{ending}"))
@@ -43,8 +43,9 @@ async fn known(cluster: &Cluster) -> Value {
     let mut cdrs = admin.document("/v1/cdrs?limit=1000").await.unwrap();
     // Older programs did not have these fields; their records must not get values for them.
     for cdr in cdrs["items"].as_array_mut().unwrap() {
-        let is_newer = |key: &str| ["config_version", "route"].contains(&key);
-        cdr.as_object_mut().unwrap().retain(|key, value| !(is_newer(key) && value.is_null()));
+        let is_newer = |key: &str| ["config_version", "route", "attempts"].contains(&key);
+        let is_empty = |value: &Value| value.is_null() || *value == json!([]);
+        cdr.as_object_mut().unwrap().retain(|key, value| !(is_newer(key) && is_empty(value)));
     }
     let users = admin.document("/v1/users").await.unwrap();
     let limits = admin.document("/v1/limits").await.unwrap();
@@ -141,7 +142,7 @@ async fn writes_the_golden_folder() {
 }
 
 /// Waits until all nodes that run say that the cluster has this format, and their data folders say so.
-async fn wait_format(cluster: &Cluster, format: u32) {
+pub(crate) async fn wait_format(cluster: &Cluster, format: u32) {
     let end = Instant::now() + Duration::from_secs(20);
     for node in cluster.nodes().filter(|node| node.started()) {
         loop {

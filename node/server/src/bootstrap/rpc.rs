@@ -74,9 +74,14 @@ pub(super) fn serve<C>(
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .add_routes(routes)
-        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned());
+        .serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
     tasks.spawn(async move {
-        if let Err(error) = server.await {
+        let ended = tokio::select! {
+            biased;
+            ended = server => ended,
+            () = async { stop.cancelled().await; tokio::time::sleep(LAST_ANSWERS).await } => Ok(()),
+        };
+        if let Err(error) = ended {
             error!(event = "rpc.ended", %error, "the server for other nodes has ended");
         }
     });
@@ -151,6 +156,9 @@ pub(crate) const PLACES: PlaceOptions = PlaceOptions {
     // A handshake and the first call.
     patience: Duration::from_secs(5),
 };
+
+/// How long a node that stops still answers. The streams of other nodes never end by themselves.
+const LAST_ANSWERS: Duration = Duration::from_millis(500);
 
 /// A node that does not answer a ping for so long is cut off; it connects again.
 const KEEPALIVE: Duration = Duration::from_secs(1);
