@@ -242,7 +242,7 @@ async fn users_are_managed_by_the_command_line() {
     for node in cluster.nodes() {
         let log = node.log_tail(10_000);
         assert!(
-            !log.contains("eve") && !log.contains(made.trim()),
+            !log.replace("event=", "").contains("eve") && !log.contains(made.trim()),
             "personal data in a log: {log}"
         );
     }

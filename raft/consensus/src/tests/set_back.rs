@@ -45,8 +45,10 @@ async fn comes_back_without_its_data(cluster: &mut Cluster, node: NodeId) {
     let Dismissal::SetBack(why) = dismissal(cluster, node).await else { panic!("another reason") };
     assert!(why.contains("is older than node"), "{why}");
     assert!(!cluster.handle(node).takes_part());
-    let status = cluster.handle(cluster.leader_of_the_others(node).await).status();
-    assert!(!status.voters.contains(&node), "it has no vote");
+    // A status is published after the change that it tells of.
+    let leader = cluster.handle(cluster.leader_of_the_others(node).await);
+    eventually("the loss of its vote", || (!leader.status().voters.contains(&node)).then_some(()))
+        .await;
     // Its store is set aside.
     cluster.kill(node);
     cluster.put_disk(node, &MemoryEngine::new());
