@@ -19,7 +19,7 @@ fn run(cluster: &Cluster, command: &str) -> (i32, String) {
     let output =
         command.env("TRACEPARENT", format!("00-{TRACE}-b7ad6b7169203331-01")).output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    println!("{said}");
+    eprintln!("{said}");
     (output.status.code().unwrap(), said)
 }
 
