@@ -35,7 +35,7 @@ setup-test:
 
 # The node and who calls it; nothing else is needed to see it work.
 build: setup
-	@[ -e $(TARGET)/debug/demo ] || echo "Holdline and 280 crates are compiled (as a rule 3 to 5 minutes on two cores)"
+	@[ -e $(TARGET)/debug/demo ] || echo "Holdline and 370 crates are compiled (as a rule 4 to 9 minutes on two cores)"
 	@$(CARGO) build --locked -p holdline -p holdline-cluster-tests --bin holdline --bin demo
 	@.ci/crates keep
 
@@ -48,7 +48,7 @@ dev: build
 # Four fuzz tests, each for as long: a minute in all, beside everything else.
 test: export HOLDLINE_FUZZ_SECONDS ?= 15
 test: setup-test
-	@echo "The tests are compiled (as a rule 5 to 10 minutes on two cores, one or two if little has changed)"
+	@echo "The tests are compiled (as a rule 8 to 16 minutes on two cores, one or two if little has changed)"
 	@$(CARGO) build --profile test --locked --workspace --all-targets
 	@.ci/crates keep
 	@.ci/tests
