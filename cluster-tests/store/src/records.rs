@@ -13,6 +13,7 @@ use holdline_model::{
     SlotId, State as _, TransferReason,
 };
 use holdline_raft::applied_index;
+use holdline_stats::FoldProgress;
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
 
 use super::say;
@@ -23,7 +24,7 @@ pub(crate) struct RecordsArgs {
     /// How many.
     #[arg(long)]
     count: u64,
-    /// Leave them out of the search index, which costs each node a minute and a half for a million.
+    /// Leave them out of the search index and the figures, which cost each node two minutes for a million.
     #[arg(long)]
     unindexed: bool,
     /// The nodes' data folders.
@@ -57,10 +58,13 @@ fn fill(folder: &Path, args: &RecordsArgs, now: Millis) -> Result<()> {
     if args.unindexed {
         // The index never looks back from the last record that it has.
         let mut batch = store.batch();
-        batch.put_cdr(&record(count - 1, count, now))?;
+        let last = record(count - 1, count, now);
+        batch.put_cdr(&last)?;
         batch.commit(&mark)?;
         store.flush()?;
         store.reader().index_cdrs(LOT)?;
+        let counted = FoldProgress { cursor: Some(last.id), ..FoldProgress::default() };
+        store.reader().rollups().write(FoldProgress::TIER, Millis(0), &counted)?;
     }
     for first in (0..count).step_by(LOT) {
         let mut batch = store.batch();

@@ -3,8 +3,8 @@
 
 use std::process::ExitCode;
 
-use holdline_server::bootstrap::{Node, RealMachine};
+use holdline_server::bootstrap::Node;
 
 fn main() -> ExitCode {
-    holdline::main(&Node::on(RealMachine))
+    holdline::main(&*Node::real())
 }

@@ -36,6 +36,11 @@ pub struct FoldProgress {
     pub purged_until: Option<Millis>,
 }
 
+impl FoldProgress {
+    /// The tier in which a store keeps it, after those of the resolutions.
+    pub const TIER: u8 = 3;
+}
+
 impl<S: RollupStore> Rollups<S> {
     /// Goes on from the last checkpoint.
     pub fn open(store: S) -> Result<Self, S::Error> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::future::BoxFuture;
 use holdline_model::GroupId;
 use holdline_rpc::SpokenFormat;
 use holdline_storage::{LogStore, NumberFile, SnapshotStore, StateReader, StateStore};
@@ -89,7 +90,18 @@ impl RaftNode {
     ///
     /// # Errors
     /// See [`StartError`]. Nothing runs then.
-    pub async fn start(
+    #[inline(never)]
+    pub fn start(
+        options: RaftOptions,
+        storage: Storage,
+        tasks: TaskTracker,
+        cancel: CancellationToken,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        // Boxed, so that openraft is compiled here once, not in each program that awaits this.
+        Box::pin(Self::open(options, storage, tasks, cancel))
+    }
+
+    async fn open(
         options: RaftOptions,
         storage: Storage,
         tasks: TaskTracker,

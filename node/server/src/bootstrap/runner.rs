@@ -25,6 +25,14 @@ pub struct Node<M = RealMachine> {
     machine: M,
 }
 
+impl Node {
+    /// The real one. Made here, so that it is compiled once and not in each program.
+    #[inline(never)]
+    pub fn real() -> Box<dyn NodeRunner> {
+        Box::new(Self::on(RealMachine))
+    }
+}
+
 impl<M> Node<M> {
     /// A node on `machine`.
     pub const fn on(machine: M) -> Self {

@@ -139,12 +139,12 @@ impl RollupStore for DiskRollups {
     }
 
     fn progress(&self) -> Result<FoldProgress, StateError> {
-        Ok(or_instead(self.0.read(PROGRESS_TIER, Millis(0)), FoldProgress::default)?
+        Ok(or_instead(self.0.read(FoldProgress::TIER, Millis(0)), FoldProgress::default)?
             .unwrap_or_default())
     }
 
     fn set_progress(&mut self, progress: FoldProgress) -> Result<(), StateError> {
-        self.0.write(PROGRESS_TIER, Millis(0), &progress)
+        self.0.write(FoldProgress::TIER, Millis(0), &progress)
     }
 }
 
@@ -165,8 +165,7 @@ fn or_instead<T>(
     if let Err(StateError::Corrupt { .. }) = read { Ok(Some(instead())) } else { read }
 }
 
-const PROGRESS_TIER: u8 = 3;
-const BREAKAWAY_TIER: u8 = 4;
+const BREAKAWAY_TIER: u8 = FoldProgress::TIER + 1;
 
 /// Entries of rollups, of some 100 bytes each.
 const SAVED_AT_ONCE: usize = 2_000;
