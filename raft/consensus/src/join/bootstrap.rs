@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use crate::RaftInstance;
 use crate::join::ask::refusal;
 use crate::join::{
-    Dismissal, GreetingAnswer, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining, join,
+    Dismissal, GreetingAnswer, JoinAsk, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining, join,
 };
 use crate::leadership::RaftObserver;
 use crate::network::peers::Peers;
@@ -185,18 +185,20 @@ impl Bootstrap {
             event = "join.rejoining",
             "this node's log is empty although its cluster exists: it asks to come back as a learner"
         );
-        match self.ask_to_come_back().await {
+        match self.ask_to_come_back(self.set_aside).await {
             Ok(()) => self.open(),
             Err(error) => self.turn_away(error.to_string()),
         }
     }
 
     /// Has the leader take this node's vote away until it has everything again.
-    pub(super) async fn ask_to_come_back(&self) -> Result<(), JoinError> {
+    pub(super) async fn ask_to_come_back(&self, had_store: bool) -> Result<(), JoinError> {
         let mut seeds = self.seeds.clone();
         seeds.extend(self.members.iter().filter(|(id, _)| **id != self.me).map(|(_, m)| m.rpc));
         let wall = self.wall.clone();
-        join(&self.callers, &seeds, &self.joining, move || wall.now()).await.map(drop)
+        let nonce = if had_store { JoinAsk::HAD_STORE } else { self.joining.nonce };
+        let joining = Joining { nonce, ..self.joining.clone() };
+        join(&self.callers, &seeds, &joining, move || wall.now()).await.map(drop)
     }
 }
 

@@ -61,6 +61,11 @@ pub(crate) struct JoinAsk {
     pub(crate) at: Millis,
 }
 
+impl JoinAsk {
+    /// The nonce of a member that knows that it had a store: a leader that has just started may not.
+    pub(crate) const HAD_STORE: u64 = 2;
+}
+
 /// The answer to one who asks to be let in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JoinAnswer {

@@ -174,7 +174,7 @@ impl Bootstrap {
             store = what,
             "this node has lost what it had promised to keep, and waits to come back as a learner; if all machines were set back, restart all nodes"
         );
-        let dismissal = match self.ask_to_come_back().await {
+        let dismissal = match self.ask_to_come_back(true).await {
             Ok(()) => Dismissal::SetBack(what),
             Err(error) => Dismissal::TurnedAway(error.to_string()),
         };

@@ -140,9 +140,14 @@ impl JoinServer {
         if rpc != ask.rpc {
             return Err(JoinAnswer::Refused(JoinRefusal::OtherAddress { node, rpc }));
         }
-        // One of the first members that comes late: it has never been there, and so forgot nothing.
         let shared = &self.handle.shared;
-        if shared.reader.node(node).is_none() && !shared.memory.knows(node) {
+        let raft = shared.observer.metrics();
+        if raft.last_applied.is_none_or(|applied| applied.leader_id.term < raft.current_term) {
+            return Err(JoinAnswer::Later("the leader has not caught up yet".to_owned()));
+        }
+        // One of the first members that comes late: it has never been there, and so forgot nothing.
+        let is_known = shared.reader.node(node).is_some() || shared.memory.knows(node);
+        if !is_known && ask.nonce != JoinAsk::HAD_STORE {
             return Ok(node);
         }
         let contacts = self.handle.contacts();
@@ -175,7 +180,10 @@ fn later(error: &ChangeError) -> JoinAnswer {
             JoinRefusal::AddressTaken { rpc, node }
         }
         ChangeError::TooMany { limit } => JoinRefusal::Full { limit },
-        ChangeError::LosesMajority { after, .. } => JoinRefusal::Needed { after },
+        // The others may be back in a moment.
+        ChangeError::LosesMajority { after, .. } => {
+            return JoinAnswer::Later(JoinRefusal::Needed { after }.to_string());
+        }
         _ => return JoinAnswer::Later(error.to_string()),
     })
 }

@@ -88,6 +88,20 @@ async fn nothing_is_lost_if_the_leader_dies_at_the_same_moment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_remembers_nothing_takes_the_node_s_word() {
+    let (mut cluster, node, copy) = twenty_calls_later().await;
+    let leader = cluster.handle(cluster.leader().await).clone();
+    cluster.kill(node);
+    leader.shared.peers.cut(node, true);
+    leader.shared.memory.forget(node);
+    cluster.put_disk(node, &copy);
+    cluster.boot(node);
+    dismissal(&cluster, node).await;
+    leader.shared.peers.cut(node, false);
+    comes_back_without_its_data(&mut cluster, node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_were_set_back_together_go_on_with_what_they_have() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
