@@ -1,7 +1,7 @@
 <?xml version="1.0" encoding="UTF-8" ?>
 <!-- Caller that follows Contact and Record-Route, as RFC 3261 asks, and hangs up. The built-in scenario ignores both. -->
 <scenario name="uac">
-  <send retrans="500" start_rtd="invite"><![CDATA[
+  <send retrans="500" start_rtd="invite" start_txn="invite"><![CDATA[
 
       INVITE sip:[service]@[remote_ip]:[remote_port] SIP/2.0
       Via: SIP/2.0/[transport] [local_ip]:[local_port];branch=[branch]
@@ -23,11 +23,12 @@
       a=rtpmap:0 PCMU/8000
 
     ]]></send>
-  <recv response="100" optional="true"/>
-  <recv response="180" optional="true"/>
-  <recv response="183" optional="true"/>
-  <recv response="200" rtd="invite" rrs="true"/>
-  <send><![CDATA[
+  <!-- By its branch: a proxy with several workers may forward the 180 after the 200, and that is no error. -->
+  <recv response="100" optional="true" response_txn="invite"/>
+  <recv response="180" optional="true" response_txn="invite"/>
+  <recv response="183" optional="true" response_txn="invite"/>
+  <recv response="200" rtd="invite" rrs="true" response_txn="invite"/>
+  <send ack_txn="invite"><![CDATA[
 
       ACK [next_url] SIP/2.0
       Via: SIP/2.0/[transport] [local_ip]:[local_port];branch=[branch]

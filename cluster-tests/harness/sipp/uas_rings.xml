@@ -38,6 +38,8 @@
       Content-Length: 0
 
     ]]></send>
+  <!-- SIPp knows a repetition only as long as it has sent one answer. -->
+  <recv request="CANCEL" optional="true"/>
   <recv request="ACK"/>
   <timewait milliseconds="4000"/>
 </scenario>

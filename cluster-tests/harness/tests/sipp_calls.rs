@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan, SippReport};
 
 const CALLS: u32 = 100;
@@ -87,6 +87,37 @@ async fn the_caller_cancels() {
     let (caller, callee) = (Scenario::Ours("uac_cancel.xml"), Scenario::Ours("uas_rings.xml"));
     let outcome = run(&ClusterOptions::default(), caller, callee).await;
     outcome.assert_all("CANCELED", "caller").await;
+}
+
+/// The benchmark's peers are not to fail calls by the scenario's fault.
+#[tokio::test]
+async fn the_caller_s_scenario_takes_a_180_after_the_200() {
+    let (site, folder) = (Site::claim(1).unwrap(), tempfile::tempdir().unwrap());
+    let to = site.sipp_callee();
+    let callee = tokio::net::UdpSocket::bind(to).await.unwrap();
+    let plan = SippPlan::caller(Scenario::Ours("uac.xml"), site.sipp_caller(), to, 5, RATE);
+    let caller = plan.start(folder.path(), "caller").unwrap();
+    let answering = async {
+        let mut buffer = [0; 2048];
+        while let Ok((length, from)) = callee.recv_from(&mut buffer).await {
+            let request = str::from_utf8(&buffer[..length]).unwrap();
+            let (line, rest) = request.split_once("\r\n").unwrap();
+            let answers = match line.split(' ').next() {
+                Some("INVITE") => &["200 OK", "180 Ringing"][..],
+                Some("BYE") => &["200 OK"],
+                _ => &[],
+            };
+            for status in answers {
+                let answer = format!("SIP/2.0 {status}\r\n{rest}");
+                callee.send_to(answer.as_bytes(), from).await.unwrap();
+            }
+        }
+    };
+    let report = tokio::select! {
+        report = caller.wait(LIMIT) => report.unwrap(),
+        () = answering => panic!("the callee's socket broke"),
+    };
+    assert_eq!((report.successful, report.failed), (5, 0), "{}", report.errors);
 }
 
 /// The owner dies while calls come up, are up and end.

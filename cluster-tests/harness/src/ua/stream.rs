@@ -114,11 +114,6 @@ impl UaStreams {
         let bytes = self.inner.written_for(datagram);
         let mut table = self.inner.table.lock().unwrap_or_else(PoisonError::into_inner);
         let said = request_hash(&bytes);
-        let mut ever = self.inner.said.lock().unwrap_or_else(PoisonError::into_inner);
-        if ever.as_mut().zip(said).is_some_and(|(ever, said)| !ever.insert(said)) {
-            return;
-        }
-        drop(ever);
         if let Some(known) = table.get_mut(&to).filter(|known| !known.queue.is_closed()) {
             if said.is_some_and(|said| !known.said.insert(said)) {
                 return;
@@ -184,7 +179,7 @@ impl Inner {
         tokio::select! {
             () = self.stop.cancelled() => {}
             () = self.read(reader, name, queue) => {}
-            () = write(writer, queued) => {}
+            () = self.write(writer, queued) => {}
         }
     }
 
@@ -208,6 +203,22 @@ impl Inner {
                 return;
             }
         }
+    }
+
+    async fn write(&self, mut writer: impl AsyncWrite + Unpin, mut queued: mpsc::Receiver<Bytes>) {
+        while let Some(bytes) = queued.recv().await {
+            if self.may_say(&bytes)
+                && (writer.write_all(&bytes).await.is_err() || writer.flush().await.is_err())
+            {
+                return;
+            }
+        }
+    }
+
+    /// Said is what was written, not what waited for a connection that was refused.
+    fn may_say(&self, bytes: &Bytes) -> bool {
+        let mut ever = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        ever.as_mut().zip(request_hash(bytes)).is_none_or(|(ever, said)| ever.insert(said))
     }
 
     fn forget(&self, name: SocketAddr, queue: &mpsc::Sender<Bytes>) {
@@ -237,14 +248,6 @@ async fn accept(inner: Arc<Inner>, listener: TcpListener) {
                 this.run(wire, name, queue, queued).await;
             }
         });
-    }
-}
-
-async fn write(mut writer: impl AsyncWrite + Unpin, mut queued: mpsc::Receiver<Bytes>) {
-    while let Some(bytes) = queued.recv().await {
-        if writer.write_all(&bytes).await.is_err() || writer.flush().await.is_err() {
-            return;
-        }
     }
 }
 
