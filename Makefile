@@ -49,7 +49,7 @@ dev: build
 test: export HOLDLINE_FUZZ_SECONDS ?= 15
 test: setup-test
 	@echo "The tests are compiled (as a rule 8 to 16 minutes on two cores, one or two if little has changed)"
-	@$(CARGO) build --profile test --locked --workspace --all-targets
+	@$(CARGO) build --profile test --locked --workspace --bins --tests
 	@.ci/crates keep
 	@.ci/tests
 	@.ci/purity
