@@ -16,7 +16,8 @@ use tokio::sync::{Notify, watch};
 use crate::RaftInstance;
 use crate::join::ask::refusal;
 use crate::join::{
-    Dismissal, GreetingAnswer, JoinAsk, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining, join,
+    Dismissal, GreetingAnswer, JoinAsk, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining,
+    join,
 };
 use crate::leadership::RaftObserver;
 use crate::network::peers::Peers;

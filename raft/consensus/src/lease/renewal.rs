@@ -44,6 +44,8 @@ pub(crate) async fn renew(
             // Who is alone has nobody to leave its slots to.
             if !lease.is_declined() || leader.members.len() == 1 {
                 own(&lease, &peers, &observer, &failure_detector);
+                let left = lease.valid_until().map(|end| end.duration_since(clock::now()));
+                pause = until_next_look(pause, left.unwrap_or_default());
             }
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
@@ -72,6 +74,12 @@ pub(crate) async fn renew(
 /// for silent if we kept to our own pace.
 fn until_next(renew: Duration, granted: Option<Duration>) -> Duration {
     granted.map_or(renew, |time| renew.min(time * 3 / 8))
+}
+
+/// When the leader looks at its majority again: the sooner, the less is `left` of its lease. That is shorter than the
+/// others', and at their pace would end although an acknowledgement is there.
+fn until_next_look(renew: Duration, left: Duration) -> Duration {
+    (left / 4).clamp(renew / 8, renew)
 }
 
 /// Has this node know the cluster's time, unless it does. A clock that is wrong is set while no lease is held.
@@ -174,6 +182,19 @@ mod tests {
         let acked = now - Duration::from_millis(40);
         let granted = LeaseAnswer::Granted { time: Duration::from_millis(260), safe: true };
         assert_eq!(grant(Some(acked), now, LEADS_FOR, LEASE, true), granted);
+    }
+
+    #[test]
+    fn a_leader_keeps_its_lease_while_its_majority_answers_late_but_in_time() {
+        let ms = Duration::from_millis;
+        // Heartbeats leave 50 ms apart, and their answers take 120.
+        let acked = |now: Duration| ms(crate::millis::whole(now - ms(120)) / 50 * 50);
+        let mut now = ms(1_000);
+        for _ in 0..100 {
+            let end = acked(now) + LEADS_FOR;
+            now += until_next_look(ms(90), end - now);
+            assert!(now < end, "it ended at {end:?} and was renewed at {now:?}");
+        }
     }
 
     #[test]
