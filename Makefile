@@ -45,8 +45,6 @@ demo: build
 dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
-# Four fuzz tests, each for as long: a minute in all, beside everything else.
-test: export HOLDLINE_FUZZ_SECONDS ?= 15
 test: setup-test
 	@echo "The tests are compiled (as a rule 8 to 16 minutes on two cores, one or two if little has changed)"
 	@$(CARGO) build --profile test --locked --workspace --bins --tests
@@ -89,7 +87,7 @@ build-times:
 	@.ci/setup
 	@.ci/build-times
 
-chaos: build
+chaos: setup
 	@.ci/setup chaos
-	@$(CARGO) build --locked -p holdline-sim -p jepsen --bins
+	@$(CARGO) build --profile test --locked --workspace --bins --tests
 	@MINUTES=$(MINUTES) .ci/chaos $(ARGS)

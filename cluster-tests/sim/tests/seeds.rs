@@ -14,6 +14,7 @@ fn four_seeds_find_nothing() {
 }
 
 #[test]
+#[ignore = "two minutes; `make chaos` runs it, and `clocks::` has real nodes with wrong clocks"]
 fn wall_clocks_a_minute_apart_harm_no_call() {
     for seed in ["90034", "90051"] {
         let args = ["--seed", seed, "--work-ms", "30000", "--wild-clocks"];

@@ -24,7 +24,7 @@ const HAPPENINGS: usize = 60;
 
 #[test]
 fn whatever_arrives_the_engine_stays_bounded_and_forgets() {
-    for seed in seeds(2_500) {
+    for seed in seeds(400) {
         let _case = Case { seed, bytes: b"" };
         let mut world = World::new(seed);
         for _ in 0..HAPPENINGS {

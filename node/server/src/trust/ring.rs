@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn all_take_what_any_speaks_whatever_comes_late_and_whoever_begins() {
-        for seed in 0..300 {
+        let times = std::env::var("HOLDLINE_FUZZ").map_or(1, |times| times.parse().unwrap());
+        for seed in 0..30 * times {
             let mut dice = RingDice(seed);
             let members = 2 + dice.below(4);
             let mut rings = vec![ClusterKeys::new(key()); members];

@@ -76,7 +76,9 @@ fn field(text: &str, name: &str) -> Option<String> {
 fn profile() -> String {
     match std::env::var("HOLDLINE_BIN") {
         Ok(named) => format!("that of {named} (HOLDLINE_BIN)"),
-        Err(_) if std::env::current_exe().is_ok_and(|own| own.ends_with("debug/bench")) => "dev (not what is to be measured)".into(),
+        Err(_) if std::env::current_exe().is_ok_and(|own| own.ends_with("debug/bench")) => {
+            "dev (not what is to be measured)".into()
+        }
         Err(_) => "release".into(),
     }
 }
