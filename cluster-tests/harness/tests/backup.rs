@@ -222,6 +222,31 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     assert!(verdict.clean(), "{verdict:#?}");
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
+    restore_again(stage, &restore, &new).await;
+}
+
+/// All is lost once more before another backup was saved; `seen` was billed meanwhile.
+async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
+    for id in 1..=3 {
+        stage.cluster.kill(id).unwrap();
+        let node = stage.cluster.node(id).unwrap();
+        fs::remove_dir_all(&node.data_dir).unwrap();
+        let config = node.config.to_str().unwrap().to_owned();
+        let args = [restore, &[config.as_str(), "--generation", "2"]].concat();
+        assert!(said(&holdline(&stage.cluster, &args)).contains("of generation 2"));
+    }
+    stage.cluster.start_all().await.unwrap();
+    let fresh = stage.bring_up(5, 3).await.unwrap();
+    stage.hang_up(&fresh).await.unwrap();
+    let new = exported(&stage.cluster, seen.last());
+    assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
+    for (after, code, words) in
+        [(seen[0].as_str(), 0, "was restored between"), ("3000000000000.0", 6, "of this cluster")]
+    {
+        let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
+        let told = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(code) && told.contains(words), "{output:?}");
+    }
     stage.cluster.pass().unwrap();
 }
 

@@ -85,22 +85,11 @@ fn invited(from: SocketAddr, to: SocketAddr) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
-    fill_up(&options()).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "the same with a snapshot every few entries, also while there is no room for one: make chaos"]
-async fn a_snapshot_without_room_ends_no_node() {
-    let raft = vec![("snapshot_every".to_owned(), 5), ("snapshot_keep".to_owned(), 1)];
-    fill_up(&ClusterOptions { raft, ..options() }).await;
-}
-
-async fn fill_up(options: &ClusterOptions) {
     if let Some(why) = Volume::cannot() {
         eprintln!("LEFT OUT: the full disk: {why}");
         return;
     }
-    let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
+    let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options(), 1).unwrap();
     let at = stage.cluster.node(1).unwrap().data_dir.clone();
     let image = stage.cluster.folder().join("disk-1.img");
     let volume = Volume::make(&image, &at, VOLUME_BYTES).unwrap();
@@ -145,23 +134,16 @@ async fn fill_up(options: &ClusterOptions) {
     assert!(volume.path().join("RESERVE").exists(), "it is taken anew");
     stage.cluster.wait_home(LIMIT).await.unwrap();
     let after = stage.bring_up(5, 1).await.unwrap();
-    stage.hang_up(&after).await.unwrap();
-    let verdict = stage.judge_answered(after).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
-    for id in 1..=3 {
-        stage.cluster.kill(id).unwrap();
-    }
-    drop(volume);
-    stage.cluster.pass().unwrap();
+    bill(stage, vec![volume], after).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_there_is_room() {
+/// A cluster whose nodes have a small disk each.
+async fn on_volumes(options: &ClusterOptions) -> Option<(Stage, Vec<Volume>)> {
     if let Some(why) = Volume::cannot() {
         eprintln!("LEFT OUT: full disks: {why}");
-        return;
+        return None;
     }
-    let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options(), 1).unwrap();
+    let mut stage = Stage::open_at(Site::claim(3).unwrap(), options, 1).unwrap();
     let mut volumes = Vec::new();
     for id in 1..=3 {
         let at = stage.cluster.node(id).unwrap().data_dir.clone();
@@ -169,6 +151,63 @@ async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_
         volumes.push(Volume::make(&image, &at, VOLUME_BYTES).unwrap());
     }
     stage.cluster.start_all().await.unwrap();
+    Some((stage, volumes))
+}
+
+/// Ends the calls, looks that each is billed, and ends the test.
+async fn bill(mut stage: Stage, volumes: Vec<Volume>, calls: Vec<String>) {
+    stage.hang_up(&calls).await.unwrap();
+    let verdict = stage.judge_answered(calls).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    stage.cluster.check_alive().unwrap();
+    for id in 1..=3 {
+        stage.cluster.kill(id).unwrap();
+    }
+    drop(volumes);
+    stage.cluster.pass().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_disks_are_filled_to_the_last_byte_at_once_and_calls_are_billed() {
+    let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
+    let held = stage.bring_up(30, 1).await.unwrap();
+    volumes.iter().for_each(|volume| volume.fill("all", 0).unwrap());
+    bill(stage, volumes, held).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no_node() {
+    let raft = vec![("snapshot_every".to_owned(), 20), ("snapshot_keep".to_owned(), 19)];
+    // Less than snapshots leave for the log.
+    let storage = vec![("reserve_bytes".to_owned(), RESERVE_BYTES / 2)];
+    let options = ClusterOptions { raft, storage, ..options() };
+    let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
+    let held = stage.bring_up(60, 1).await.unwrap();
+    for (id, volume) in (1..).zip(&volumes) {
+        volume.fill("most", RESERVE_BYTES / 2).unwrap();
+        wait_room(&stage.cluster.admin(id), false).await;
+        volume.fill("all", 0).unwrap();
+    }
+    for call in held.chunks(1).take(30) {
+        stage.hang_up(call).await.unwrap();
+    }
+    let deadline = Instant::now() + LIMIT * 3;
+    loop {
+        let alarms = stage.cluster.admin(1).request("GET", "/v1/alarms").await.unwrap().body;
+        if alarms.contains("MiB for a snapshot") {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{alarms}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    let verdict = stage.judge_answered(held[..30].to_vec()).await.unwrap();
+    assert!(verdict.clean(), "{verdict:#?}");
+    bill(stage, volumes, held[30..].to_vec()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_there_is_room() {
+    let Some((mut stage, volumes)) = on_volumes(&options()).await else { return };
     for (id, volume) in (1..).zip(&volumes) {
         let all = volume.free_bytes().unwrap().max(VOLUME_BYTES * 9 / 10);
         volume.fill("to-94", all * 6 / 100).unwrap();
@@ -193,14 +232,7 @@ async fn where_every_disk_is_full_nothing_moves_and_new_calls_are_refused_until_
     volumes[0].empty("to-94").unwrap();
     wait_slots(&stage, 3, |owned| owned == 0).await;
     let calls = stage.bring_up(5, 3).await.unwrap();
-    stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
-    for id in 1..=3 {
-        stage.cluster.kill(id).unwrap();
-    }
-    drop(volumes);
-    stage.cluster.pass().unwrap();
+    bill(stage, volumes, calls).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

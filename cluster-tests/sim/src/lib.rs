@@ -13,7 +13,7 @@
 //! | [`judge`], [`invariants`] | what must be true |
 //! | [`world`], [`run`] | all of it together; one run from its seed to its verdict |
 //!
-//! A failing run says its seed and the command that replays it: `cargo run -p holdline-sim -- --seed N`.
+//! A failing run says its seed and the command that replays it: `cargo run --profile test -p holdline-sim -- --seed N`.
 //!
 //! What it does not see: more than a millisecond's order within a node, the kernel, RocksDB, TLS,
 //! the admin API's HTTP; the crash-point sweep (`node/call/tests/crash_points`), the storage tests and

@@ -111,7 +111,7 @@ fn replay(args: &Args) -> String {
     let mutant = args.mutant.map(|mutant| format!(" --mutant {mutant}")).unwrap_or_default();
     let Args { seed, work_ms, .. } = args;
     format!(
-        "cargo run -p holdline-sim -- --seed {seed}{nodes}{calm}{wild} --work-ms {work_ms}{mutant} --trace"
+        "cargo run --profile test -p holdline-sim -- --seed {seed}{nodes}{calm}{wild} --work-ms {work_ms}{mutant} --trace"
     )
 }
 

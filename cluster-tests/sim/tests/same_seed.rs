@@ -31,7 +31,9 @@ fn finds(seed: &str, mutant: &str, checker: &str) {
     assert!(!ok && !found.is_empty(), "{mutant}: {text}");
     assert!(found.iter().all(|line| line.contains(checker)), "{mutant}: {text}");
     assert!(
-        text.contains(&format!("replay with: cargo run -p holdline-sim -- --seed {seed}")),
+        text.contains(&format!(
+            "replay with: cargo run --profile test -p holdline-sim -- --seed {seed}"
+        )),
         "{text}"
     );
 }

@@ -1,5 +1,5 @@
 //! After a restore each call that the backup knows, and each later one, is billed once. What was answered between the
-//! backup and the loss of the disks may be gone with them: it is counted.
+//! backup and the loss of the disks may be gone with them: it is named.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ fn check(history: &History) -> Opinion {
     for (number, ops) in bills.iter().filter(|(_, ops)| ops.len() > 1) {
         findings.push(Finding::new(format!("{number} is billed {} times", ops.len()), ops));
     }
-    let (mut lost, mut answered) = (0, 0);
+    let (mut lost, mut answered) = (Vec::new(), 0);
     for (op, call) in history.facts::<AnsweredFact>("answered") {
         answered += 1;
         if bills.contains_key(&call.number) {
@@ -41,16 +41,18 @@ fn check(history: &History) -> Opinion {
         // The backup knows what was answered before it began; who was placed while the cluster was away is new.
         let is_gone = |it: &RestoreFact| it.saving < call.answered && call.placed < it.restored;
         if restores.iter().any(is_gone) {
-            lost += 1;
+            lost.push(call.number);
         } else {
             let what = format!("{} was answered and is not billed", call.number);
             findings.push(Finding::new(what, &[op]));
         }
     }
     let summary = format!(
-        "{} restores, {answered} answered calls, {} billed, {lost} lost with the disks",
+        "{} restores, {answered} answered calls, {} billed, {} lost with the disks [{}]",
         restores.len(),
-        bills.len()
+        bills.len(),
+        lost.len(),
+        lost.join(" ")
     );
     Opinion::of(CHECKER.name, summary, findings)
 }

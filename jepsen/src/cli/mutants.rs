@@ -24,7 +24,8 @@ pub(super) struct MutantsArgs {
     no_control: bool,
 }
 
-const BUILD: &str = "cargo build -p holdline --features mutants --bin holdline-mutant";
+const BUILD: &str =
+    "cargo build --profile test -p holdline --features mutants --bin holdline-mutant";
 
 pub(super) fn carry_out(args: &MutantsArgs) -> anyhow::Result<bool> {
     let own = std::env::current_exe()?;

@@ -44,6 +44,7 @@ pub(crate) struct RaftShared {
     pub(crate) memory: StoreMemory,
     pub(crate) fresh: Freshness,
     pub(crate) round_trips: RoundTrips,
+    pub(crate) snapshots: crate::store::Snapshots,
 }
 
 /// A dead node gets no lease while this stands; see [`RaftHandle::fence`].
@@ -98,6 +99,12 @@ pub enum TransferError {
 }
 
 impl RaftHandle {
+    /// How many bytes the disk lacks at least for a snapshot that is due; 0 unless one waits for room.
+    #[must_use]
+    pub fn snapshot_missing_bytes(&self) -> u64 {
+        self.shared.snapshots.missing_bytes()
+    }
+
     /// Proposes a command; its outcome goes to `reply_to`. Does not wait. Proposals in flight at the
     /// same time have no order.
     ///

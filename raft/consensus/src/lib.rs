@@ -71,7 +71,7 @@ pub use offload::{aside, offload};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
 pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 pub use read::ReadError;
-pub use restore::{Restore, RestoreError, Restored};
+pub use restore::{Restore, RestoreError, Restored, generation_of};
 pub use status::{RaftStatus, Role};
 pub use store::{AppliedEffect, Replay, ReplayedEntry, applied_index};
 pub use types::{CommandBatch, Member, Replies, TypeConfig};

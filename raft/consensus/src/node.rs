@@ -208,9 +208,10 @@ impl RaftParts {
             memory: StoreMemory::default(),
             fresh: Freshness::default(),
             round_trips: RoundTrips::default(),
+            snapshots,
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
-        let server = RaftService::new(&handle, snapshots, origins.clone(), tasks.clone());
+        let server = RaftService::new(&handle, origins.clone(), tasks.clone());
         let door = JoinServer {
             cluster: options.cluster,
             name: options.name.as_str().into(),

@@ -9,7 +9,7 @@
 //! and what happened to them since is not known. Each gets its CDR, none a BYE. Tombstones go.
 //!
 //! Invariant: no call is billed beyond the moment of the backup.
-//! Invariant: no id of a call detail record is given out again.
+//! Invariant: ids of call detail records are of a later generation than the backup's.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -45,6 +45,8 @@ pub struct Restore<'a> {
     pub configs: Vec<ConfigVersion>,
     /// When the backup was taken.
     pub at: Millis,
+    /// The generation that begins; `None`: the one after the backup's.
+    pub generation: Option<u16>,
 }
 
 /// What was made of it.
@@ -67,6 +69,14 @@ pub enum RestoreError {
     /// The state was never that of a formed cluster.
     #[error("the backup is of a cluster that was not formed")]
     NotFormed,
+    /// The generation is not a new one.
+    #[error("the backup is of generation {saved}, so {named} is not a new one: name a later one")]
+    OldGeneration {
+        /// The backup's.
+        saved: u64,
+        /// What was asked for.
+        named: u64,
+    },
     /// A call could not be ended.
     #[error("call {call} of the backup cannot be ended: {reply:?}")]
     Call {
@@ -87,13 +97,19 @@ impl Restore<'_> {
             .map_err(storage)?;
         let applied = store.applied().ok_or(RestoreError::NotFormed)?;
         let applied: LogId = from_bytes(&applied).map_err(storage)?;
+        let saved = generation_of(applied.index);
+        let named = self.generation.map_or(saved + 1, u64::from);
+        if named <= saved {
+            return Err(RestoreError::OldGeneration { saved, named });
+        }
+        let begun = LogId::new(applied.leader_id, applied.index + (named - saved) * GENERATION);
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
         self.take_members(&mut batch, cluster)?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
         let slots_dealt = self.deal_slots(&mut batch)?;
         commit(batch, &applied)?;
-        let (mut index, calls_ended) = self.end_calls(&store, &applied)?;
+        let (mut index, calls_ended) = self.end_calls(&store, &begun)?;
         index += 1;
         let last = LogId::new(applied.leader_id, index);
         let voters = self.members.keys().copied().collect();
@@ -154,7 +170,7 @@ impl Restore<'_> {
 
     /// Ends all calls and removes what is left of them; the last index used, and how many there were.
     fn end_calls(&self, store: &StateStore, applied: &LogId) -> Result<(u64, u64), RestoreError> {
-        let (reader, mut index, mut ended) = (store.reader(), applied.index + LOST, 0);
+        let (reader, mut index, mut ended) = (store.reader(), applied.index, 0);
         for slot in reader.slots() {
             let mut up = Vec::new();
             reader
@@ -249,9 +265,14 @@ impl Restore<'_> {
     }
 }
 
-/// Entries that the lost cluster may have written after the backup. Their numbers are left out: call detail records have
-/// them as ids, and whoever bills has seen some.
-const LOST: u64 = 1_000_000_000_000;
+/// The generation of a log index, and so of the ids of its call detail records: 0 until the first restore.
+#[must_use]
+pub const fn generation_of(index: u64) -> u64 {
+    index / GENERATION
+}
+
+/// Log indices of one generation: more than a cluster writes in its life.
+const GENERATION: u64 = 1_000_000_000_000;
 
 fn commit(batch: StateBatch, mark: &LogId) -> Result<(), RestoreError> {
     batch.commit(&to_bytes(mark).map_err(storage)?).map_err(storage)

@@ -44,6 +44,7 @@ alarm_kinds! {
     Breakaway "breakaway" Warning;
     CertificateExpires "certificate_expires" Warning;
     DiskFilling "disk_filling" Warning;
+    SnapshotPostponed "snapshot_postponed" Warning;
     Clock "clock" Warning;
     Lag "lag" Warning;
     Flood "flood" Warning;

@@ -32,6 +32,8 @@ pub struct NodeVitals {
     pub certificates: Vec<(String, Millis)>,
     /// Its disk is beyond the first watermark.
     pub is_disk_filling: bool,
+    /// What its disk lacks for a snapshot that is due.
+    pub snapshot_missing_bytes: u64,
     /// How far its machine's clock is ahead of the cluster's time.
     pub clock_ahead_ms: i64,
     /// Messages a second that its shield drops.
@@ -176,6 +178,10 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
         let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB are left", bytes >> 20));
         let what = format!("has a disk that is filling up{}", free.unwrap_or_default());
         find(AlarmKind::DiskFilling, &what, make_room);
+    }
+    if let mib @ 1.. = vitals.snapshot_missing_bytes.div_ceil(1 << 20) {
+        let what = format!("lacks at least {mib} MiB for a snapshot, and its log grows");
+        find(AlarmKind::SnapshotPostponed, &what, make_room);
     }
     if local.disk_protected {
         find(AlarmKind::DiskFull, "admits no calls, because its disk is nearly full", make_room);

@@ -65,6 +65,10 @@ pub(crate) enum SnapshotCommand {
         /// That key is lost: trunks get passwords that nobody knows, until you set theirs
         #[arg(long, conflicts_with = "old_cluster_key_file")]
         without_secrets: bool,
+        /// Generation of new CDR ids, the same for all members. Needed if the cluster was restored since this backup
+        /// was saved: one more than that restore printed [default: the backup's + 1]
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9_000))]
+        generation: Option<u16>,
     },
 }
 

@@ -6,6 +6,8 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use holdline_model::CdrId;
+use holdline_raft::generation_of;
 use serde::Deserialize;
 
 use crate::CliError;
@@ -75,6 +77,7 @@ impl CdrDownload<'_> {
                 return Ok(LotOutcome::ReaderGone);
             }
             if let Some(id) = self.id(&line, &stream)? {
+                self.tell_of_restore(&id, output);
                 self.after = Some(id);
                 records += 1;
             }
@@ -98,6 +101,19 @@ impl CdrDownload<'_> {
                 self.failures = u32::from(!whole);
                 Ok(LotOutcome::Some)
             }
+        }
+    }
+
+    /// Whoever goes on into a new generation may have billed some of its first calls already.
+    fn tell_of_restore(&self, next: &str, output: &mut Console) {
+        let of = |id: &str| id.parse::<CdrId>().ok().map(|id| generation_of(id.index));
+        if let Some(after) = &self.after
+            && of(after) < of(next)
+        {
+            output.note(&format!(
+                "the cluster was restored between {after} and {next}: records that were not in the backup are lost, \
+                 and calls with the cause \"restored from a backup\" may have come before"
+            ));
         }
     }
 

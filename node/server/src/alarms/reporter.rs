@@ -57,6 +57,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             .map(|(path, it)| (path.display().to_string(), it.not_after.into()))
             .collect(),
         is_disk_filling: api.fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Warn),
+        snapshot_missing_bytes: api.raft.snapshot_missing_bytes(),
         clock_ahead_ms: api.clock.machine_ahead_ms(),
         dropped_per_s,
         breakaways: api

@@ -64,6 +64,8 @@ pub async fn join(
         let mut asked: Vec<SocketAddr> = Vec::new();
         let mut next: Vec<SocketAddr> = seeds.to_vec();
         let mut why = "there is no seed".to_owned();
+        // What a member gives as its reason says more than that another is away.
+        let mut told = None;
         while let Some(seed) = next.pop() {
             if asked.contains(&seed) {
                 continue;
@@ -79,7 +81,7 @@ pub async fn join(
                     why = format!("{seed} does not lead");
                     next.extend(leader);
                 }
-                Ok(JoinAnswer::Later(text)) => why = format!("{seed}: {text}"),
+                Ok(JoinAnswer::Later(text)) => told = Some(format!("{seed}: {text}")),
                 Ok(JoinAnswer::Refused(refusal)) => return Err(turned_away(refusal)),
                 Err(status) => match refusal(&status) {
                     Some(refusal) => return Err(turned_away(refusal)),
@@ -88,6 +90,7 @@ pub async fn join(
             }
         }
         if round.is_multiple_of(LOG_EVERY) {
+            let why = told.unwrap_or(why);
             tracing::warn!(event = "join.waiting", %why, "this node waits to be let in; asking again");
         }
         round = round.wrapping_add(1);

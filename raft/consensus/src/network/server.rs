@@ -60,12 +60,7 @@ pub(crate) struct RaftService {
 }
 
 impl RaftService {
-    pub(crate) fn new(
-        handle: &RaftHandle,
-        snapshots: Snapshots,
-        origins: ProposalOrigins,
-        tasks: TaskTracker,
-    ) -> Self {
+    pub(crate) fn new(handle: &RaftHandle, origins: ProposalOrigins, tasks: TaskTracker) -> Self {
         let shared = &handle.shared;
         Self {
             raft: shared.raft.clone(),
@@ -75,7 +70,7 @@ impl RaftService {
             failure_detector: shared.failure_detector.clone(),
             proposals: shared.proposals.clone(),
             origins,
-            snapshots,
+            snapshots: shared.snapshots.clone(),
             remote: Arc::new(Semaphore::new(shared.peers.tuning().propose_remote.get())),
             handle: handle.clone(),
             tasks,

@@ -1,6 +1,7 @@
 //! Snapshots: built from a view of the state, beside apply; installed in apply.
 
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,8 @@ pub(crate) struct Snapshots {
     newest: Arc<std::sync::Mutex<Option<SnapshotFile>>>,
     /// One at most. A field lock.
     partial: Arc<std::sync::Mutex<Option<PartialSnapshot>>>,
+    /// What the disk lacks for one that is due; 0 unless one waits for room.
+    missing_bytes: Arc<AtomicU64>,
     tasks: TaskTracker,
 }
 
@@ -81,8 +84,8 @@ impl Drop for ArrivingSnapshot {
 
 impl Snapshots {
     pub(crate) fn new(store: SnapshotStore, group: GroupId, tasks: TaskTracker) -> Self {
-        let (turn, newest, partial) = Default::default();
-        Self { store, group, turn, newest, partial, tasks }
+        let (turn, newest, partial, missing_bytes) = Default::default();
+        Self { store, group, turn, newest, partial, missing_bytes, tasks }
     }
 
     /// How much of a snapshot has come in an earlier attempt, in bytes.
@@ -152,15 +155,26 @@ impl Snapshots {
         self.store.has_damaged()
     }
 
+    pub(crate) fn missing_bytes(&self) -> u64 {
+        self.missing_bytes.load(Ordering::Relaxed)
+    }
+
     /// Builds one as soon as there is room for it. Until then the log grows, and nothing else waits.
     pub(super) async fn build(&self, state: &Arc<StateStore>) -> io::Result<Snapshot> {
         loop {
             let error = match self.build_now(state).await {
                 Err(error) if is_of_room(&error) => error,
-                built => return built,
+                built => {
+                    self.missing_bytes.store(0, Ordering::Relaxed);
+                    return built;
+                }
             };
+            let last = self.newest().as_ref().map_or(0, SnapshotFile::bytes);
+            let missing = self.blocking(move |store, _| store.missing_bytes(last)).await;
+            let missing_bytes = missing.unwrap_or(last).max(1);
+            self.missing_bytes.store(missing_bytes, Ordering::Relaxed);
             tracing::error!(
-                event = "snapshot.no_room", %error,
+                event = "snapshot.no_room", %error, missing_bytes,
                 "there is no room for a snapshot, and the log grows: free some space"
             );
             metrics::counter!("holdline_snapshots_postponed_total").increment(1);

@@ -127,7 +127,7 @@ impl SnapshotStore {
     ) -> Result<SnapshotFile, SnapshotError> {
         let SnapshotRegistry { installs, needed, .. } = *self.lock();
         // What is purged meanwhile makes it smaller.
-        self.has_room(needed).inspect_err(|_| self.lock().needed = needed / 2)?;
+        self.has_room(needed.max(1)).inspect_err(|_| self.lock().needed = needed / 2)?;
         let view = engine.view();
         let header = header(view.as_ref(), group)?;
         let sequence = self.next_sequence();
@@ -189,12 +189,24 @@ impl SnapshotStore {
     /// # Errors
     /// [`SnapshotError::TooLarge`] beyond what is received at all or beyond the room on the disk.
     pub fn has_room(&self, bytes: u64) -> Result<(), SnapshotError> {
+        let (room, kept) = self.room()?;
+        let limit = MAX_RECEIVED_BYTES.min(room.saturating_sub(kept));
+        if bytes > limit { Err(SnapshotError::TooLarge { limit }) } else { Ok(()) }
+    }
+
+    /// How many bytes have to be freed at least for the next snapshot, if the last one had `last_bytes`. Blocks on the
+    /// disk.
+    pub fn missing_bytes(&self, last_bytes: u64) -> Result<u64, SnapshotError> {
+        let (room, kept) = self.room()?;
+        Ok(self.lock().needed.max(last_bytes).saturating_add(kept).saturating_sub(room))
+    }
+
+    /// Bytes that are free, and how many are to stay so.
+    fn room(&self) -> Result<(u64, u64), SnapshotError> {
         let space = rustix::fs::statvfs(&self.folder);
         let space = space.map_err(|error| SnapshotError::io(&self.folder, error.into()))?;
         let kept = (space.f_blocks / KEPT_PART).saturating_mul(space.f_frsize).min(KEPT_BYTES);
-        let room = space.f_bavail.saturating_mul(space.f_frsize);
-        let limit = MAX_RECEIVED_BYTES.min(room.saturating_sub(kept));
-        if bytes > limit { Err(SnapshotError::TooLarge { limit }) } else { Ok(()) }
+        Ok((space.f_bavail.saturating_mul(space.f_frsize), kept))
     }
 
     /// Begins to receive a snapshot of a group.

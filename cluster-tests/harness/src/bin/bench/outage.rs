@@ -61,20 +61,20 @@ pub(crate) async fn measure(
         callers.extend(stand.start_callers(&Plan { seconds, ..*plan })?);
     }
     let mut from = twins.read().await?;
-    tokio::time::sleep(outage / 20).await;
+    twins.wait(outage / 20).await?;
     let mut phases = vec![twins.phase("all are up", &mut from).await?];
 
     let leader = twins.leaders[0];
     let dead = (2..=3).find(|id| *id != leader).context("no follower")?;
     twins.cluster(0)?.kill(dead)?;
-    tokio::time::sleep(outage).await;
+    twins.wait(outage).await?;
     phases.push(twins.phase("one is dead", &mut from).await?);
 
     join::join(twins.cluster(0)?).await?;
     let joiner = twins.cluster(0)?.admin(JOINER);
     while joiner.metrics().await?.sum("holdline_cdrs_fetched_total", &[]) < records as f64 {
         ensure!(from.at.elapsed() < FETCH_LIMIT, "records are missing after {FETCH_LIMIT:?}");
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        twins.wait(LOOK_EVERY).await?;
     }
     phases.push(twins.phase("another joins", &mut from).await?);
 
@@ -105,6 +105,23 @@ impl Twins {
         self.stands[which].system.cluster().context("not a cluster")
     }
 
+    /// Lets time pass, and hands leadership back after an election: calls at a follower have a longer way.
+    async fn wait(&mut self, time: Duration) -> Result<()> {
+        let end = Instant::now() + time;
+        while Instant::now() < end {
+            tokio::time::sleep(LOOK_EVERY).await;
+            for (which, first) in self.leaders.into_iter().enumerate() {
+                let admin = self.cluster(which)?.admin(first);
+                if admin.health().await.is_ok_and(|health| health.leader != Some(first)) {
+                    let path = format!("leader/transfer?to={first}");
+                    let back = admin.change_members("POST", &path).await.is_ok();
+                    say(&format!("outage: an election in cluster {which}; handed back: {back}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn read(&mut self) -> Result<Reading> {
         let [leader, other] = self.leaders;
         let metrics = [
@@ -128,9 +145,6 @@ impl Twins {
         let leader_read_mb_s = round((to.leader_read - from.leader_read) / seconds / 1e6);
         let phase = OutagePhase { name, seconds, commit, control, leader_read_mb_s };
         say(&format!("outage: {}", phase.row().join(" | ")));
-        if self.cluster(0)?.leader().await? != self.leaders[0] {
-            say("outage: another node leads by now; the figures are those of the first leader");
-        }
         *from = to;
         Ok(phase)
     }
@@ -147,6 +161,8 @@ impl OutagePhase {
         vec![self.name.to_owned(), seconds, times(self.commit), times(self.control), read]
     }
 }
+
+const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// How long the node that joins may take to have all records.
 const FETCH_LIMIT: Duration = Duration::from_secs(1_800);

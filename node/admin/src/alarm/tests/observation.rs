@@ -36,6 +36,7 @@ fn each_trouble_is_found_with_its_subject() {
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
         (|_, it, _| it.addresses_missing = 1, "address_missing node-1"),
         (|_, _, it| it.is_disk_filling = true, "disk_filling node-1"),
+        (|_, _, it| it.snapshot_missing_bytes = 1, "snapshot_postponed node-1"),
         (|_, _, it| it.breakaways = Some(vec![("+33".into(), "ASR".into())]), "breakaway +33"),
         (|_, _, it| it.is_overloaded = true, "overload node-1"),
         (|_, _, it| it.is_config_behind = true, "configurations node-1"),

@@ -32,10 +32,17 @@ pub(crate) fn run(
     match command {
         SnapshotCommand::Save { file, key } => save(target, file, key, output)?,
         SnapshotCommand::Inspect { file, key } => inspect(file, key, output)?,
-        SnapshotCommand::Restore { file, config, key, old_cluster_key_file, without_secrets } => {
+        SnapshotCommand::Restore {
+            file,
+            config,
+            key,
+            old_cluster_key_file,
+            without_secrets,
+            generation,
+        } => {
             let secrets =
                 restore::SavedSecrets::new(old_cluster_key_file.as_deref(), *without_secrets)?;
-            restore::run(file, config, &needed(key)?, &secrets, output)?;
+            restore::run(file, config, &needed(key)?, &secrets, *generation, output)?;
         }
     }
     Ok(ExitCode::SUCCESS)

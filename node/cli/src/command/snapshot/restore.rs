@@ -7,7 +7,7 @@ use std::sync::Arc;
 use holdline_admin::view::time;
 use holdline_config::{ClusterKey, Config, ConfigSeal, read_secret};
 use holdline_model::{ConfigVersion, Format, GroupId};
-use holdline_raft::{Member, Restore, Restored};
+use holdline_raft::{Member, Restore, Restored, generation_of};
 use holdline_server::bootstrap;
 use holdline_storage::backup::{BackupHeader, load, read_through};
 use holdline_storage::data_dir::NewFolder;
@@ -59,6 +59,7 @@ pub(super) fn run(
     config: &Path,
     key: &SealKey,
     secrets: &SavedSecrets,
+    generation: Option<u16>,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = Config::load(config)?;
@@ -79,16 +80,21 @@ pub(super) fn run(
     let opened = bootstrap::open_engine(folder.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
     load(&mut reader, engine.as_ref()).map_err(|cause| bad(file, cause))?;
-    let restored = put_in_place(engine, &folder, &header, &config, secrets)?;
+    let restored = put_in_place(engine, &folder, &header, &config, secrets, generation)?;
     folder.finish().map_err(BackupCommandError::Folder)?;
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
-    let Restored { calls_ended, slots_dealt, .. } = restored;
+    let Restored { calls_ended, slots_dealt, index } = restored;
     output.line(&format!(
         "{} holds the state of cluster {} as of {}: {records} records, {calls_ended} calls ended, \
          {slots_dealt} slots dealt out anew",
         config.node.data_dir.display(),
         header.facts.cluster,
         time::format(header.facts.at),
+    ))?;
+    output.line(&format!(
+        "new CDR ids are of generation {}. If an earlier restore has used that, ids would come twice: \
+         empty the folder and restore with a later --generation",
+        generation_of(index),
     ))?;
     output.line(&format!(
         "restore all {} members of cluster {} from this file before any of them is started",
@@ -104,6 +110,7 @@ fn put_in_place(
     header: &BackupHeader,
     config: &Config,
     secrets: &SavedSecrets,
+    generation: Option<u16>,
 ) -> Result<Restored, BackupCommandError> {
     let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
     let snapshots =
@@ -127,6 +134,7 @@ fn put_in_place(
         cluster: config.cluster.id(),
         members,
         at: header.facts.at,
+        generation,
     };
     restore.run().map_err(|error| failed(&error))
 }
