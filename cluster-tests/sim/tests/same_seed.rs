@@ -17,10 +17,13 @@ fn trace(text: &str) -> &str {
 
 #[test]
 fn the_same_seed_twice_gives_the_same_trace_and_another_seed_another() {
-    let of = |seed| sim(&["--seed", seed, "--work-ms", "4000"]).1;
-    let (first, again, other) = (of("7"), of("7"), of("16"));
-    assert_eq!(trace(&first), trace(&again), "{first}{again}");
-    assert_ne!(trace(&first), trace(&other));
+    let of = |seed| {
+        let args = ["--seed", seed, "--work-ms", "4000"];
+        let (first, second) = (sim(&args), sim(&args));
+        assert_eq!(trace(&first.1), trace(&second.1), "{}{}", first.1, second.1);
+        trace(&first.1).to_owned()
+    };
+    assert_ne!(of("7"), of("16"));
 }
 
 /// The run that a bug was put into ends with a fault of that checker.
