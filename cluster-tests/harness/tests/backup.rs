@@ -91,7 +91,9 @@ fn exported(cluster: &Cluster, after: Option<&String>) -> Vec<String> {
     let after = after.map(|id| ["--after", id.as_str()]);
     let args: Vec<&str> =
         ["cdr", "export"].into_iter().chain(after.into_iter().flatten()).collect();
-    let text = said(&holdline(cluster, &args));
+    let output = holdline(cluster, &args);
+    assert_eq!(output.status.code(), Some(if after.is_some() { 6 } else { 0 }), "{output:?}");
+    let text = String::from_utf8_lossy(&output.stdout);
     let records = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     records.map(|record| record["id"].as_str().unwrap().to_owned()).collect()
 }
@@ -227,25 +229,39 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
 
 /// All is lost once more before another backup was saved; `seen` was billed meanwhile.
 async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
-    for id in 1..=3 {
+    // The operator slips at the last one.
+    for (id, generation) in [(1, "2"), (2, "2"), (3, "3")] {
         stage.cluster.kill(id).unwrap();
         let node = stage.cluster.node(id).unwrap();
         fs::remove_dir_all(&node.data_dir).unwrap();
         let config = node.config.to_str().unwrap().to_owned();
-        let args = [restore, &[config.as_str(), "--generation", "2"]].concat();
-        assert!(said(&holdline(&stage.cluster, &args)).contains("of generation 2"));
+        let args = [restore, &[config.as_str(), "--generation", generation]].concat();
+        assert!(
+            said(&holdline(&stage.cluster, &args)).contains(&format!("generation {generation}"))
+        );
     }
+    (1..=3).for_each(|id| stage.cluster.restart(id).unwrap());
+    let node = stage.cluster.node(3).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(20);
+    while !node.log_tail(200).contains("restored otherwise") {
+        assert!(Instant::now() < deadline, "node 3 is not kept apart");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    node.kill().unwrap();
+    fs::remove_dir_all(&node.data_dir).unwrap();
+    let config = node.config.to_str().unwrap().to_owned();
+    said(&holdline(&stage.cluster, &[restore, &[config.as_str(), "--generation", "2"]].concat()));
     stage.cluster.start_all().await.unwrap();
     let fresh = stage.bring_up(5, 3).await.unwrap();
     stage.hang_up(&fresh).await.unwrap();
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
-    for (after, code, words) in
-        [(seen[0].as_str(), 0, "was restored between"), ("3000000000000.0", 6, "of this cluster")]
+    for (after, words) in
+        [(seen[0].as_str(), "was restored between"), ("3000000000000.0", "of this cluster")]
     {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let told = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(code) && told.contains(words), "{output:?}");
+        assert!(output.status.code() == Some(6) && told.contains(words), "{output:?}");
     }
     stage.cluster.pass().unwrap();
 }

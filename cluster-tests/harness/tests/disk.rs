@@ -176,6 +176,19 @@ async fn all_disks_are_filled_to_the_last_byte_at_once_and_calls_are_billed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
+    let storage = vec![("reserve_bytes".to_owned(), 64 << 20)];
+    let options = ClusterOptions { storage, ..options() };
+    let Some((mut stage, volumes)) = on_volumes(&options).await else { return };
+    let held = stage.bring_up(10, 2).await.unwrap();
+    stage.cluster.kill(1).unwrap();
+    volumes[0].fill("all", 0).unwrap();
+    stage.cluster.restart(1).unwrap();
+    stage.cluster.leader().await.unwrap();
+    bill(stage, volumes, held).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no_node() {
     let raft = vec![("snapshot_every".to_owned(), 20), ("snapshot_keep".to_owned(), 19)];
     // Less than snapshots leave for the log.

@@ -53,6 +53,8 @@ pub struct Fake {
     pub alarms: alarm::FakeAlarms,
     pub calls: BTreeMap<CallId, CallRecord>,
     pub cdrs: BTreeMap<CdrId, Cdr>,
+    /// Records up to this one are purged once a first page was read.
+    pub overtaken_to: Option<CdrId>,
     pub keeping: Mutex<CdrKeeping>,
     /// How often records were purged.
     pub purges: AtomicUsize,
@@ -155,6 +157,9 @@ impl ClusterApi for Fake {
     }
 
     async fn cdrs(&self, query: &CdrQuery) -> Result<Page<Cdr, CdrId>, ClusterApiError> {
+        if let Some((after, last)) = query.after.zip(self.overtaken_to).filter(|(a, b)| a < b) {
+            return Err(holdline_storage::CdrReadError::Purged { after, last }.into());
+        }
         let after = |cdr: &&Cdr| query.after.is_none_or(|after| cdr.id > after);
         let mut all = self.cdrs.values().filter(after).filter(|cdr| query.matches(cdr));
         let items: Vec<_> = all.by_ref().take(query.limit).cloned().collect();

@@ -580,3 +580,14 @@ fn faults_of_a_simulation_are_named() {
         assert!(code == USAGE && error.contains(part), "{arguments:?}: {error}");
     }
 }
+
+#[test]
+fn an_export_that_a_purge_overtakes_says_what_is_gone() {
+    use holdline_admin::fake::cdr;
+    let cdrs = (0..500).map(cdr).map(|it| (it.id, it)).collect();
+    let served = serve(Fake { cdrs, overtaken_to: Some(cdr(300).id), ..Fake::populated() });
+    let ran = holdline(&["cdr", "export", "-o", "json", "--url", &served.url]);
+    assert!((1..300).contains(&ran.out.lines().count()));
+    let (code, text) = ran.error();
+    assert!(code == MISSED && text.contains("up to 5000.0"), "{code}: {text}");
+}

@@ -18,12 +18,12 @@ use tonic::Status;
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::snapshot_stream::takes;
-use crate::{aside, clock, offload};
+use crate::{RaftHandle, aside, clock, paced};
 
 /// What the task needs.
 #[derive(Debug)]
 pub(crate) struct GapFiller {
-    pub(crate) state: StateReader,
+    pub(crate) handle: RaftHandle,
     pub(crate) peers: Peers,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) tasks: TaskTracker,
@@ -39,7 +39,7 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
             () = cancel.cancelled() => return,
         }
-        let gaps = filler.state.cdr_gaps();
+        let gaps = filler.handle.state().cdr_gaps();
         let Some(gap) = gaps.first().copied() else {
             if std::mem::take(&mut was_lacking) {
                 tracing::info!(event = "cdr.complete", "all call detail records are here again");
@@ -64,6 +64,13 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
 impl GapFiller {
     /// Fetches the next records of a gap, from where the last ones came if that is possible. How many bytes came.
     async fn next_lot(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
+        if !self.handle.has_room().await {
+            tracing::warn!(
+                event = "cdr.no_room", %gap,
+                "call detail records are not fetched: make room on the disk"
+            );
+            return None;
+        }
         let members = self.leadership.borrow().clone();
         let leader = members.leader.map(|(leader, _)| leader);
         let mut others: Vec<_> =
@@ -80,8 +87,8 @@ impl GapFiller {
                 }
             };
             let (records, bytes) = (lot.records.len() as u64, lot.bytes());
-            let state = self.state.clone();
-            match offload(&self.tasks, move || state.fill_cdr_gap(&lot)).await {
+            let state = self.handle.state();
+            match paced(&self.tasks, move || state.fill_cdr_gap(&lot)).await {
                 Ok(Ok(())) => {
                     metrics::counter!("holdline_cdrs_fetched_total").increment(records);
                     *source = Some(node);
@@ -104,12 +111,10 @@ impl GapFiller {
                 Err(_) => return None,
             }
         }
-        if source.take().is_some() {
-            tracing::warn!(
-                event = "cdr.missing", %gap,
-                "no node that is up has the call detail records that are missing here"
-            );
-        }
+        tracing::warn!(
+            event = "cdr.missing", %gap,
+            "no node that is up has the call detail records that are missing here"
+        );
         None
     }
 

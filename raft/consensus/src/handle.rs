@@ -207,6 +207,11 @@ impl RaftHandle {
         self.shared.reader.clone()
     }
 
+    /// Whether the disk has more room than is kept for the log: what can wait is written only then.
+    pub async fn has_room(&self) -> bool {
+        self.shared.snapshots.blocking(|store, _| store.has_room(1)).await.is_ok()
+    }
+
     /// Waits until this node is told that it has no place in the cluster as it is, and why: it was turned away
     /// or removed, or its store was set back. Then it must stop. Cancel-safe.
     pub async fn dismissed(&self) -> Dismissal {

@@ -67,7 +67,7 @@ pub use lease::{
 };
 pub use membership::{ChangeError, ChangedMembership, MemberChange, Tolerance, Votes};
 pub use node::{RaftNode, StartError, Storage};
-pub use offload::{aside, offload};
+pub use offload::{aside, offload, paced};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
 pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 pub use read::ReadError;

@@ -268,7 +268,7 @@ fn look_around(
         cancel.clone(),
     ));
     let filler = GapFiller {
-        state: handle.state(),
+        handle: handle.clone(),
         peers: handle.shared.peers.clone(),
         leadership: leadership.clone(),
         tasks: tasks.clone(),

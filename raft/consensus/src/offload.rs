@@ -2,10 +2,13 @@
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
+
+use crate::clock;
 
 /// Runs `work` on a thread that may block, and waits for it.
 ///
@@ -24,6 +27,24 @@ pub async fn offload<T: Send + 'static>(
         return Ok(work());
     }
     tasks.spawn_blocking(work).await
+}
+
+/// The same for one short step of a backlog that is written to the database; then it rests twice as long as the step
+/// took. Not [`aside`]: commits queue behind a write, and would wait for a thread that yields to all.
+///
+/// # Errors
+/// As [`offload`].
+pub async fn paced<T: Send + 'static>(
+    tasks: &TaskTracker,
+    step: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    let timed = || {
+        let began = clock::now();
+        (step(), clock::now() - began)
+    };
+    let (done, took) = offload(tasks, timed).await?;
+    tokio::time::sleep((took * 2).min(LONGEST_REST)).await;
+    Ok(done)
 }
 
 /// The same for work that takes long and that nobody waits for: it gets the processor when nobody else
@@ -73,6 +94,9 @@ fn nice_threads() -> io::Result<Handle> {
 static NICE_THREADS: Mutex<Option<Runtime>> = Mutex::new(None);
 
 const NICE: i32 = 10;
+
+/// A step that took longer has waited, not worked.
+const LONGEST_REST: Duration = Duration::from_millis(100);
 
 /// Nice threads at the same time, at most.
 const MOST: usize = 8;

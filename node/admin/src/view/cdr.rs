@@ -10,7 +10,7 @@ use super::{OwnerView, words};
 /// One finished call, as it is billed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CdrView {
-    /// Its place in the log: the same on every node, and never used again.
+    /// Its place in the log: the same on every node. A restore begins a new generation of ids.
     pub id: String,
     /// The call.
     pub call: String,

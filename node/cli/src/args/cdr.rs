@@ -67,7 +67,8 @@ pub(crate) enum SnapshotCommand {
         without_secrets: bool,
         /// Generation of new CDR ids, the same for all members. Needed if the cluster was restored since this backup
         /// was saved: one more than that restore printed [default: the backup's + 1]
-        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9_000))]
+        // The index of records holds 48 bits of an id.
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=280))]
         generation: Option<u16>,
     },
 }

@@ -26,13 +26,13 @@ pub(crate) fn run(
         Some(sink) => super::cdr_keeping::cursor(&client, sink)?,
         None => args.after.clone(),
     };
-    let mut export = CdrDownload { args, after, failures: 0 };
+    let mut export = CdrDownload { args, after, failures: 0, status: ExitCode::SUCCESS };
     loop {
         let written = export.lot(&client, output)?;
         match written {
             LotOutcome::Some => {}
             LotOutcome::None if args.follow => pause(FOLLOW),
-            LotOutcome::None | LotOutcome::ReaderGone => return Ok(ExitCode::SUCCESS),
+            LotOutcome::None | LotOutcome::ReaderGone => return Ok(export.status),
         }
     }
 }
@@ -43,6 +43,8 @@ struct CdrDownload<'a> {
     after: Option<String>,
     /// Lots that broke off before their first record, one after the other.
     failures: u32,
+    /// With which it ends, if nothing fails.
+    status: ExitCode,
 }
 
 /// What came of a lot.
@@ -105,7 +107,7 @@ impl CdrDownload<'_> {
     }
 
     /// Whoever goes on into a new generation may have billed some of its first calls already.
-    fn tell_of_restore(&self, next: &str, output: &mut Console) {
+    fn tell_of_restore(&mut self, next: &str, output: &mut Console) {
         let of = |id: &str| id.parse::<CdrId>().ok().map(|id| generation_of(id.index));
         if let Some(after) = &self.after
             && of(after) < of(next)
@@ -114,6 +116,10 @@ impl CdrDownload<'_> {
                 "the cluster was restored between {after} and {next}: records that were not in the backup are lost, \
                  and calls with the cause \"restored from a backup\" may have come before"
             ));
+            // Who reads from the beginning has seen nothing that is lost.
+            if self.args.after.is_some() || self.args.sink.is_some() {
+                self.status = ExitCode::from(crate::MISSED);
+            }
         }
     }
 

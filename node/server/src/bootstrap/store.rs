@@ -31,6 +31,12 @@ pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
     if has > at_most {
         return Err(NodeError::Format { path: data_dir.path().to_owned(), has, at_most });
     }
+    // Opening writes, and the disk may have filled meanwhile. Its guard takes the reserve again if there is room.
+    let space = data_dir.space();
+    if space.room().is_ok_and(|room| room.free_bytes < config.storage.watermarks.reserve_bytes) {
+        let path = data_dir.path().to_owned();
+        space.release_reserve().map_err(|cause| DataDirError::Io { path, cause })?;
+    }
     if let Some(what) = data_dir.damage()? {
         set_aside(&data_dir, config, &what)?;
     }

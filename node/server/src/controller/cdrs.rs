@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use holdline_model::{CdrCommand, CdrId, Command, Millis, PurgeCdrs, limits};
-use holdline_raft::{RaftHandle, aside, offload};
+use holdline_raft::{RaftHandle, aside, offload, paced};
 use holdline_storage::{OldestCdrs, StateError, StateReader};
 use metrics::{counter, gauge};
 use tokio_util::sync::CancellationToken;
@@ -30,12 +30,15 @@ pub(crate) struct CdrKeeper {
 pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) = (keeper.clock.monotonic(), keeper.clock.monotonic());
     let mut compacted = keeper.state.cdr_keeping().floor;
+    let mut is_behind = false;
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = tokio::time::sleep(INDEX_EVERY) => {}
+        if !is_behind {
+            stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
         }
-        keeper.index().await;
+        if stop.is_cancelled() {
+            return;
+        }
+        is_behind = keeper.index().await;
         let now = keeper.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
@@ -52,15 +55,22 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
 }
 
 impl CdrKeeper {
-    async fn index(&self) {
-        loop {
-            let Some(lot) = self.read(|state| state.index_cdrs(LOT)).await else { return };
-            counter!("holdline_cdrs_indexed_total").increment(lot.indexed as u64);
-            if !lot.more {
-                return;
+    /// Indexes a few records; whether there are more. Records that are lacking are fetched first.
+    async fn index(&self) -> bool {
+        if !self.state.cdr_gaps().is_empty() || !self.raft.has_room().await {
+            return false;
+        }
+        let state = self.state.clone();
+        match paced(&self.tasks, move || state.index_cdrs(INDEXED_AT_ONCE)).await {
+            Ok(Ok(lot)) => {
+                counter!("holdline_cdrs_indexed_total").increment(lot.indexed as u64);
+                lot.more
             }
-            // After a restart with many records others want to work, too.
-            tokio::time::sleep(PAUSE).await;
+            Ok(Err(error)) => {
+                error!(event = "cdr.index_failed", %error, "the index of CDRs cannot be written");
+                false
+            }
+            Err(_) => false,
         }
     }
 
@@ -87,22 +97,9 @@ impl CdrKeeper {
     }
 
     async fn compact(&self) {
-        info!(event = "cdr.compaction_failed", "giving back the room of purged CDRs");
-        self.read(StateReader::compact_cdrs).await;
-    }
-
-    async fn read<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&StateReader) -> Result<T, StateError> + Send + 'static,
-    ) -> Option<T> {
         let state = self.state.clone();
-        match aside(&self.tasks, move || read(&state)).await {
-            Ok(Ok(value)) => Some(value),
-            Ok(Err(error)) => {
-                error!(event = "cdr.index_failed", %error, "the index of CDRs cannot be written");
-                None
-            }
-            Err(_) => None,
+        if let Ok(Err(error)) = aside(&self.tasks, move || state.compact_cdrs()).await {
+            error!(event = "cdr.compaction_failed", %error, "purged CDRs still take room");
         }
     }
 }
@@ -189,7 +186,10 @@ const PURGE_EVERY: Duration = Duration::from_secs(10);
 /// How often the room of purged records is given back, at most.
 const COMPACT_EVERY: Duration = Duration::from_secs(3_600);
 
-/// Between two lots.
+/// Records that are indexed in one step, of about a millisecond.
+const INDEXED_AT_ONCE: usize = 64;
+
+/// Between two looks at the floor.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How often it is looked whether a purge is applied here.

@@ -71,7 +71,8 @@ impl CdrFold {
         if is_asked {
             lot.read_calls(&self.state)?;
         }
-        if !(is_asked && self.is_behind) {
+        // Records that are lacking are fetched first.
+        if !self.is_behind || (!is_asked && self.state.cdr_gaps().is_empty()) {
             let limit = if self.is_behind { LOT } else { BEHIND_FROM };
             lot.read_records(&self.state, self.rollups.progress().cursor, limit)?;
         }

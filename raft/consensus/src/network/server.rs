@@ -1,6 +1,6 @@
 //! What is answered to the other nodes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::stream::BoxStream;
@@ -37,8 +37,9 @@ use crate::network::wire::{
 use crate::placement::ProposalOrigins;
 use crate::proposal::{self, Proposals};
 use crate::read;
+use crate::restore::generation_of;
 use crate::store::{SnapshotData, Snapshots};
-use crate::types::{Snapshot, TypeConfig};
+use crate::types::{LogId, Snapshot, TypeConfig};
 
 /// Answers the RPCs of one group.
 #[derive(Clone)]
@@ -183,6 +184,22 @@ fn stopped(error: impl std::error::Error) -> Status {
     Status::unavailable(format!("the node is stopping: {error}"))
 }
 
+/// Refuses a node that was restored with another generation: its log would pass for a longer or shorter one of ours.
+fn same_generation(handle: &RaftHandle, log: Option<LogId>) -> Result<(), Status> {
+    static SAID: Once = Once::new();
+    let ours = handle.applied_index().map(generation_of);
+    let both = ours.zip(log.map(|id| generation_of(id.index)));
+    let Some((ours, theirs)) = both.filter(|(ours, theirs)| ours != theirs) else { return Ok(()) };
+    metrics::counter!("holdline_rpc_refused_total", "reason" => "generation").increment(1);
+    SAID.call_once(|| {
+        tracing::error!(
+            event = "member.other_generation", ours, theirs,
+            "a member was restored otherwise and is refused: restore all from one backup, with one --generation"
+        );
+    });
+    Err(Status::failed_precondition(format!("this node is of generation {ours}, not {theirs}")))
+}
+
 /// Larger than any question at the door.
 const DOOR_BYTES: usize = 64 << 10;
 
@@ -197,8 +214,10 @@ impl Raft for RaftService {
         let (peers, participation, shown) =
             (self.peers.clone(), self.participation.clone(), certified(&request));
         let leases = peers.longest().heard(request.metadata())?;
-        let open = move |append| {
+        let handle = self.handle.clone();
+        let open = move |append: Append| {
             let append = open(&peers, &participation, shown, append)?;
+            same_generation(&handle, append.leader_commit.or(append.prev_log_id))?;
             leases.again().map(|()| append)
         };
         Ok(Response::new(append_stream::serve(&self.raft, open, request.into_inner())))
@@ -209,6 +228,7 @@ impl Raft for RaftService {
         request: Request<wire::VoteMessage>,
     ) -> Result<Response<VoteAnswer>, Status> {
         let vote = self.take(request)?;
+        same_generation(&self.handle, vote.last_log_id)?;
         let mut answer = self.raft.vote(vote).await.map(Response::new).map_err(stopped)?;
         self.peers.longest().tell(answer.metadata_mut());
         Ok(answer)
@@ -219,6 +239,7 @@ impl Raft for RaftService {
         request: Request<wire::VoteMessage>,
     ) -> Result<Response<VoteAnswer>, Status> {
         let vote = self.take(request)?;
+        same_generation(&self.handle, vote.last_log_id)?;
         self.raft.pre_vote(vote).await.map(Response::new).map_err(stopped)
     }
 
@@ -230,6 +251,7 @@ impl Raft for RaftService {
         let leases = self.peers.longest().heard(request.metadata())?;
         let mut frames = request.into_inner();
         let head = self.open(shown, snapshot_stream::head(&mut frames).await?)?;
+        same_generation(&self.handle, head.meta.last_log_id)?;
         let file = snapshot_stream::file(&mut frames, &self.snapshots, &head).await?;
         let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData { file: Some(file) } };
         leases.again()?;

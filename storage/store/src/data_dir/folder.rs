@@ -218,8 +218,7 @@ pub(super) fn lock(folder: &Path) -> Result<File, DataDirError> {
         Err(TryLockError::Error(cause)) => return Err(io(&path, cause)),
     }
     // Only for the message above: who it is.
-    let named = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-    named.map_err(|cause| io(&path, cause))?;
+    let _disk_may_be_full = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
     Ok(file)
 }
 

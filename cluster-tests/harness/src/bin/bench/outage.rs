@@ -61,7 +61,8 @@ pub(crate) async fn measure(
         callers.extend(stand.start_callers(&Plan { seconds, ..*plan })?);
     }
     let mut from = twins.read().await?;
-    twins.wait(outage / 20).await?;
+    let sample = (outage / 20).max(SHORTEST_PHASE);
+    twins.wait(sample).await?;
     let mut phases = vec![twins.phase("all are up", &mut from).await?];
 
     let leader = twins.leaders[0];
@@ -77,6 +78,10 @@ pub(crate) async fn measure(
         twins.wait(LOOK_EVERY).await?;
     }
     phases.push(twins.phase("another joins", &mut from).await?);
+    twins.wait(sample).await?;
+    let indexed = joiner.metrics().await?.sum("holdline_cdrs_indexed_total", &[]);
+    say(&format!("outage: the node that joined has indexed {indexed} records"));
+    phases.push(twins.phase("it indexes", &mut from).await?);
 
     for caller in callers {
         let ended = caller.end().await?;
@@ -163,6 +168,7 @@ impl OutagePhase {
 }
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+const SHORTEST_PHASE: Duration = Duration::from_secs(30);
 
 /// How long the node that joins may take to have all records.
 const FETCH_LIMIT: Duration = Duration::from_secs(1_800);
