@@ -10,6 +10,8 @@ use holdline_cluster_tests::stage::Stage;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::until;
+
 /// What it printed, or its error.
 fn run(command: &mut Command) -> Result<String, String> {
     let output = command.output().unwrap();
@@ -32,14 +34,6 @@ fn person(cluster: &Cluster, line: &str) -> Result<String, String> {
 
 fn https(cluster: &Cluster, node: u64) -> String {
     cluster.admin(node).url().replace("http:", "https:")
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(30);
-    while !holds().await {
-        assert!(Instant::now() < end, "{what}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }
 
 fn audit_log(cluster: &Cluster) -> Vec<Value> {

@@ -12,6 +12,8 @@ use holdline_cluster_tests::stage::Stage;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::until;
+
 const PASSWORD: &str = "correct horse battery";
 const LIMITS: &str = r#"
 status = 429
@@ -242,11 +244,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     }
     (1..=3).for_each(|id| stage.cluster.restart(id).unwrap());
     let node = stage.cluster.node(3).unwrap();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while !node.log_tail(200).contains("restored otherwise") {
-        assert!(Instant::now() < deadline, "node 3 is not kept apart");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until("node 3 is kept apart", async || node.log_tail(200).contains("restored otherwise")).await;
     node.kill().unwrap();
     fs::remove_dir_all(&node.data_dir).unwrap();
     let config = node.config.to_str().unwrap().to_owned();

@@ -2,7 +2,9 @@
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::DOMAIN;
+use holdline_cluster_tests::ua::{CallerPlan, DOMAIN};
+
+use crate::until;
 
 async fn calls(caller_over: SipTransport, callee_over: SipTransport) {
     let options = ClusterOptions { caller_over, callee_over, ..ClusterOptions::default() };
@@ -59,7 +61,9 @@ async fn a_trunk_is_known_by_its_certificate() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trunk_with_another_certificate_than_its_own_is_refused() {
     let mut stage = Stage::open(&by_certificate("somebody.test"), 1).await.unwrap();
-    stage.bring_up(1, 2).await.unwrap_err();
+    stage.place(vec![CallerPlan::hold("1001", stage.cluster.sip(2))]).await.unwrap();
+    let status = || stage.caller.ledger().call("1001")?.final_status();
+    until("the caller hears 403", async || status() == Some(403)).await;
     let metrics = stage.cluster.admin(2).metrics().await.unwrap();
     let refused = metrics.sum("holdline_sip_refused_total", &["reason=\"unknown_source\""]);
     assert!(refused > 0.0, "{refused}");

@@ -53,8 +53,8 @@ fn import(cluster: &mut Cluster) -> (PathBuf, String) {
 }
 
 /// A cluster that has the newest format, which takes a moment.
-async fn start() -> Cluster {
-    let cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+async fn start(options: &ClusterOptions) -> Cluster {
+    let cluster = Cluster::start(options).await.unwrap();
     let until = Instant::now() + LIMIT;
     let format = async || {
         let health: Value = cluster.admin(1).document("/v1/cluster/health").await.unwrap();
@@ -98,7 +98,7 @@ async fn call(cluster: &Cluster, through: u64, number: &str, name: &str) -> bool
 
 #[tokio::test]
 async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
-    let mut cluster = start().await;
+    let mut cluster = start(&ClusterOptions::default()).await;
     let (file, text) = import(&mut cluster);
     let path = file.to_str().unwrap().to_owned();
     let folder = cluster.folder().to_owned();
@@ -159,7 +159,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
 
 #[tokio::test]
 async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
-    let mut cluster = start().await;
+    let mut cluster = start(&ClusterOptions::default()).await;
     let (_, text) = import(&mut cluster);
     let change = |text: &str, within: u64| json!({"text": text, "confirm_within_s": within});
     let admin = cluster.admin(1);
@@ -200,7 +200,7 @@ async fn three_hundred_calls_a_second_beside_a_change_each_second_and_two_dead_l
 /// Calls come in at `rate` through each node, a new version every second, and two leaders die. Each version has other
 /// names for the caller's tenant and for the callee's trunk, so a record says which has decided what.
 async fn changes_beside_calls(rate: u32, seconds: u32) {
-    let mut cluster = start().await;
+    let mut cluster = start(&ClusterOptions::shipped()).await;
     let (_, text) = import(&mut cluster);
     let marked = |mark: u32| {
         let text = text.replace("tenant = \"sipp-caller\"", &format!("tenant = \"v{mark}\""));
@@ -417,7 +417,7 @@ async fn a_cluster_of_format_5_gets_a_configuration_with_calls_up_when_no_node_i
 /// Gossip tells of a version later than the log does.
 #[tokio::test]
 async fn nodes_that_share_a_configuration_are_never_said_to_differ() {
-    let mut cluster = start().await;
+    let mut cluster = start(&ClusterOptions::default()).await;
     let (_, text) = import(&mut cluster);
     for prefix in 770..780 {
         let text = format!("{text}[[route]]\nprefix = \"{prefix}\"\ntrunks = [\"callee\"]\n");

@@ -45,13 +45,8 @@ async fn authorized(admin: &Admin, provider: &Provider, lies: Value) -> String {
 }
 
 /// With the timeouts of sites that are far apart: a browser beside the nodes starves them.
-async fn start_patient(cluster: &mut Cluster) {
-    for node in cluster.nodes() {
-        let text = std::fs::read_to_string(&node.config).unwrap();
-        let text = text.replace("[cluster]\n", "[cluster]\nround_trip_ms = 250\n");
-        std::fs::write(&node.config, text).unwrap();
-    }
-    cluster.start_all().await.unwrap();
+fn patient() -> ClusterOptions {
+    ClusterOptions { round_trip_ms: Some(250), ..ClusterOptions::default() }
 }
 
 /// What a command prints.
@@ -114,8 +109,7 @@ async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it takes half a minute: make chaos"]
 async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log() {
-    let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
-    start_patient(&mut cluster).await;
+    let cluster = Cluster::start(&patient()).await.unwrap();
     let tokens =
         [0, 1, 2, 3, 4].map(|n| run(&cluster, &format!("token create wall{n} --role operator")));
     let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());

@@ -99,16 +99,8 @@ async fn call(cluster: &Cluster, through: u64, number: &str) -> Option<Value> {
 #[tokio::test]
 async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     // No leader dies here: a busy machine is not to depose one.
-    let raft = [
-        ("election_min_ms", 500),
-        ("election_max_ms", 1_000),
-        ("quorum_loss_probe_ms", 2_500),
-        ("lease_ms", 1_500),
-        ("lease_margin_ms", 250),
-        ("deaf_after_ms", 10_000),
-    ];
-    let raft = raft.map(|(key, ms)| (key.to_owned(), ms)).into();
-    let mut cluster = Cluster::start(&ClusterOptions { raft, ..Default::default() }).await.unwrap();
+    let options = ClusterOptions { round_trip_ms: Some(125), ..ClusterOptions::default() };
+    let mut cluster = Cluster::start(&options).await.unwrap();
     let carriers = [("a", 61), ("b", 62)].map(|(name, host)| {
         let address = cluster.site().address(host, 5060);
         run(&cluster, &format!("trunk add {name} address={address}"));
@@ -149,9 +141,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
         sleep(Duration::from_millis(200)).await;
     }
     assert!(refusal(&["config", "rollback", "6"]).contains("are not kept"));
-    for carrier in carriers {
-        carrier.end().await.unwrap();
-    }
+    drop(carriers);
     cluster.pass().unwrap();
 }
 
@@ -185,7 +175,7 @@ async fn a_million_prefixes_are_applied_beside_200_calls_a_second() {
     let size = |name, usual: u32| std::env::var(name).map_or(usual, |it| it.parse().unwrap());
     let (prefixes, rate) =
         (size("HOLDLINE_DECK_PREFIXES", 1_000_000) as usize, size("HOLDLINE_DECK_CALLS", 200));
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
     let (folder, site) = (cluster.folder().to_owned(), cluster.site());
     fs::write(folder.join("million.csv"), deck_of(prefixes)).unwrap();
     fs::File::open(folder.join("million.csv")).unwrap().sync_all().unwrap();

@@ -11,6 +11,8 @@ use holdline_cluster_tests::cluster::{Admin, ClusterOptions, Site, Volume, fault
 use holdline_cluster_tests::stage::Stage;
 use tokio::time::Instant;
 
+use crate::until;
+
 const LIMIT: Duration = Duration::from_secs(20);
 const VOLUME_BYTES: u64 = 256 << 20;
 const RESERVE_BYTES: u64 = 16 << 20;
@@ -204,17 +206,24 @@ async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no
     for call in held.chunks(1).take(30) {
         stage.hang_up(call).await.unwrap();
     }
-    let deadline = Instant::now() + LIMIT * 3;
-    loop {
-        let alarms = stage.cluster.admin(1).request("GET", "/v1/alarms").await.unwrap().body;
-        if alarms.contains("MiB for a snapshot") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{alarms}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    until("an alarm says what is missing", async || {
+        let alarms = stage.cluster.admin(1).request("GET", "/v1/alarms").await.unwrap();
+        alarms.body.contains("MiB for a snapshot")
+    })
+    .await;
     let verdict = stage.judge_answered(held[..30].to_vec()).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");
+    ["most", "all"].iter().for_each(|name| volumes[0].empty(name).unwrap());
+    let snapshots = || {
+        let files = fs::read_dir(volumes[0].path().join("snapshots")).unwrap().flatten();
+        files.map(|it| it.path()).filter(|it| it.extension() == Some("snap".as_ref())).max()
+    };
+    let (before, admin) = (snapshots(), stage.cluster.admin(1));
+    until("snapshots are made again", async || {
+        admin.request("PUT", "/v1/cdrs/retention?keep_s=86400").await.unwrap();
+        snapshots() != before
+    })
+    .await;
     bill(stage, volumes, held[30..].to_vec()).await;
 }
 
@@ -289,7 +298,7 @@ async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
 /// Everything about one node's disk stands still for a while, and the calls of all go on: they end, and new ones come.
 async fn hang(leads: bool) {
     // With one thread everything of the node would hang, and others would find it dead.
-    let options = ClusterOptions { threads: Some(4), ..ClusterOptions::default() };
+    let options = ClusterOptions { threads: Some(4), ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     let folder = stage.cluster.folder().to_owned();
     let Some(library) = faulty_sync(&folder) else {

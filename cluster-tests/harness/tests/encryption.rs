@@ -74,7 +74,8 @@ async fn fill_log(stage: &Stage) {
     let end = Instant::now() + Duration::from_secs(20);
     let has = |id: u64, ending: &str| {
         let data = stage.cluster.folder().join(format!("node-{id}"));
-        files(&data).iter().any(|(path, _)| path.to_string_lossy().ends_with(ending))
+        let folders = ["db", "snapshots"].into_iter().flat_map(|it| data.join(it).read_dir());
+        folders.flatten().flatten().any(|it| it.path().to_string_lossy().ends_with(ending))
     };
     while !(1..=3).all(|id| has(id, ".snap") && has(id, ".sst")) {
         assert!(Instant::now() < end, "no snapshot, or nothing is flushed");

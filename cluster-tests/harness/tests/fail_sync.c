@@ -34,7 +34,8 @@ static void slow(void) {
     FILE *file = trigger ? fopen(trigger, "r") : NULL;
     int ms = 0;
     if (!file) return;
-    if (fscanf(file, "%d", &ms) == 1 && ms > 0) usleep((useconds_t)ms * 1000);
+    if (fscanf(file, "%d", &ms) == 1)
+        for (; ms > 0 && access(trigger, F_OK) == 0; ms -= 100) usleep((ms < 100 ? ms : 100) * 1000);
     fclose(file);
 }
 

@@ -9,7 +9,7 @@ const CALLS: usize = 20;
 
 /// Kills a follower, brings it back, kills the leader, and judges both.
 async fn kill_in(phase: StagePhase) {
-    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await.unwrap();
     let mut batches = Vec::new();
     for victim in [Victim::Follower, Victim::Leader] {
         let scene = Scene { phase, victim, calls: CALLS };
@@ -70,7 +70,7 @@ async fn cpu_s(stage: &Stage, node: u64) -> f64 {
 /// What a survivor spends on a dead member is missing for the calls that it has just taken over.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_member_keeps_nobody_busy() {
-    let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
+    let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await.unwrap();
     for leads in [false, true] {
         let leader = stage.cluster.leader().await.unwrap();
         let victim = if leads { leader } else { leader % 3 + 1 };

@@ -133,7 +133,7 @@ async fn ask(connection: &mut TcpStream, from: SocketAddr, number: u32) -> std::
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_s_death_closes_no_connection_of_the_others() {
-    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::default() };
+    let options = ClusterOptions { caller_over: SipTransport::Tcp, ..ClusterOptions::shipped() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let leader = stage.cluster.leader().await.unwrap();
     let mut kept = Vec::new();

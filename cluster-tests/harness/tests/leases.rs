@@ -116,7 +116,7 @@ async fn options(from: SocketAddr, to: SocketAddr, rate: u32, seconds: u32) -> A
 async fn options_are_never_answered_more_often_than_leased_though_a_node_dies() {
     const RATE: u32 = 60;
     const SECONDS: u32 = 8;
-    let mut cluster = limited("options", RATE, RATE, ClusterOptions::default()).await;
+    let mut cluster = limited("options", RATE, RATE, ClusterOptions::shipped()).await;
     let begun = Instant::now();
     let asker = |node| {
         let mut from = cluster.site().caller();
@@ -159,7 +159,7 @@ async fn register(mut phone: Phone, to: SocketAddr, end: Instant) -> AskedLeases
 async fn registrations_are_never_accepted_more_often_than_leased_though_a_node_dies() {
     const RATE: u32 = 20;
     const PHONES: usize = 12;
-    let with_users = ClusterOptions { registrar: true, ..ClusterOptions::default() };
+    let with_users = ClusterOptions { registrar: true, ..ClusterOptions::shipped() };
     let mut cluster = limited("register", RATE, RATE, with_users).await;
     let users: String =
         (0..PHONES).map(|n| format!("user{n}@users.test,correct horse,acme\n")).collect();
@@ -198,6 +198,7 @@ async fn ask(admin: Admin, end: Instant) -> AskedLeases {
             }
             other => panic!("GET /v1/nodes was answered with {other}: {}", answer.body),
         }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
     (answered, refused)
 }
@@ -205,7 +206,7 @@ async fn ask(admin: Admin, end: Instant) -> AskedLeases {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_api_answers_no_more_often_than_leased_though_a_node_dies() {
     const RATE: u32 = 20;
-    let mut cluster = limited("api", RATE, RATE, ClusterOptions::default()).await;
+    let mut cluster = limited("api", RATE, RATE, ClusterOptions::shipped()).await;
     let begun = Instant::now();
     let end = begun + Duration::from_secs(8);
     let askers: Vec<_> = (1..=3)

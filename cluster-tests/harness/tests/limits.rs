@@ -45,7 +45,7 @@ fn storm(cluster: &Cluster, rate: u32, seconds: u32) -> Vec<Sipp> {
 /// Three times the rate, from callers at all nodes, while the leader is killed twice.
 async fn storm_with_kills(rate: u32, seconds: u32) {
     let burst = 3 * rate;
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
     set_limits(&cluster, &one_class(rate, burst));
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), cluster.site().sipp_callee());
     let callee = callee.start(cluster.folder(), "callee").unwrap();
@@ -72,7 +72,7 @@ async fn storm_with_kills(rate: u32, seconds: u32) {
     let errors: Vec<&str> = reports.iter().map(|report| report.errors.as_str()).collect();
     let offered = usize::try_from(3 * rate * seconds).unwrap();
     assert_eq!((failed, answered.len() + refused.len()), (0, offered), "{errors:?}");
-    drop(callee.end().await.unwrap());
+    drop(callee);
     let cdrs = cluster.wait_cdrs(answered.len(), Duration::from_secs(10)).await.unwrap();
     assert_eq!(cdrs.len(), answered.len(), "a call was billed that its caller knows nothing of");
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
@@ -171,7 +171,7 @@ async fn noisy_neighbour(count: usize) {
         answered += count("invite");
         refused += count("refused");
     }
-    drop(callee.end().await.unwrap());
+    drop(callee);
     eprintln!(
         "alone {alone:?}; beside it {beside:?}; the other: {answered} answered, {refused} refused"
     );

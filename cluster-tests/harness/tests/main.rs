@@ -54,3 +54,13 @@ mod trunks;
 mod trust;
 mod unwanted;
 mod web_sockets;
+
+/// Waits until something holds; fails after 30 s.
+async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    use tokio::time::{Duration, Instant, sleep};
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !holds().await {
+        assert!(Instant::now() < deadline, "not in time: {what}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}

@@ -9,14 +9,17 @@ use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan};
 use tokio::time::Instant;
 
+use crate::until;
+
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Callers that come and go: `count` calls, one every `apart`, each held for a second.
+/// Callers that come and go: `count` calls, one every `apart`, each held for two seconds.
 async fn traffic(stage: &mut Stage, node: u64, count: usize, apart: Duration) -> Vec<String> {
     let numbers = stage.numbers(count, CalleeScript::answer_after_ms(50)).await.unwrap();
     let to = stage.cluster.sip(node);
     for number in &numbers {
-        let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(1000);
+        // An ACK may be lost while its address moves: the callee asks again after T1 and 3 × T1.
+        let plan = CallerPlan::hold(number.clone(), to).hang_up_after_ms(2000);
         stage.place(vec![plan]).await.unwrap();
         tokio::time::sleep(apart).await;
     }
@@ -112,7 +115,7 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
         assert_eq!(seen.members.iter().map(|it| it.slots_home).max(), Some(16));
         assert!(seen.advice[0].contains("survive no more failures than 3"), "{:?}", seen.advice);
     }
-    assert!(stage.cluster.admin(4).ready().await, "the new node is ready");
+    until("the new node is ready", async || stage.cluster.admin(4).ready().await).await;
     // Calls arrive at the new node's own address, too.
     all.extend(traffic(&mut stage, 4, 40, apart).await);
     all.extend(traffic(&mut stage, 3, 40, apart).await);
@@ -195,15 +198,11 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     .await;
     assert_eq!(seen.standing(leader), "learner");
     // Its own view of itself comes a moment later than another's.
-    let end = Instant::now() + LIMIT;
-    loop {
+    until("it says that it has no vote", async || {
         let answer = cluster.admin(leader).request("GET", "/readyz?verbose").await.unwrap();
-        if answer.body.contains("[-] failover: it has no vote") {
-            break;
-        }
-        assert!(Instant::now() < end, "{}", answer.body);
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        answer.body.contains("[-] failover: it has no vote")
+    })
+    .await;
     // With two voters neither can be spared.
     let third = (1..=3).find(|id| *id != leader && *id != other).unwrap();
     cluster.kill(third).unwrap();
@@ -232,6 +231,7 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
         members.votes.alive == 2
     })
     .await;
+    cluster.leader().await.unwrap();
     let refused = cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
     let (status, body) = refusal(refused.unwrap_err());
     assert_eq!(status, 409, "{body}");
@@ -243,7 +243,10 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     let next = (1..=3).find(|id| *id != now).unwrap();
     let to = format!("leader/transfer?to={next}");
     assert_eq!(cluster.admin(now).change_members("POST", &to).await.unwrap().node, next);
-    assert_eq!(cluster.leader().await.unwrap(), next);
+    cluster
+        .wait(LIMIT, "it leads", |all| all.iter().all(|it| it.leader == Some(next)))
+        .await
+        .unwrap();
     let unknown = cluster.admin(1).change_members("POST", "members/9/promote").await;
     assert_eq!(refusal(unknown.unwrap_err()).0, 404);
     cluster.pass().unwrap();

@@ -22,7 +22,7 @@ async fn open(server: &NameServer, site: Site, more: &str) -> Cluster {
              [[route]]\nprefix = \"7\"\ntrunks = [\"named\"]\n",
             server.address()
         ),
-        ..ClusterOptions::default()
+        ..ClusterOptions::shipped()
     };
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();

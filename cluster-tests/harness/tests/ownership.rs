@@ -6,6 +6,8 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Health, SipTransp
 use holdline_cluster_tests::stage::{Stage, Victim};
 use holdline_cluster_tests::ua::{Agent, CallerPlan, Entry, Tell, Way};
 
+use crate::until;
+
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Callers that come and go: `count` calls, one every `apart`, each held for a second.
@@ -137,7 +139,7 @@ async fn a_node_that_returns_gets_slots_and_address_back_while_calls_go_on() {
     stage.cluster.pass().unwrap();
 }
 
-/// A node that is stopped for 2 s and wakes up must find that it owns nothing, and say nothing.
+/// A node that is stopped until its slots have moved must find that it owns nothing, and say nothing.
 async fn sleeper(victim: Victim) {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
     let node = stage.choose(victim).await.unwrap();
@@ -145,7 +147,9 @@ async fn sleeper(victim: Victim) {
     let after = stage.bring_up(20, node).await.unwrap();
     stage.cluster.node(node).unwrap().pause().await.unwrap();
     Stage::tell_all(&stage.caller, &during, Tell::HangUp).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let other = stage.cluster.admin(node % 3 + 1);
+    let moved = async || other.slots().await.is_ok_and(|all| all.iter().all(|it| it.owner != node));
+    until("its slots move", moved).await;
     stage.cluster.node(node).unwrap().resume().unwrap();
     stage.hang_up(&after).await.unwrap();
     stage.wait_over(&during).await.unwrap();
@@ -182,14 +186,11 @@ async fn a_minority_says_nothing_and_recovers_by_itself() {
         stage.cluster.kill(id).unwrap();
     }
     let admin = stage.cluster.admin(1);
-    let deadline = tokio::time::Instant::now() + LIMIT;
-    while admin.ready().await {
-        assert!(tokio::time::Instant::now() < deadline, "/readyz still says ready");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    let verbose = admin.request("GET", "/readyz?verbose").await.unwrap();
-    assert_eq!(verbose.status, 503);
-    assert!(verbose.body.contains("[-] lease"), "{}", verbose.body);
+    until("/readyz says that the lease is gone", async || {
+        let verbose = admin.request("GET", "/readyz?verbose").await.unwrap();
+        verbose.status == 503 && verbose.body.contains("[-] lease")
+    })
+    .await;
     let script = holdline_cluster_tests::ua::CalleeScript::answer_after_ms(20);
     let numbers = stage.numbers(10, script).await.unwrap();
     let to = stage.cluster.sip(1);

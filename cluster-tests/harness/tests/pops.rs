@@ -114,7 +114,7 @@ async fn times_fit_how_far_the_sites_are_after_each_node_was_started_again_and_n
     let way = |id| (site.front(id), site.node(id, RPC_PORT));
     let ways: Vec<(SocketAddr, SocketAddr)> = (1..=3).map(way).collect();
     let _relay = Relay::start(&ways, one_way).await.unwrap();
-    let options = ClusterOptions { fronts: true, ..ClusterOptions::default() };
+    let options = ClusterOptions { fronts: true, ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(site, &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let mut calls = vec![stage.bring_up(20, 1).await.unwrap()];

@@ -46,8 +46,9 @@ async fn a_node_that_is_cut_off_says_so_or_says_how_old_its_answer_is() {
     }
     stage.cluster.kill(2).unwrap();
     stage.cluster.kill(3).unwrap();
-    for path in READS {
-        let refused = stage.cluster.admin(1).request("GET", path).await.unwrap();
+    let admin = stage.cluster.admin(1);
+    let asked = READS.map(async |path| (path, admin.request("GET", path).await.unwrap()));
+    for (path, refused) in futures::future::join_all(asked).await {
         assert_eq!(refused.status, 503, "{path}: {}", refused.body);
         assert!(refused.body.contains("consistency=stale"), "{}", refused.body);
     }

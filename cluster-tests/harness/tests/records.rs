@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions};
+use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_model::{
     CallId, Cause, Cdr, CdrId, Disposition, Format, GroupId, HangupBy, Millis, SlotId, State as _,
 };
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
 use tokio::time::Instant;
+
+use crate::until;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -72,7 +74,7 @@ fn put_records(data_dir: &Path) {
 
 /// Three nodes with many records, of a format that leaves them out of snapshots.
 async fn cluster() -> Cluster {
-    let raft = [("snapshot_every", 60), ("snapshot_keep", 10)];
+    let raft = [("snapshot_every", 60), ("snapshot_keep", 10), ("snapshot_bytes_per_s", 4 << 20)];
     let raft = raft.map(|(key, value)| (key.to_owned(), value)).to_vec();
     let mut cluster =
         Cluster::start(&ClusterOptions { raft, ..ClusterOptions::default() }).await.unwrap();
@@ -185,7 +187,7 @@ async fn neither_a_dead_node_nor_an_empty_one_slows_the_others_down() {
     cluster.restart(away).unwrap();
     let deadline = Instant::now() + LIMIT;
     loop {
-        // It has all after a second, and answers nobody before it is a member.
+        // It has all after seconds, and answers nobody before it is a member.
         match cluster.admin(away).request("GET", "/v1/cdrs").await {
             Ok(answer) if answer.status == 200 => break,
             Ok(answer) if answer.body.contains("still lacks call detail records") => {
@@ -211,5 +213,22 @@ async fn neither_a_dead_node_nor_an_empty_one_slows_the_others_down() {
     assert!(export(away) == whole, "they are not the same records");
     counts_them_once(&mut cluster, away).await;
     cluster.wait_home(LIMIT).await.unwrap();
+    joins_beside_a_dead_voter(&mut cluster).await;
     cluster.pass().unwrap();
+}
+
+/// Every commit would wait for a fourth voter, so it does its work first.
+async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
+    cluster.kill(3).unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let admin = cluster.admin(leader);
+    until("one is dead", async || admin.members().await.is_ok_and(|it| it.votes.alive == 2)).await;
+    cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
+    until("it votes", async || admin.members().await.is_ok_and(|it| it.standing(4) == "voter"))
+        .await;
+    let indexed = cluster.admin(4).metrics().await.unwrap().sum("holdline_cdrs_indexed_total", &[]);
+    assert!(
+        indexed > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()),
+        "{indexed} are indexed"
+    );
 }

@@ -107,7 +107,7 @@ async fn users_stay_registered_and_callable_when_a_node_dies() {
     stage.cluster.pass().unwrap();
 }
 
-/// What one node has committed, another applies a moment later, here as late as can be set: a call that
+/// What one node has committed, another applies a moment later, here 90 ms: a call that
 /// comes to it meanwhile is not told that nobody is there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_has_just_registered_at_one_node_can_be_called_at_another() {

@@ -12,7 +12,7 @@ const LIMIT: Duration = Duration::from_secs(45);
 
 /// Calls that go through all steps, while a node may die; all must, and be billed once.
 async fn change_calls(calls: u32, rate: u32, leader: Option<bool>) {
-    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
     let (folder, leading) = (cluster.folder().to_owned(), cluster.leader().await.unwrap());
     let owner = if leader == Some(true) { leading } else { leading % 3 + 1 };
     let site = cluster.site();

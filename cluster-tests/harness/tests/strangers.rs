@@ -255,6 +255,7 @@ async fn who_redirects_a_call_does_so_within_its_callers_limits() {
     // The number is barred.
     let cap = "[[cap]]\nname = \"premium\"\nmatch = { called = [\"1900\"] }\ncalls = 0\n";
     set_limits(&cluster, cap);
+    cluster.settle().await.unwrap();
     redirected("2").await;
     let (refused, _) = alice.hear("SIP/2.0 503").await;
     alice.ask(&ManualDialog::of_answer(&refused, at), "ACK", 1, "").await;

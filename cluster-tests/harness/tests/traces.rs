@@ -17,6 +17,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::until;
+
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn done(command: &mut Command) -> String {
@@ -39,14 +41,6 @@ fn assert_says(text: &str, words: &[&str]) {
     for word in words {
         rest =
             rest.split_once(word).unwrap_or_else(|| panic!("no {word:?} in its place:\n{text}")).1;
-    }
-}
-
-async fn until(what: &str, mut met: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !met().await {
-        assert!(Instant::now() < deadline, "{what}");
-        sleep(Duration::from_millis(100)).await;
     }
 }
 

@@ -39,6 +39,7 @@ async fn attended_and_blind_transfers_go_through_also_when_an_owner_dies() {
     cluster.settle().await.unwrap();
     // The node that owns alice's call to carol dies; that call is what bob's INVITE is to replace.
     cluster.kill(2).unwrap();
+    cluster.leader().await.unwrap();
     let referred =
         field(&refer, "Refer-To").trim_start_matches('<').trim_end_matches('>').to_owned();
     let (uri, name) = referred.split_once("?Replaces=").unwrap();

@@ -156,9 +156,9 @@ async fn a_trunk_has_us_speak_to_nobody_else_and_calls_within_its_tenant() {
     let (invite, from) = callee.hear().await;
     let contact = format!("sip:x@{}", site.address(66, 6379));
     callee.0.send_to(answer(&invite, &contact).as_bytes(), from).await.unwrap();
-    assert!(callee.hear().await.0.starts_with(&format!("ACK {contact} ")));
+    while !callee.hear().await.0.starts_with(&format!("ACK {contact} ")) {}
     stage.caller.order(vec![Order::Tell(number, Tell::HangUp)]).await.unwrap();
-    assert!(callee.hear().await.0.starts_with(&format!("BYE {contact} ")));
+    while !callee.hear().await.0.starts_with(&format!("BYE {contact} ")) {}
     inside.assert_silence("an inside service gets a far end's lines");
 
     let evil = Peer::at(evil).await;

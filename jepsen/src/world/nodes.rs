@@ -303,6 +303,6 @@ fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
         raft: vec![("snapshot_every".into(), 400), ("snapshot_keep".into(), 50)],
         caller_over,
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
-        ..ClusterOptions::default()
+        ..ClusterOptions::shipped()
     }
 }

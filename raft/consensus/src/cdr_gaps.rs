@@ -1,5 +1,5 @@
 //! Fetches the call detail records that this node lacks since it has installed a snapshot: from any other member that
-//! has them, a lot at a time, at the pace of snapshots. Nothing waits for it but who wants to read those records.
+//! has them, a lot at a time, at half the pace of snapshots. Nothing waits for it but who reads those records.
 //!
 //! A lot is small enough to be written between two commits, and who sends it reads it on a thread that yields to all.
 
@@ -54,7 +54,8 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
         }
         let began = clock::now();
         pause = match filler.next_lot(gap, &mut source).await {
-            Some(bytes) => takes(bytes, filler.peers.tuning().snapshot_bytes_per_s)
+            // They cost more than a snapshot: each is checked, and compressed twice.
+            Some(bytes) => takes(bytes * 2, filler.peers.tuning().snapshot_bytes_per_s)
                 .saturating_sub(clock::now() - began),
             None => AGAIN_AFTER,
         };

@@ -52,6 +52,9 @@ pub struct ClusterOptions {
     pub log_level: String,
     /// Calls that a node may have up; `None`: the default.
     pub max_calls: Option<u64>,
+    /// `cluster.round_trip_ms`, to which elections and leases are fitted. Unoptimised nodes that share their processors
+    /// with other tests answer as late as distant ones. `None`: as [shipped](Self::shipped).
+    pub round_trip_ms: Option<u64>,
     /// Keys of `[cluster.raft]` and their values; what is not named has its default.
     pub raft: Vec<(String, u64)>,
     /// Whether nodes refuse new calls when they are overloaded. By default not: tests share their machine, which would
@@ -183,6 +186,7 @@ impl Default for ClusterOptions {
             hand_back_after_ms: 500,
             log_level: "info".into(),
             max_calls: None,
+            round_trip_ms: Some(60),
             raft: Vec::new(),
             overload: false,
             protection: Vec::new(),
@@ -209,6 +213,12 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
+    /// With the times of elections and leases that users get: for whoever judges them.
+    #[must_use]
+    pub fn shipped() -> Self {
+        Self { round_trip_ms: None, ..Self::default() }
+    }
+
     /// Node `id`, not started yet.
     pub(super) fn node(&self, id: u64, folder: &Path) -> NodeProcess {
         let mut node = NodeProcess::new(id, folder);
@@ -378,6 +388,9 @@ impl ClusterOptions {
     }
 
     fn write_tuning(&self, text: &mut String) -> std::fmt::Result {
+        if let Some(ms) = self.round_trip_ms {
+            writeln!(text, "round_trip_ms = {ms}")?;
+        }
         if !self.raft.is_empty() {
             writeln!(text, "[cluster.raft]")?;
             for (key, value) in &self.raft {

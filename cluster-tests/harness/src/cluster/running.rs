@@ -23,7 +23,7 @@ use super::view::{CdrView, Health};
 use crate::ua::{Over, UaCertificates};
 
 /// Pause between looks at a condition that is waited for.
-const POLL: Duration = Duration::from_millis(20);
+const POLL: Duration = Duration::from_millis(50);
 /// How long a cluster may take from start to ready.
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// Log lines printed for a node of a cluster that failed.
@@ -334,10 +334,11 @@ impl Cluster {
     /// If they do not within 10 s.
     pub async fn leader(&mut self) -> Result<u64, ClusterError> {
         let limit = Duration::from_secs(10);
-        let mut leader = None;
+        let (mut leader, running) = (None, self.running().collect::<Vec<_>>());
         self.wait(limit, "one leader that all running nodes see", |all| {
             leader = all.first().and_then(|health| health.leader);
-            leader.is_some() && all.iter().all(|health| health.leader == leader)
+            leader.is_some_and(|id| running.contains(&id))
+                && all.iter().all(|health| health.leader == leader)
         })
         .await?;
         leader.ok_or(ClusterError::NoNode)

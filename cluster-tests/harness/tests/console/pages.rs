@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::provider::Provider;
-use super::{run, start_patient};
+use super::{patient, run};
 
 const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 
@@ -15,9 +15,9 @@ const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 #[ignore = "it needs Chromium: make chaos"]
 async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
     let pops = ["fra", "ams", "par"].map(Into::into).into();
-    let options = ClusterOptions { pops, ..ClusterOptions::default() };
+    let options = ClusterOptions { pops, ..patient() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
-    start_patient(&mut stage.cluster).await;
+    stage.cluster.start_all().await.unwrap();
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]
         .map(|it| run(&stage.cluster, &format!("token create {it}")));
     let mut tab = Browser::start(stage.cluster.folder()).await;
@@ -66,10 +66,9 @@ async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
 #[ignore = "it needs Chromium: make chaos"]
 async fn single_sign_on_over_https_outlives_a_node_that_hangs_and_the_majority() {
     let provider = Provider::start().await;
-    let options =
-        ClusterOptions { more: provider.section(), admin_token: None, ..ClusterOptions::default() };
+    let options = ClusterOptions { more: provider.section(), admin_token: None, ..patient() };
     let mut cluster = Cluster::prepare(&options).unwrap();
-    start_patient(&mut cluster).await;
+    cluster.start_all().await.unwrap();
     let mut tab = Browser::start(cluster.folder()).await;
     let url = cluster.admin(1).url().replace("http:", "https:");
     tab.open(&format!("{url}/console/?code=planted&state=planted")).await;

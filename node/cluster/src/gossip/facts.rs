@@ -45,6 +45,8 @@ pub struct NodeLoad {
     pub safe: bool,
     /// Its disk is nearly full: it takes no new calls, and others should have its slots.
     pub full: bool,
+    /// It has no backlog of call detail records to fetch or index.
+    pub settled: bool,
 }
 
 impl NodeFacts {
@@ -84,6 +86,7 @@ impl NodeFacts {
                 cpu_percent: value(CPU).and_then(|text| text.parse().ok()),
                 safe: value(SAFE) == Some("1"),
                 full: value(FULL) == Some("1"),
+                settled: value(SETTLED) == Some("1"),
             },
             trunks: BTreeMap::new(),
         })
@@ -117,6 +120,7 @@ impl NodeLoad {
             (CPU.to_owned(), cpu),
             (SAFE.to_owned(), flag(self.safe)),
             (FULL.to_owned(), flag(self.full)),
+            (SETTLED.to_owned(), flag(self.settled)),
         ]
     }
 }
@@ -137,6 +141,7 @@ const CALLS: &str = "calls";
 const CPU: &str = "cpu";
 const SAFE: &str = "safe";
 const FULL: &str = "full";
+const SETTLED: &str = "settled";
 const TRUNK: &str = "trunk.";
 
 /// Trunks that a node may speak of.
@@ -161,7 +166,13 @@ mod tests {
             version: "0.1.0".to_owned(),
             reads: Format(3),
             encrypts: true,
-            load: NodeLoad { calls: 17, cpu_percent: Some(40), safe: true, full: true },
+            load: NodeLoad {
+                calls: 17,
+                cpu_percent: Some(40),
+                safe: true,
+                full: true,
+                settled: true,
+            },
             trunks: BTreeMap::from([("carrier-a".into(), "active 7 - 3".to_owned())]),
         }
     }

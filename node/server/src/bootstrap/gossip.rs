@@ -9,7 +9,7 @@ use holdline_cluster::gossip::{
     Gossip, GossipKey, GossipNetwork, GossipOptions, GossipSeals, NodeFacts, NodeLoad,
 };
 use holdline_model::NodeUp;
-use holdline_raft::Lease;
+use holdline_raft::RaftHandle;
 use metrics::gauge;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -62,7 +62,7 @@ pub(super) async fn start(
     };
     let gossip = Gossip::start(options, facts, &context.tasks, halt.clone()).await;
     let gossip = Arc::new(gossip.map_err(failed)?);
-    let told = tell_load(Arc::clone(&gossip), keys.raft.lease(), calls, fill, halt.clone());
+    let told = tell_load(Arc::clone(&gossip), keys.raft.clone(), calls, fill, halt.clone());
     context.tasks.spawn(told);
     Ok(gossip)
 }
@@ -76,7 +76,7 @@ fn secrets(ring: &ClusterKeys) -> Vec<GossipKey> {
 
 async fn tell_load(
     gossip: Arc<Gossip>,
-    lease: Lease,
+    raft: RaftHandle,
     calls: Vec<Arc<AtomicUsize>>,
     fill: Option<watch::Receiver<DiskFill>>,
     halt: CancellationToken,
@@ -86,7 +86,8 @@ async fn tell_load(
         gauge!("holdline_calls_up").set(f64::from(u32::try_from(up).unwrap_or(u32::MAX)));
         let calls = u64::try_from(up).unwrap_or(u64::MAX);
         let full = fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect);
-        gossip.set_load(NodeLoad { calls, cpu_percent: None, safe: lease.is_safe(), full });
+        let (safe, settled) = (raft.lease().is_safe(), raft.state().is_settled());
+        gossip.set_load(NodeLoad { calls, cpu_percent: None, safe, full, settled });
         tokio::select! {
             () = halt.cancelled() => return,
             () = tokio::time::sleep(EVERY) => {}

@@ -71,7 +71,14 @@ impl LeaderLoop {
                 && state.caught_up
                 && !cluster.roster.is_held(state.node)
         };
-        let Some(node) = nodes.iter().find(may).map(|state| state.node) else { return };
+        let learners: Vec<_> = nodes.iter().filter(may).map(|state| state.node).collect();
+        let alive = nodes.iter().filter(|it| it.voter && it.verdict == Presence::Alive).count();
+        let is_settled =
+            |node| self.view.borrow().live.get(node).is_some_and(|it| it.facts.load.settled);
+        let can_wait = vote_can_wait(status.voters.len(), alive, learners.len());
+        let Some(&node) = learners.iter().find(|node| !can_wait || is_settled(node)) else {
+            return;
+        };
         let raft = self.raft.clone();
         // Beside the other duties: it waits for two entries.
         self.tasks.spawn(async move {
@@ -102,6 +109,12 @@ impl LeaderLoop {
         self.propose(Command::RemoveNode(remove), "finish the removal of a node").await;
         true
     }
+}
+
+/// Whether one more vote beside dead voters only raises the majority: no more may fail with it, and every commit would
+/// wait for the new voter. PURE.
+const fn vote_can_wait(voters: usize, alive: usize, learners: usize) -> bool {
+    learners == 1 && alive < voters && alive * 2 == voters + 1
 }
 
 /// A healthy voter that is a better place to lead from than this node: no witness, and of a site that
@@ -196,6 +209,16 @@ mod tests {
         assert_eq!(found(3, "abc", &["c", "b"]), None);
         assert_eq!(found(1, "aabb", &["b"]), Some(3), "the lowest of several");
         assert_eq!(found(1, "abc", &["d"]), None, "a site without members");
+    }
+
+    #[test]
+    fn only_a_vote_that_gains_nothing_beside_dead_voters_can_wait() {
+        assert!(vote_can_wait(3, 2, 1) && vote_can_wait(5, 3, 1));
+        for (voters, alive, learners) in
+            [(1, 1, 1), (2, 2, 1), (3, 3, 1), (3, 2, 2), (4, 3, 1), (5, 4, 1)]
+        {
+            assert!(!vote_can_wait(voters, alive, learners), "{alive} of {voters}, {learners}");
+        }
     }
 
     #[test]

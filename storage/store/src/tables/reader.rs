@@ -146,6 +146,13 @@ impl StateReader {
         self.shared.holdings().gaps()
     }
 
+    /// Whether this node has a state, and has fetched and indexed the call detail records of it.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        let has_state = self.shared.applied().is_some();
+        has_state && self.shared.holdings().is_indexed
+    }
+
     /// The first records of a range for a node that lacks them, of some `max_bytes`; `None` if this node cannot
     /// vouch for the first of them: it lacks it, has purged it, or has not come so far.
     pub fn cdr_lot(

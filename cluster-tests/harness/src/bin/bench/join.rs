@@ -158,7 +158,7 @@ pub(crate) async fn with_records(
 }
 
 /// Starts the node that joins; how many seconds it takes until calls may fail over to it.
-pub(crate) async fn join(cluster: &mut Cluster) -> Result<f64> {
+async fn join(cluster: &mut Cluster) -> Result<f64> {
     let seed = cluster.site().node(1, RPC_PORT);
     let began = Instant::now();
     cluster.join(JOINER, &Joiner::by(seed))?;

@@ -186,7 +186,7 @@ async fn run(args: &Args) -> Result<bool> {
     let kinds = systems(args, &mut report.left_out);
     let short = args.plan(args.ramp_seconds, 6, 4);
     let options =
-        ClusterOptions { raft: args.raft.clone(), overload: true, ..ClusterOptions::default() };
+        ClusterOptions { raft: args.raft.clone(), overload: true, ..ClusterOptions::shipped() };
     let mut broken = Vec::new();
     if wanted(Part::Load) {
         let mut plan = args.plan(args.seconds, 8, 5);

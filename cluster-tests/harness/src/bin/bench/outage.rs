@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Metrics};
+use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, Metrics, RPC_PORT};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -71,15 +71,17 @@ pub(crate) async fn measure(
     twins.wait(outage).await?;
     phases.push(twins.phase("one is dead", &mut from).await?);
 
-    join::join(twins.cluster(0)?).await?;
+    let seed = twins.cluster(0)?.site().node(leader, RPC_PORT);
+    twins.cluster(0)?.join(JOINER, &Joiner::by(seed))?;
     let joiner = twins.cluster(0)?.admin(JOINER);
-    while joiner.metrics().await?.sum("holdline_cdrs_fetched_total", &[]) < records as f64 {
+    let count = async |name| joiner.metrics().await.map_or(0.0, |all| all.sum(name, &[]));
+    while count("holdline_cdrs_fetched_total").await < records as f64 {
         ensure!(from.at.elapsed() < FETCH_LIMIT, "records are missing after {FETCH_LIMIT:?}");
         twins.wait(LOOK_EVERY).await?;
     }
     phases.push(twins.phase("another joins", &mut from).await?);
     twins.wait(sample).await?;
-    let indexed = joiner.metrics().await?.sum("holdline_cdrs_indexed_total", &[]);
+    let indexed = count("holdline_cdrs_indexed_total").await;
     say(&format!("outage: the node that joined has indexed {indexed} records"));
     phases.push(twins.phase("it indexes", &mut from).await?);
 

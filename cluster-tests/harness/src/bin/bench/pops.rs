@@ -83,7 +83,7 @@ async fn one(round_trip_ms: u64, rates: &[u32], plan: &Plan) -> Result<Pops> {
         fronts: true,
         overload: true,
         raft: scaled(round_trip_ms),
-        ..ClusterOptions::default()
+        ..ClusterOptions::shipped()
     };
     let relay = Relay::start(&ways, one_way).await?;
     let cluster = Cluster::prepare_at(site, &options)?;

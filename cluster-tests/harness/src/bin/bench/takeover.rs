@@ -42,7 +42,7 @@ pub(crate) async fn measure(
     kills: u32,
     calls: usize,
 ) -> Result<Takeover> {
-    let mut stage = Stage::open(&ClusterOptions::default(), 1).await?;
+    let mut stage = Stage::open(&ClusterOptions::shipped(), 1).await?;
     let (mut times, mut lost) = (Vec::new(), 0);
     for kill in 1..=kills {
         let scene = Scene { phase: StagePhase::Talking, victim, calls };

@@ -34,7 +34,7 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
     let site = Site::exactly(NETWORK, NODES)
         .context("another demo or `holdline dev` may be running on these addresses")?;
     let options =
-        ClusterOptions { name: "demo".into(), overload: true, ..ClusterOptions::default() };
+        ClusterOptions { name: "demo".into(), overload: true, ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(site, &options, u64::from(seed))?;
     stage.cluster.bootstrap("")?;
     screen.step("Starting three nodes");

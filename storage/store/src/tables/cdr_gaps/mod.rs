@@ -67,6 +67,8 @@ pub(super) struct CdrHoldings {
     floor: CdrId,
     /// How often the records were replaced as a whole.
     replaced: u64,
+    /// The index has reached the newest record since then.
+    pub(super) is_indexed: bool,
 }
 
 impl CdrHoldings {

@@ -42,6 +42,10 @@ pub(crate) fn index(shared: &StateShared, limit: usize) -> Result<IndexState, St
         let lot = index_lot(shared, (limit - all.indexed).min(WRITTEN_TOGETHER))?;
         all = IndexState { indexed: all.indexed + lot.indexed, more: lot.more };
     }
+    if !all.more {
+        let mut held = shared.holdings();
+        held.is_indexed = held.next_gap(FIRST).is_none();
+    }
     Ok(all)
 }
 
