@@ -12,6 +12,7 @@ use holdline_cluster_tests::stage::Stage;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::console::exchange;
 use crate::until;
 
 const PASSWORD: &str = "correct horse battery";
@@ -260,6 +261,13 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let told = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(6) && told.contains(words), "{output:?}");
+    }
+    said(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
+    for (after, is_told) in [(&seen[0], true), (&new[0], false)] {
+        let line = format!("GET /v1/cdrs/export?after={after}");
+        let admin = stage.cluster.admin(1);
+        let answer = exchange(&admin, &line, "Connection: close\r\n", "").await.unwrap();
+        assert_eq!(answer.contains("holdline-restored: 2\r\n"), is_told, "{answer}");
     }
     stage.cluster.pass().unwrap();
 }

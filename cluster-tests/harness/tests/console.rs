@@ -14,7 +14,12 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 /// What a page of that node would send, and the whole answer.
-async fn exchange(admin: &Admin, line: &str, fields: &str, body: &str) -> std::io::Result<String> {
+pub(crate) async fn exchange(
+    admin: &Admin,
+    line: &str,
+    fields: &str,
+    body: &str,
+) -> std::io::Result<String> {
     let (host, token) = (admin.url().trim_start_matches("http://"), admin.token().unwrap());
     let mut stream = TcpStream::connect(host).await?;
     let request = format!(
@@ -109,7 +114,7 @@ async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "it takes half a minute: make chaos"]
 async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log() {
-    let cluster = Cluster::start(&patient()).await.unwrap();
+    let mut cluster = Cluster::start(&patient()).await.unwrap();
     let tokens =
         [0, 1, 2, 3, 4].map(|n| run(&cluster, &format!("token create wall{n} --role operator")));
     let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());

@@ -13,7 +13,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::Status;
+use tonic::metadata::MetadataMap;
+use tonic::{Request, Response, Status};
 
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
@@ -65,7 +66,7 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
 impl GapFiller {
     /// Fetches the next records of a gap, from where the last ones came if that is possible. How many bytes came.
     async fn next_lot(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
-        if !self.handle.has_room().await {
+        if !self.handle.has_room(1).await {
             tracing::warn!(
                 event = "cdr.no_room", %gap,
                 "call detail records are not fetched: make room on the disk"
@@ -78,8 +79,9 @@ impl GapFiller {
             members.members.into_iter().filter(|(node, _)| *node != self.peers.node()).collect();
         // The leader has most to do.
         others.sort_by_key(|(node, _)| (Some(*node) != *source, Some(*node) == leader));
+        let applied = self.handle.applied_index()?;
         for (node, address) in others {
-            let lot = match self.ask(node, address, gap).await {
+            let lot = match ask(&self.peers, node, address, gap, applied).await {
                 Ok(Some(lot)) => lot,
                 Ok(None) => continue,
                 Err(error) => {
@@ -118,22 +120,28 @@ impl GapFiller {
         );
         None
     }
+}
 
-    async fn ask(
-        &self,
-        node: NodeId,
-        address: SocketAddr,
-        gap: CdrRange,
-    ) -> Result<Option<CdrLot>, Status> {
-        if self.peers.is_cut(node) {
-            return Err(Status::unavailable("the link is cut"));
-        }
-        let mut client = self.peers.client(address, Lane::Bulk);
-        let asked = timeout(WITHIN, client.cdrs(self.peers.envelope(node, gap))).await;
-        asked
-            .map_err(|_| Status::deadline_exceeded("it does not answer"))?
-            .map(tonic::Response::into_inner)
+/// Asks a member for the first records of a gap. `applied`: this node's last entry, which tells its generation.
+pub(crate) async fn ask(
+    peers: &Peers,
+    node: NodeId,
+    address: SocketAddr,
+    gap: CdrRange,
+    applied: u64,
+) -> Result<Option<CdrLot>, Status> {
+    if peers.is_cut(node) {
+        return Err(Status::unavailable("the link is cut"));
     }
+    let mut request = Request::new(peers.envelope(node, gap));
+    request.metadata_mut().insert(APPLIED, applied.into());
+    let asked = timeout(WITHIN, peers.client(address, Lane::Bulk).cdrs(request)).await;
+    asked.map_err(|_| Status::deadline_exceeded("it does not answer"))?.map(Response::into_inner)
+}
+
+/// What [`ask`] has said of its node's last entry; older programs say nothing.
+pub(crate) fn applied_by_sender(request: &MetadataMap) -> Option<u64> {
+    request.get(APPLIED)?.to_str().ok()?.parse().ok()
 }
 
 /// What is sent to a node that lacks these records; see [`StateReader::cdr_lot`].
@@ -147,6 +155,8 @@ pub(crate) async fn answer(
     let lot = lot.map_err(|error| Status::unavailable(error.to_string()))?;
     lot.map_err(|error| Status::internal(error.to_string()))
 }
+
+const APPLIED: &str = "holdline-applied";
 
 /// How often it is looked whether there is a gap.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

@@ -207,9 +207,9 @@ impl RaftHandle {
         self.shared.reader.clone()
     }
 
-    /// Whether the disk has more room than is kept for the log: what can wait is written only then.
-    pub async fn has_room(&self) -> bool {
-        self.shared.snapshots.blocking(|store, _| store.has_room(1)).await.is_ok()
+    /// Whether the disk has room for so many bytes beside what is kept for the log: what can wait is written only then.
+    pub async fn has_room(&self, bytes: u64) -> bool {
+        self.shared.snapshots.blocking(move |store, _| store.has_room(bytes)).await.is_ok()
     }
 
     /// Waits until this node is told that it has no place in the cluster as it is, and why: it was turned away

@@ -20,6 +20,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use holdline_model::{Cdr, CdrId};
+use holdline_raft::generation_of;
 use holdline_storage::CdrQuery;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -140,7 +141,10 @@ enum ExportFormat {
     get, path = "/v1/cdrs/export", operation_id = "exportCdrs", tag = "cdrs", params(ExportQuery),
     responses(
         (status = 200, description = "The records",
-            content((String = "application/x-ndjson"), (String = "text/csv"))),
+            content((String = "application/x-ndjson"), (String = "text/csv")),
+            headers(("holdline-restored" = String, description = "Only if the cluster was restored from a backup since \
+                `after`: the generation of its ids now. Records that were not in the backup are lost, and calls \
+                that were up in it have a record anew"))),
         BadRequest, RecordsGone,
     ),
 )]
@@ -164,6 +168,9 @@ pub(crate) async fn export(
         limit: PAGE,
         ..CdrQuery::default()
     };
+    let generation = generation_of(options.api.local().applied_index);
+    let restored = after.filter(|after| generation_of(after.index) < generation);
+    let restored = restored.map(|_| [("holdline-restored", generation.to_string())]);
     let mut export = CdrExport {
         api: options.api,
         pages,
@@ -187,7 +194,7 @@ pub(crate) async fn export(
         ExportFormat::Jsonl => "application/x-ndjson",
         ExportFormat::Csv => "text/csv; charset=utf-8; header=present",
     };
-    Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(body)).into_response())
+    Ok(([(header::CONTENT_TYPE, kind)], restored, Body::from_stream(body)).into_response())
 }
 
 /// An export on its way.

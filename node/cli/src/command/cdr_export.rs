@@ -26,7 +26,8 @@ pub(crate) fn run(
         Some(sink) => super::cdr_keeping::cursor(&client, sink)?,
         None => args.after.clone(),
     };
-    let mut export = CdrDownload { args, after, failures: 0, status: ExitCode::SUCCESS };
+    let resumes = after.is_some();
+    let mut export = CdrDownload { args, after, resumes, failures: 0, status: ExitCode::SUCCESS };
     loop {
         let written = export.lot(&client, output)?;
         match written {
@@ -41,6 +42,8 @@ struct CdrDownload<'a> {
     args: &'a CdrExportArgs,
     /// The last record that was written.
     after: Option<String>,
+    /// It goes on where an earlier export ended.
+    resumes: bool,
     /// Lots that broke off before their first record, one after the other.
     failures: u32,
     /// With which it ends, if nothing fails.
@@ -117,7 +120,7 @@ impl CdrDownload<'_> {
                  and calls with the cause \"restored from a backup\" may have come before"
             ));
             // Who reads from the beginning has seen nothing that is lost.
-            if self.args.after.is_some() || self.args.sink.is_some() {
+            if self.resumes {
                 self.status = ExitCode::from(crate::MISSED);
             }
         }

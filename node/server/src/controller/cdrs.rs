@@ -30,7 +30,7 @@ pub(crate) struct CdrKeeper {
 pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) = (keeper.clock.monotonic(), keeper.clock.monotonic());
     let mut compacted = keeper.state.cdr_keeping().floor;
-    let mut is_behind = false;
+    let (mut is_behind, mut peak_bytes) = (false, 0);
     loop {
         if !is_behind {
             stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
@@ -47,9 +47,12 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
             }
         }
         let floor = keeper.state.cdr_keeping().floor;
-        if floor > compacted && now.saturating_duration_since(compacted_at) >= COMPACT_EVERY {
+        if floor > compacted
+            && now.saturating_duration_since(compacted_at) >= COMPACT_EVERY
+            && keeper.raft.has_room(1).await
+        {
             (compacted, compacted_at) = (floor, now);
-            keeper.compact().await;
+            peak_bytes = keeper.compact(peak_bytes).await;
         }
     }
 }
@@ -57,7 +60,7 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
 impl CdrKeeper {
     /// Indexes a few records; whether there are more. Records that are lacking are fetched first.
     async fn index(&self) -> bool {
-        if !self.state.cdr_gaps().is_empty() || !self.raft.has_room().await {
+        if !self.state.cdr_gaps().is_empty() || !self.raft.has_room(1).await {
             return false;
         }
         let state = self.state.clone();
@@ -96,12 +99,33 @@ impl CdrKeeper {
         }
     }
 
-    async fn compact(&self) {
+    /// Gives back the room of purged records, and that of their index if it pays. Takes, and returns, how large the
+    /// state has been at most since the index was written anew.
+    async fn compact(&self, peak_bytes: u64) -> u64 {
+        let peak_bytes = peak_bytes.max(self.state.about_bytes());
+        self.compact_by(StateReader::compact_cdrs).await;
+        let bytes = self.state.about_bytes();
+        match index_compaction_room(peak_bytes, bytes) {
+            Some(room) if self.raft.has_room(room).await => {
+                self.compact_by(StateReader::compact_cdr_index).await;
+                bytes
+            }
+            _ => peak_bytes,
+        }
+    }
+
+    async fn compact_by(&self, compact: fn(&StateReader) -> Result<(), StateError>) {
         let state = self.state.clone();
-        if let Ok(Err(error)) = aside(&self.tasks, move || state.compact_cdrs()).await {
+        if let Ok(Err(error)) = aside(&self.tasks, move || compact(&state)).await {
             error!(event = "cdr.compaction_failed", %error, "purged CDRs still take room");
         }
     }
+}
+
+/// The room that writing the index anew takes, if that pays: when the state has shrunk by a tenth. Where records go as
+/// they come, RocksDB's own compactions drop their entries. PURE.
+fn index_compaction_room(peak_bytes: u64, bytes: u64) -> Option<u64> {
+    (bytes < peak_bytes - peak_bytes / 10).then_some(bytes.min(LARGEST_COMPACTION_BYTES))
 }
 
 /// What a purge took.
@@ -186,6 +210,9 @@ const PURGE_EVERY: Duration = Duration::from_secs(10);
 /// How often the room of purged records is given back, at most.
 const COMPACT_EVERY: Duration = Duration::from_secs(3_600);
 
+/// What RocksDB writes before it frees anything: 25 files of 64 MiB, and what overlaps them.
+const LARGEST_COMPACTION_BYTES: u64 = 4 << 30;
+
 /// Records that are indexed in one step, of about a millisecond.
 const INDEXED_AT_ONCE: usize = 64;
 
@@ -200,3 +227,17 @@ const LOT: usize = {
     assert!(4_096 <= limits::PURGE_LIMIT, "a lot is what an entry may purge");
     4_096
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_index_is_written_anew_after_a_large_purge_and_not_every_hour() {
+        const GIB: u64 = 1 << 30;
+        assert_eq!(index_compaction_room(100 * GIB, 100 * GIB), None);
+        assert_eq!(index_compaction_room(100 * GIB, 91 * GIB), None);
+        assert_eq!(index_compaction_room(100 * GIB, 89 * GIB), Some(4 * GIB));
+        assert_eq!(index_compaction_room(100 * GIB, GIB), Some(GIB));
+    }
+}

@@ -57,6 +57,7 @@ pub(crate) struct UpSince(BTreeMap<NodeId, (holdline_model::Incarnation, Instant
 pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: CancellationToken) {
     let mut up = UpSince::default();
     let mut held = HeldMoves::default();
+    let mut waits_for_vote = None;
     let mut swept_at = duties.clock.monotonic();
     let mut collected_at = swept_at;
     let mut leadership = duties.raft.leadership();
@@ -94,7 +95,7 @@ pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: Can
             swept_at = now;
             duties.sweep().await;
             duties.tick().await;
-            duties.look_after_members(&mut up).await;
+            duties.look_after_members(&mut up, &mut waits_for_vote).await;
             duties.raise_format().await;
             duties.set_token_key().await;
             duties.take_back_config().await;

@@ -10,7 +10,7 @@ use super::leader::{LeaderLoop, UpSince};
 
 impl LeaderLoop {
     /// Once a second, while this node leads.
-    pub(crate) async fn look_after_members(&self, up: &mut UpSince) {
+    pub(crate) async fn look_after_members(&self, up: &mut UpSince, waits: &mut Option<NodeId>) {
         let status = self.raft.status();
         let nodes = self.nodes(up);
         if self.bury_the_gone(&status, &nodes).await {
@@ -18,7 +18,7 @@ impl LeaderLoop {
         }
         self.spread(&nodes).await;
         if self.auto_promote {
-            self.promote(&status, &nodes);
+            self.promote(&status, &nodes, waits);
         }
         if let Some(node) = better(self.me, &nodes, &status, &self.leader_pops, &self.plan) {
             self.hand_over(node);
@@ -61,8 +61,8 @@ impl LeaderLoop {
         self.propose(Command::SetHomes(set), "spread the slots").await;
     }
 
-    /// Gives a vote to a node that has joined and caught up.
-    fn promote(&self, status: &RaftStatus, nodes: &[NodeState]) {
+    /// Gives a vote to a node that has joined and caught up. `waits`: who was last said to wait for one.
+    fn promote(&self, status: &RaftStatus, nodes: &[NodeState], waits: &mut Option<NodeId>) {
         let Some(cluster) = self.state.cluster() else { return };
         let may = |state: &&NodeState| {
             !status.voters.contains(&state.node)
@@ -77,6 +77,15 @@ impl LeaderLoop {
             |node| self.view.borrow().live.get(node).is_some_and(|it| it.facts.load.settled);
         let can_wait = vote_can_wait(status.voters.len(), alive, learners.len());
         let Some(&node) = learners.iter().find(|node| !can_wait || is_settled(node)) else {
+            if let Some(&node) =
+                learners.first().filter(|node| waits.replace(**node) != Some(**node))
+            {
+                info!(
+                    event = "member.vote_deferred", %node,
+                    "beside a dead voter the node first fetches and indexes call detail records; \
+                     `holdline member replace` gives it the dead one's vote now"
+                );
+            }
             return;
         };
         let raft = self.raft.clone();

@@ -39,7 +39,7 @@ use crate::proposal::{self, Proposals};
 use crate::read;
 use crate::restore::generation_of;
 use crate::store::{SnapshotData, Snapshots};
-use crate::types::{LogId, Snapshot, TypeConfig};
+use crate::types::{Snapshot, TypeConfig};
 
 /// Answers the RPCs of one group.
 #[derive(Clone)]
@@ -184,11 +184,12 @@ fn stopped(error: impl std::error::Error) -> Status {
     Status::unavailable(format!("the node is stopping: {error}"))
 }
 
-/// Refuses a node that was restored with another generation: its log would pass for a longer or shorter one of ours.
-fn same_generation(handle: &RaftHandle, log: Option<LogId>) -> Result<(), Status> {
+/// Refuses a node that was restored with another generation: its log would pass for a longer or shorter one of ours, and
+/// our records for all of its own.
+fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status> {
     static SAID: Once = Once::new();
     let ours = handle.applied_index().map(generation_of);
-    let both = ours.zip(log.map(|id| generation_of(id.index)));
+    let both = ours.zip(index.map(generation_of));
     let Some((ours, theirs)) = both.filter(|(ours, theirs)| ours != theirs) else { return Ok(()) };
     metrics::counter!("holdline_rpc_refused_total", "reason" => "generation").increment(1);
     SAID.call_once(|| {
@@ -217,7 +218,10 @@ impl Raft for RaftService {
         let handle = self.handle.clone();
         let open = move |append: Append| {
             let append = open(&peers, &participation, shown, append)?;
-            same_generation(&handle, append.leader_commit.or(append.prev_log_id))?;
+            same_generation(
+                &handle,
+                append.leader_commit.or(append.prev_log_id).map(|id| id.index),
+            )?;
             leases.again().map(|()| append)
         };
         Ok(Response::new(append_stream::serve(&self.raft, open, request.into_inner())))
@@ -228,7 +232,7 @@ impl Raft for RaftService {
         request: Request<wire::VoteMessage>,
     ) -> Result<Response<VoteAnswer>, Status> {
         let vote = self.take(request)?;
-        same_generation(&self.handle, vote.last_log_id)?;
+        same_generation(&self.handle, vote.last_log_id.map(|id| id.index))?;
         let mut answer = self.raft.vote(vote).await.map(Response::new).map_err(stopped)?;
         self.peers.longest().tell(answer.metadata_mut());
         Ok(answer)
@@ -239,7 +243,7 @@ impl Raft for RaftService {
         request: Request<wire::VoteMessage>,
     ) -> Result<Response<VoteAnswer>, Status> {
         let vote = self.take(request)?;
-        same_generation(&self.handle, vote.last_log_id)?;
+        same_generation(&self.handle, vote.last_log_id.map(|id| id.index))?;
         self.raft.pre_vote(vote).await.map(Response::new).map_err(stopped)
     }
 
@@ -251,7 +255,7 @@ impl Raft for RaftService {
         let leases = self.peers.longest().heard(request.metadata())?;
         let mut frames = request.into_inner();
         let head = self.open(shown, snapshot_stream::head(&mut frames).await?)?;
-        same_generation(&self.handle, head.meta.last_log_id)?;
+        same_generation(&self.handle, head.meta.last_log_id.map(|id| id.index))?;
         let file = snapshot_stream::file(&mut frames, &self.snapshots, &head).await?;
         let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData { file: Some(file) } };
         leases.again()?;
@@ -313,7 +317,9 @@ impl Raft for RaftService {
     }
 
     async fn cdrs(&self, request: Request<CdrAsk>) -> Result<Response<CdrAnswer>, Status> {
+        let applied = cdr_gaps::applied_by_sender(request.metadata());
         let wanted = self.take(request)?;
+        same_generation(&self.handle, applied)?;
         let max_bytes = self.peers.tuning().snapshot_chunk_bytes.get();
         let lot = cdr_gaps::answer(self.handle.state(), &self.tasks, wanted, max_bytes).await;
         lot.map(Response::new)

@@ -3,11 +3,11 @@
 use std::num::{NonZeroU64, NonZeroUsize};
 
 use holdline_model::{Cdr, Command, Format, Millis, NodeId, SetFormat};
-use holdline_storage::{CdrQuery, CdrReadError};
+use holdline_storage::{CdrQuery, CdrRange, CdrReadError};
 
 use super::calls;
 use super::cluster::{Cluster, Kind, eventually, patient};
-use crate::{AppliedEffect, RaftTuning};
+use crate::{AppliedEffect, RaftTuning, cdr_gaps};
 
 async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
     let tuning = RaftTuning {
@@ -115,4 +115,16 @@ async fn a_node_fetches_the_records_that_it_lacks_in_memory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_fetches_the_records_that_it_lacks_on_rocksdb() {
     a_node_fetches_the_records_that_it_lacks(Kind::Rocks).await;
+}
+
+/// It would vouch for a range of ids of which it has none, and the gap would close over a hole.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_of_another_generation_gives_no_records() {
+    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let (leader, asker) = (cluster.leader().await, cluster.handle(cluster.follower().await));
+    let address = asker.status().members[&leader].rpc;
+    let ask = |applied| cdr_gaps::ask(&asker.shared.peers, leader, address, CdrRange::ALL, applied);
+    ask(1).await.unwrap();
+    let refused = ask(2_000_000_000_001).await.unwrap_err();
+    assert_eq!(refused.message(), "this node is of generation 0, not 2");
 }

@@ -253,13 +253,25 @@ impl StateReader {
         cdr_index::index(&self.shared, limit)
     }
 
-    /// Gives back the room of purged call detail records. May take minutes; reads and writes go on.
+    /// Gives back the room of purged call detail records. Blocks on the disk; reads and writes go on.
     pub fn compact_cdrs(&self) -> Result<(), StateError> {
-        let (from, to) = group_range(self.shared.group);
-        let floor = cdrs::key(self.shared.group, self.cdr_keeping().floor);
-        let engine = self.shared.engine_as_is();
-        engine.compact(Table::Cdrs, KeyRange { from: &from, to: &floor })?;
+        let (from, _) = group_range(self.shared.group);
+        let to = cdrs::key(self.shared.group, self.cdr_keeping().floor);
+        Ok(self.shared.engine_as_is().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
+    }
+
+    /// The same for their entries in the index, which lie among all others: all of it is written anew.
+    pub fn compact_cdr_index(&self) -> Result<(), StateError> {
+        let (engine, group) = (self.shared.engine_as_is(), self.shared.group);
+        let (from, to) = group_range(group);
+        engine.set_cdr_floor(group, self.cdr_keeping().floor.index);
         Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
+    }
+
+    /// How large the state is, roughly, in bytes; without the index.
+    #[must_use]
+    pub fn about_bytes(&self) -> u64 {
+        self.shared.engine_as_is().about_bytes()
     }
 
     /// Writes the whole state as a backup, in clear, as it is now; applying goes on meanwhile. Blocks
@@ -268,7 +280,7 @@ impl StateReader {
     /// # Errors
     /// [`BackupError::NoState`] before the cluster was formed; else what failed.
     pub fn back_up(&self, facts: BackupFacts, out: &mut dyn Write) -> Result<u64, BackupError> {
-        let facts = BackupFacts { about_bytes: self.shared.engine_as_is().about_bytes(), ..facts };
+        let facts = BackupFacts { about_bytes: self.about_bytes(), ..facts };
         let engine = self.shared.engine();
         let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
         backup::save(engine, self.shared.group, facts, out)

@@ -1,4 +1,4 @@
-//! A long outage of one node of a cluster with many call detail records; then an empty node joins and fetches them.
+//! A long outage of one node of a cluster with many call detail records; halfway an empty node joins and fetches them.
 //!
 //! A machine changes within an hour. So a healthy cluster without records takes the same load at the same time, as the
 //! control.
@@ -44,7 +44,7 @@ struct Twins {
     leaders: [u64; 2],
 }
 
-/// Measures it. `plan.seconds`: how long the node is dead before another one joins.
+/// Measures it. `plan.seconds`: how long the node is dead, at least.
 pub(crate) async fn measure(
     records: u64,
     options: &ClusterOptions,
@@ -54,7 +54,7 @@ pub(crate) async fn measure(
     let options = ClusterOptions { overload: false, ..options.clone() };
     let mut twins = Twins::start(records, &options).await?;
     let outage = Duration::from_secs(plan.seconds.into());
-    let seconds = u32::try_from((outage * 2 + FETCH_LIMIT * 2).as_secs())?;
+    let seconds = u32::try_from((outage * 2 + PHASE_LIMIT * 2).as_secs())?;
     let mut callers = Vec::new();
     for stand in &mut twins.stands {
         stand.warm_up(plan).await?;
@@ -68,22 +68,24 @@ pub(crate) async fn measure(
     let leader = twins.leaders[0];
     let dead = (2..=3).find(|id| *id != leader).context("no follower")?;
     twins.cluster(0)?.kill(dead)?;
-    twins.wait(outage).await?;
+    let end = Instant::now() + outage;
+    twins.wait(outage / 2).await?;
     phases.push(twins.phase("one is dead", &mut from).await?);
 
     let seed = twins.cluster(0)?.site().node(leader, RPC_PORT);
     twins.cluster(0)?.join(JOINER, &Joiner::by(seed))?;
     let joiner = twins.cluster(0)?.admin(JOINER);
-    let count = async |name| joiner.metrics().await.map_or(0.0, |all| all.sum(name, &[]));
-    while count("holdline_cdrs_fetched_total").await < records as f64 {
-        ensure!(from.at.elapsed() < FETCH_LIMIT, "records are missing after {FETCH_LIMIT:?}");
-        twins.wait(LOOK_EVERY).await?;
-    }
-    phases.push(twins.phase("another joins", &mut from).await?);
-    twins.wait(sample).await?;
-    let indexed = count("holdline_cdrs_indexed_total").await;
-    say(&format!("outage: the node that joined has indexed {indexed} records"));
+    let fetched = async || {
+        let count = |all: Metrics| all.sum("holdline_cdrs_fetched_total", &[]);
+        joiner.metrics().await.map_or(0.0, count) >= records as f64
+    };
+    twins.wait_until("records are missing", fetched).await?;
+    phases.push(twins.phase("another fetches", &mut from).await?);
+    let votes = async || joiner.members().await.is_ok_and(|it| it.standing(JOINER) == "voter");
+    twins.wait_until("it has no vote", votes).await?;
     phases.push(twins.phase("it indexes", &mut from).await?);
+    twins.wait(sample.max(end.saturating_duration_since(Instant::now()))).await?;
+    phases.push(twins.phase("it votes", &mut from).await?);
 
     for caller in callers {
         let ended = caller.end().await?;
@@ -129,6 +131,18 @@ impl Twins {
         Ok(())
     }
 
+    /// The same until something holds.
+    async fn wait_until(&mut self, otherwise: &str, holds: impl AsyncFn() -> bool) -> Result<()> {
+        let end = Instant::now() + PHASE_LIMIT;
+        loop {
+            self.wait(LOOK_EVERY).await?;
+            if holds().await {
+                return Ok(());
+            }
+            ensure!(Instant::now() < end, "{otherwise} after {PHASE_LIMIT:?}");
+        }
+    }
+
     async fn read(&mut self) -> Result<Reading> {
         let [leader, other] = self.leaders;
         let metrics = [
@@ -172,5 +186,5 @@ impl OutagePhase {
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const SHORTEST_PHASE: Duration = Duration::from_secs(30);
 
-/// How long the node that joins may take to have all records.
-const FETCH_LIMIT: Duration = Duration::from_secs(1_800);
+/// How long the node that joins may take to fetch all records, and to index them.
+const PHASE_LIMIT: Duration = Duration::from_secs(3_600);

@@ -192,9 +192,11 @@ fn entries_of_purged_records_go_when_the_table_is_compacted() {
     batch.purge_cdrs(floor).unwrap();
     batch.put_cdr_keeping(&CdrKeeping { floor, ..CdrKeeping::default() }).unwrap();
     batch.commit(b"purged").unwrap();
-    reader.index_cdrs(1).unwrap();
     store.flush().unwrap();
     reader.compact_cdrs().unwrap();
+    assert_eq!(entries(), before, "what is done every hour leaves the index alone");
+    // Nothing was indexed since the purge, as on a disk without room.
+    reader.compact_cdr_index().unwrap();
     assert_eq!(entries() * 3, before);
     assert_eq!(ids(&reader, CdrQuery::default()).len(), 30);
 }
