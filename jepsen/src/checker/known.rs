@@ -24,6 +24,10 @@ fn check(history: &History) -> Opinion {
         }
     }
     for (op, stray) in history.facts::<StrayRecord>("stray") {
+        // A new owner cannot know whether the INVITE of a call that was given up has arrived.
+        if stray.side == "callee" && stray.kind == "CANCEL" {
+            continue;
+        }
         let what =
             format!("the {} got {} of no call (Call-ID {})", stray.side, stray.kind, stray.call_id);
         findings.push(Finding::new(what, &[op]));

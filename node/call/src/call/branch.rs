@@ -449,7 +449,10 @@ impl Call {
 
     /// Tells those that have lost once more, because what they were told is not replicated.
     pub(super) fn recover_losers(&mut self, ctx: &mut Ctx<'_>, resend_at: Millis) -> bool {
-        let losers = self.record.losers().to_vec();
+        let losers = match self.may_still_ring() {
+            true => self.record.pending().collect(),
+            false => self.record.losers().to_vec(),
+        };
         for attempt in &losers {
             let reliable = self.is_target_reliable(*attempt);
             let client = InviteClient::recover_proceeding(ctx.options.timers, reliable);
@@ -460,6 +463,13 @@ impl Call {
         }
         self.drain_branches(ctx);
         !losers.is_empty()
+    }
+
+    /// Whether the call was given up and has ended: that does not wait for its targets' final answers.
+    fn may_still_ring(&self) -> bool {
+        let Some(end) = &self.record.end else { return false };
+        let is_answered = self.record.answer.is_some() || end.late_answer.is_some();
+        self.is_given_up() && !is_answered && self.held_until(end.at).is_none()
     }
 
     /// The dialog that requests to a target go over is not known while several are tried.

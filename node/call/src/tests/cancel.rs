@@ -114,6 +114,27 @@ fn a_target_that_rang_and_says_nothing_to_the_cancel_keeps_the_caller_for_a_seco
     }
 }
 
+/// Found by `jepsen run --fault mute-kill`: the callee rang for ever.
+#[test]
+fn a_target_that_the_last_owner_did_not_reach_is_told_by_the_next() {
+    for has_rung in [false, true] {
+        let mut world = World::new();
+        let invite = if has_rung { world.ringing() } else { world.inviting() };
+        world.receive(caller(), cancel("1"));
+        world.pass(1_100);
+        assert_eq!(world.cdr().disposition, Disposition::Canceled);
+        world.take_over();
+        world.pass(100);
+        let sent = world.the("CANCEL > target0").message();
+        assert_eq!(sent.top_via().branch, invite.top_via().branch);
+        world.receive(target(0), response(&sent, 200, ""));
+        world.receive(target(0), response(&invite, 487, ""));
+        assert_eq!(world.summaries(), ["ACK > target0"]);
+        world.pass(70_000);
+        assert_eq!(world.engine.live_calls() + world.engine.tombstones(), 0);
+    }
+}
+
 #[test]
 fn the_cancel_says_why_as_the_callers_does() {
     let reasons = ["SIP;cause=200;text=\"Call completed elsewhere\"", "Q.850;cause=26"];
