@@ -5,7 +5,6 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-use std::path::PathBuf;
 use std::process::Command;
 
 /// Faults that are struck, one after the other.
@@ -19,29 +18,33 @@ fn jepsen(args: &[&str]) -> (bool, String) {
     (output.status.success(), text)
 }
 
+/// Where a run's history goes. A second attempt leaves that of the first, which failed.
+fn folder(name: &str) -> String {
+    let attempt = std::env::var("NEXTEST_ATTEMPT").unwrap_or_default();
+    format!("{}/{name}{attempt}", env!("CARGO_TARGET_TMPDIR"))
+}
+
 #[test]
 fn a_limited_class_admits_no_more_in_any_window_though_a_follower_dies() {
-    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("limits");
+    let out = folder("limits");
     let run = ["run", "--workload", "limits", "--fault", "kill-follower", "--minutes", "0.1"];
-    let (passed, text) =
-        jepsen(&[&run[..], &["--seed", "5", "--out", out.to_str().unwrap()]].concat());
+    let (passed, text) = jepsen(&[&run[..], &["--seed", "5", "--out", &out]].concat());
     assert!(passed && text.contains("valid    limits "), "{text}");
 }
 
 #[test]
 fn a_billing_system_bills_each_call_once_though_all_disks_are_lost() {
-    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("restore");
-    let run = ["restore", "--restores", "2", "--seed", "3", "--out", out.to_str().unwrap()];
+    let out = folder("restore");
+    let run = ["restore", "--restores", "2", "--seed", "3", "--out", &out];
     let (passed, text) = jepsen(&run);
     assert!(passed && text.contains("valid    restored "), "{text}");
 }
 
 #[test]
 fn a_short_run_passes_and_its_history_is_judged_alike_offline() {
-    let out = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("smoke");
-    let out = out.to_str().unwrap();
+    let out = folder("smoke");
     let run = ["run", "--workload", "admin", "--fault", FAULTS, "--minutes", "0.1", "--seed", "20"];
-    let (passed, text) = jepsen(&[&run[..], &["--out", out]].concat());
+    let (passed, text) = jepsen(&[&run[..], &["--out", &out]].concat());
     assert!(passed, "{text}");
     let history = format!("{out}/{}-20.edn", FAULTS.replace(',', "+"));
     let (passed, again) = jepsen(&["check", &history]);

@@ -2,7 +2,7 @@
 <!-- Caller whose calls are answered, and hung up by it, or refused with 503. Both end well; the times by the names "invite" and
      "refused" tell how many there were of each. -->
 <scenario name="uac_limited">
-  <send retrans="500" start_rtd="invite"><![CDATA[
+  <send retrans="500" start_rtd="invite" start_txn="invite"><![CDATA[
 
       INVITE sip:[service]@[remote_ip]:[remote_port] SIP/2.0
       Via: SIP/2.0/[transport] [local_ip]:[local_port];branch=[branch]
@@ -24,12 +24,12 @@
       a=rtpmap:0 PCMU/8000
 
     ]]></send>
-  <recv response="100" optional="true"/>
-  <recv response="180" optional="true"/>
-  <recv response="183" optional="true"/>
-  <recv response="503" optional="true" next="refused"/>
-  <recv response="200" rtd="invite" rrs="true"/>
-  <send><![CDATA[
+  <recv response="100" optional="true" response_txn="invite"/>
+  <recv response="180" optional="true" response_txn="invite"/>
+  <recv response="183" optional="true" response_txn="invite"/>
+  <recv response="503" optional="true" next="refused" response_txn="invite"/>
+  <recv response="200" rtd="invite" rrs="true" response_txn="invite"/>
+  <send ack_txn="invite"><![CDATA[
 
       ACK [next_url] SIP/2.0
       Via: SIP/2.0/[transport] [local_ip]:[local_port];branch=[branch]
@@ -43,7 +43,7 @@
 
     ]]></send>
   <pause/>
-  <send retrans="500"><![CDATA[
+  <send retrans="500" start_txn="bye"><![CDATA[
 
       BYE [next_url] SIP/2.0
       Via: SIP/2.0/[transport] [local_ip]:[local_port];branch=[branch]
@@ -56,7 +56,8 @@
       Content-Length: 0
 
     ]]></send>
-  <recv response="200" next="over"/>
+  <!-- By its branch: a repeated answer to the INVITE is none to this. -->
+  <recv response="200" next="over" response_txn="bye"/>
   <label id="refused"/>
   <!-- The ACK of a failure belongs to the INVITE's transaction: its branch is that of the INVITE, ten steps before. -->
   <send start_rtd="refused"><![CDATA[
