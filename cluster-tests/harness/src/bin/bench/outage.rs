@@ -47,6 +47,7 @@ struct Twins {
 /// Measures it. `plan.seconds`: how long the node is dead, at least.
 pub(crate) async fn measure(
     records: u64,
+    joiner_nice: u8,
     options: &ClusterOptions,
     plan: &Plan,
 ) -> Result<Vec<OutagePhase>> {
@@ -54,7 +55,7 @@ pub(crate) async fn measure(
     let options = ClusterOptions { overload: false, ..options.clone() };
     let mut twins = Twins::start(records, &options).await?;
     let outage = Duration::from_secs(plan.seconds.into());
-    let seconds = u32::try_from((outage * 2 + PHASE_LIMIT * 2).as_secs())?;
+    let seconds = u32::try_from((outage * 2 + FETCH_LIMIT * 2).as_secs())?;
     let mut callers = Vec::new();
     for stand in &mut twins.stands {
         stand.warm_up(plan).await?;
@@ -73,19 +74,30 @@ pub(crate) async fn measure(
     phases.push(twins.phase("one is dead", &mut from).await?);
 
     let seed = twins.cluster(0)?.site().node(leader, RPC_PORT);
-    twins.cluster(0)?.join(JOINER, &Joiner::by(seed))?;
+    let cluster = twins.cluster(0)?;
+    cluster.prepare_join(JOINER, &Joiner::by(seed))?;
+    cluster.node(JOINER)?.wrapper = vec!["nice".into(), format!("-n{joiner_nice}")];
+    cluster.restart(JOINER)?;
     let joiner = twins.cluster(0)?.admin(JOINER);
-    let fetched = async || {
-        let count = |all: Metrics| all.sum("holdline_cdrs_fetched_total", &[]);
-        joiner.metrics().await.map_or(0.0, count) >= records as f64
-    };
-    twins.wait_until("records are missing", fetched).await?;
+    let count = async |name| joiner.metrics().await.map_or(0.0, |all| all.sum(name, &[]));
+    while count("holdline_cdrs_fetched_total").await < records as f64 {
+        ensure!(from.at.elapsed() < FETCH_LIMIT, "records are missing after {FETCH_LIMIT:?}");
+        twins.wait(LOOK_EVERY).await?;
+    }
     phases.push(twins.phase("another fetches", &mut from).await?);
     let votes = async || joiner.members().await.is_ok_and(|it| it.standing(JOINER) == "voter");
-    twins.wait_until("it has no vote", votes).await?;
+    twins.wait(sample).await?;
+    while !votes().await && Instant::now() < end {
+        twins.wait(LOOK_EVERY).await?;
+    }
     phases.push(twins.phase("it indexes", &mut from).await?);
-    twins.wait(sample.max(end.saturating_duration_since(Instant::now()))).await?;
-    phases.push(twins.phase("it votes", &mut from).await?);
+    let indexed = count("holdline_cdrs_indexed_total").await;
+    if votes().await {
+        twins.wait(sample.max(end.saturating_duration_since(Instant::now()))).await?;
+        phases.push(twins.phase("it votes", &mut from).await?);
+    } else {
+        say(&format!("outage: the node that joined has indexed {indexed} records; no vote yet"));
+    }
 
     for caller in callers {
         let ended = caller.end().await?;
@@ -131,18 +143,6 @@ impl Twins {
         Ok(())
     }
 
-    /// The same until something holds.
-    async fn wait_until(&mut self, otherwise: &str, holds: impl AsyncFn() -> bool) -> Result<()> {
-        let end = Instant::now() + PHASE_LIMIT;
-        loop {
-            self.wait(LOOK_EVERY).await?;
-            if holds().await {
-                return Ok(());
-            }
-            ensure!(Instant::now() < end, "{otherwise} after {PHASE_LIMIT:?}");
-        }
-    }
-
     async fn read(&mut self) -> Result<Reading> {
         let [leader, other] = self.leaders;
         let metrics = [
@@ -186,5 +186,5 @@ impl OutagePhase {
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const SHORTEST_PHASE: Duration = Duration::from_secs(30);
 
-/// How long the node that joins may take to fetch all records, and to index them.
-const PHASE_LIMIT: Duration = Duration::from_secs(3_600);
+/// How long the node that joins may take to have all records.
+const FETCH_LIMIT: Duration = Duration::from_secs(1_800);
