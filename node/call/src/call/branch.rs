@@ -449,10 +449,7 @@ impl Call {
 
     /// Tells those that have lost once more, because what they were told is not replicated.
     pub(super) fn recover_losers(&mut self, ctx: &mut Ctx<'_>, resend_at: Millis) -> bool {
-        let losers = match self.may_still_ring() {
-            true => self.record.pending().collect(),
-            false => self.record.losers().to_vec(),
-        };
+        let losers = self.may_still_ring().unwrap_or_else(|| self.record.losers().to_vec());
         for attempt in &losers {
             let reliable = self.is_target_reliable(*attempt);
             let client = InviteClient::recover_proceeding(ctx.options.timers, reliable);
@@ -465,11 +462,18 @@ impl Call {
         !losers.is_empty()
     }
 
-    /// Whether the call was given up and has ended: that does not wait for its targets' final answers.
-    fn may_still_ring(&self) -> bool {
-        let Some(end) = &self.record.end else { return false };
-        let is_answered = self.record.answer.is_some() || end.late_answer.is_some();
-        self.is_given_up() && !is_answered && self.held_until(end.at).is_none()
+    /// The last round's targets, if the call was given up and has ended: that does not wait for their final answers,
+    /// and the record does not say which have come.
+    fn may_still_ring(&self) -> Option<Vec<u16>> {
+        let (record, end) = (&self.record, self.record.end.as_ref()?);
+        let is_answered = record.answer.is_some() || end.late_answer.is_some();
+        if !self.is_given_up() || is_answered || self.held_until(end.at).is_some() {
+            return None;
+        }
+        // It names the one that has declined, which may be any of its round.
+        let begins = |at: &u16| record.targets.get(usize::from(*at)).is_some_and(|it| !it.together);
+        let first = (0..=record.attempt).rev().find(begins).unwrap_or(0);
+        Some(record.round_from(first).filter(|attempt| !record.is_over(*attempt)).collect())
     }
 
     /// The dialog that requests to a target go over is not known while several are tried.

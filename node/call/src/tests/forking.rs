@@ -257,6 +257,18 @@ fn a_6xx_ends_the_search_for_all() {
 }
 
 #[test]
+fn whoever_rings_on_after_a_6xx_is_told_by_the_next_owner() {
+    let mut call = ForkedCall::to(&THREE);
+    call.answer(DESK, 180, "");
+    call.answer(SOFT, 603, "");
+    call.pass(1_100);
+    assert_eq!(call.bill(), (Disposition::Busy, 603));
+    let sent = call.take_over();
+    assert!(sent.iter().any(|line| line == "CANCEL > desk"), "{sent:?}");
+    assert_eq!(call.answer(DESK, 487, ""), ["ACK > desk"]);
+}
+
+#[test]
 fn a_2xx_wins_even_after_a_6xx() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(DESK, 180, "");

@@ -30,7 +30,7 @@ pub(crate) struct CdrKeeper {
 pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) = (keeper.clock.monotonic(), keeper.clock.monotonic());
     let mut compacted = keeper.state.cdr_keeping().floor;
-    let (mut is_behind, mut peak_bytes) = (false, 0);
+    let (mut is_behind, mut peak_bytes) = (false, keeper.state.about_bytes());
     loop {
         if !is_behind {
             stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
@@ -42,6 +42,7 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
         let now = keeper.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
+            peak_bytes = peak_bytes.max(keeper.state.about_bytes());
             if keeper.clock.is_set() && keeper.raft.leadership().borrow().is_me {
                 keeper.purge_old().await;
             }
@@ -102,7 +103,6 @@ impl CdrKeeper {
     /// Gives back the room of purged records, and that of their index if it pays. Takes, and returns, how large the
     /// state has been at most since the index was written anew.
     async fn compact(&self, peak_bytes: u64) -> u64 {
-        let peak_bytes = peak_bytes.max(self.state.about_bytes());
         self.compact_by(StateReader::compact_cdrs).await;
         let bytes = self.state.about_bytes();
         match index_compaction_room(peak_bytes, bytes) {
