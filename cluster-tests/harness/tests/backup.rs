@@ -256,13 +256,16 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
     for (after, words) in
-        [(seen[0].as_str(), "was restored between"), ("3000000000000.0", "of this cluster")]
+        [(seen[0].as_str(), "was restored since"), ("3000000000000.0", "of this cluster")]
     {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let told = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(6) && told.contains(words), "{output:?}");
     }
     said(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
+    let none = ["cdr", "export", "--after", &seen[0], "--account", "nobody"];
+    let output = holdline(&stage.cluster, &none);
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(6), 0), "told without a record");
     for (after, is_told) in [(&seen[0], true), (&new[0], false)] {
         let line = format!("GET /v1/cdrs/export?after={after}");
         let admin = stage.cluster.admin(1);

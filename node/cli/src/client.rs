@@ -168,8 +168,9 @@ impl AdminClient {
         let skip = usize::try_from(skip).unwrap_or(0) % self.urls.len().max(1);
         let (later, first) = self.urls.split_at(skip);
         let (response, url) = self.opened(first.iter().chain(later), &path, STREAM)?;
-        let lines = BufReader::new(response.into_body().into_reader());
-        Ok(StreamedAnswer { lines, url: url.clone() })
+        let (head, body) = response.into_parts();
+        let lines = BufReader::new(body.into_reader());
+        Ok(StreamedAnswer { headers: head.headers, lines, url: url.clone() })
     }
 
     /// Asks for a stream of bytes that may take hours.
@@ -347,6 +348,7 @@ fn read(url: &str, mut response: Response<Body>) -> Result<HttpAnswer, ureq::Err
 
 /// An answer that is read line by line. An answer that takes too long breaks off.
 pub(super) struct StreamedAnswer {
+    pub(super) headers: ureq::http::HeaderMap,
     lines: BufReader<BodyReader<'static>>,
     url: String,
 }

@@ -6,8 +6,6 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use holdline_model::CdrId;
-use holdline_raft::generation_of;
 use serde::Deserialize;
 
 use crate::CliError;
@@ -27,13 +25,18 @@ pub(crate) fn run(
         None => args.after.clone(),
     };
     let resumes = after.is_some();
-    let mut export = CdrDownload { args, after, resumes, failures: 0, status: ExitCode::SUCCESS };
+    let mut export = CdrDownload { args, after, resumes, restored: None, failures: 0 };
     loop {
         let written = export.lot(&client, output)?;
         match written {
             LotOutcome::Some => {}
-            LotOutcome::None if args.follow => pause(FOLLOW),
-            LotOutcome::None | LotOutcome::ReaderGone => return Ok(export.status),
+            LotOutcome::None if args.follow => {
+                export.resumes = true;
+                pause(FOLLOW);
+            }
+            LotOutcome::None | LotOutcome::ReaderGone => {
+                return Ok(export.restored.map_or(ExitCode::SUCCESS, |_| crate::MISSED.into()));
+            }
         }
     }
 }
@@ -42,12 +45,12 @@ struct CdrDownload<'a> {
     args: &'a CdrExportArgs,
     /// The last record that was written.
     after: Option<String>,
-    /// It goes on where an earlier export ended.
+    /// Its reader has had all that there was at some time: a restore since then may have lost what it knows.
     resumes: bool,
+    /// The generation of the last restore that it was told of.
+    restored: Option<String>,
     /// Lots that broke off before their first record, one after the other.
     failures: u32,
-    /// With which it ends, if nothing fails.
-    status: ExitCode,
 }
 
 /// What came of a lot.
@@ -68,6 +71,7 @@ impl CdrDownload<'_> {
         let query = [lot.as_slice(), &self.args.filter.query()].concat();
         // Another node next time if this one breaks off.
         let mut stream = client.stream("/v1/cdrs/export", &query, self.failures)?;
+        self.tell_of_restore(&stream, output);
         let mut records = 0_u64;
         let whole = loop {
             let mut line = Vec::new();
@@ -82,7 +86,6 @@ impl CdrDownload<'_> {
                 return Ok(LotOutcome::ReaderGone);
             }
             if let Some(id) = self.id(&line, &stream)? {
-                self.tell_of_restore(&id, output);
                 self.after = Some(id);
                 records += 1;
             }
@@ -110,19 +113,16 @@ impl CdrDownload<'_> {
     }
 
     /// Whoever goes on into a new generation may have billed some of its first calls already.
-    fn tell_of_restore(&mut self, next: &str, output: &mut Console) {
-        let of = |id: &str| id.parse::<CdrId>().ok().map(|id| generation_of(id.index));
-        if let Some(after) = &self.after
-            && of(after) < of(next)
+    fn tell_of_restore(&mut self, stream: &StreamedAnswer, output: &mut Console) {
+        let generation = stream.headers.get("holdline-restored").and_then(|it| it.to_str().ok());
+        if let (Some(generation), Some(after), true) = (generation, &self.after, self.resumes)
+            && self.restored.as_deref() != Some(generation)
         {
             output.note(&format!(
-                "the cluster was restored between {after} and {next}: records that were not in the backup are lost, \
-                 and calls with the cause \"restored from a backup\" may have come before"
+                "the cluster was restored since {after}: records that were not in the backup are lost, and calls with \
+                 the cause \"restored from a backup\" may have come before. What follows is to be billed"
             ));
-            // Who reads from the beginning has seen nothing that is lost.
-            if self.resumes {
-                self.status = ExitCode::from(crate::MISSED);
-            }
+            self.restored = Some(generation.to_owned());
         }
     }
 
