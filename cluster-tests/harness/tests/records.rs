@@ -226,6 +226,8 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
     until("it votes", async || admin.members().await.is_ok_and(|it| it.standing(4) == "voter"))
         .await;
+    let advice = admin.members().await.unwrap().advice;
+    assert!(advice[0].contains("member remove 3"), "{advice:?}");
     let indexed = cluster.admin(4).metrics().await.unwrap().sum("holdline_cdrs_indexed_total", &[]);
     assert!(
         indexed > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()),

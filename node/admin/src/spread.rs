@@ -12,10 +12,13 @@ pub(super) fn advice(facts: &ClusterFacts) -> Vec<String> {
     let voters = facts.members.iter().filter(|member| member.voter).count();
     let even = voters > 1 && voters.is_multiple_of(2);
     let even = even.then(|| {
-        format!(
-            "{voters} voters survive no more failures than {}: add a member, or a witness",
-            voters - 1
-        )
+        let remedy = match facts.members.iter().find(|member| member.voter && !member.alive) {
+            Some(down) => {
+                format!("if node {0} is gone for good, `holdline member remove {0}`", down.node)
+            }
+            None => "add a member, or a witness".to_owned(),
+        };
+        format!("{voters} voters survive no more failures than {}: {remedy}", voters - 1)
     });
     even.into_iter().chain(sites(facts)).chain(times(facts)).collect()
 }
