@@ -163,7 +163,8 @@ async fn an_unanswered_call_is_given_up() {
             call.received(Kind::Response(408, UaMethod::Invite)).unwrap() - invite
         });
         let rang = rang.unwrap();
-        assert!(rang >= Duration::from_secs(2) && rang < Duration::from_secs(4), "{rang:?}");
+        // The deadline is in the cluster's time, which a node that has just started still corrects by milliseconds.
+        assert!((1_950..4_000).contains(&rang.as_millis()), "{rang:?}");
         assert_eq!(record(&stage, number).await.disposition, "NO ANSWER");
     }
     assert_nothing_odd(&stage);
