@@ -34,11 +34,13 @@ pub use data_dir::{
     DataDir, DataDirError, DiskRoom, FolderIdentity, NumberFile, Space, note_damage,
 };
 pub use engine::{
-    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, SealedEngine, Table,
+    Engine, EngineError, MemoryEngine, RocksEngine, RocksOptions, ScanOrder, SealedEngine,
+    SortedEntries, StagedIndex, Table,
 };
 pub use log::{LogError, LogOptions, LogStore, OnDurable, SyncMark, SyncedWrites, WakeFlusher};
 pub use snapshot::{SnapshotError, SnapshotFile, SnapshotHeader, SnapshotReceiver, SnapshotStore};
 pub use tables::{
     AuditSpool, CallCounts, CallPage, CdrLot, CdrPage, CdrQuery, CdrRange, CdrReadError,
-    IndexState, LotError, OldestCdrs, RollupTable, StateBatch, StateError, StateReader, StateStore,
+    IndexBacklog, IndexState, LotError, OldestCdrs, RollupTable, StateBatch, StateError,
+    StateReader, StateStore,
 };

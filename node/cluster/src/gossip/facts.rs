@@ -45,7 +45,7 @@ pub struct NodeLoad {
     pub safe: bool,
     /// Its disk is nearly full: it takes no new calls, and others should have its slots.
     pub full: bool,
-    /// It has no backlog of call detail records to fetch or index.
+    /// It has no backlog of call detail records to fetch, index or count.
     pub settled: bool,
 }
 

@@ -17,9 +17,17 @@ use tokio_util::sync::CancellationToken;
 use super::NodeError;
 use super::key_exchange::KeyExchange;
 use super::keys::gossip_key;
+use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::DiskFill;
 use crate::trust::ClusterKeys;
+
+/// Where it is read how busy this node is.
+pub(super) struct LoadSources {
+    pub(super) calls: Vec<Arc<AtomicUsize>>,
+    pub(super) fill: Option<watch::Receiver<DiskFill>>,
+    pub(super) figures: Arc<FigureKeeper>,
+}
 
 /// Starts gossip about this run of the node; its view of the others, and its broadcast.
 pub(super) async fn start(
@@ -27,8 +35,7 @@ pub(super) async fn start(
     context: &NodeContext,
     announcement: &NodeUp,
     keys: &KeyExchange,
-    calls: Vec<Arc<AtomicUsize>>,
-    fill: Option<watch::Receiver<DiskFill>>,
+    load: LoadSources,
     halt: &CancellationToken,
 ) -> Result<Arc<Gossip>, NodeError> {
     let config = &context.config;
@@ -62,7 +69,7 @@ pub(super) async fn start(
     };
     let gossip = Gossip::start(options, facts, &context.tasks, halt.clone()).await;
     let gossip = Arc::new(gossip.map_err(failed)?);
-    let told = tell_load(Arc::clone(&gossip), keys.raft.clone(), calls, fill, halt.clone());
+    let told = tell_load(Arc::clone(&gossip), keys.raft.clone(), load, halt.clone());
     context.tasks.spawn(told);
     Ok(gossip)
 }
@@ -77,8 +84,7 @@ fn secrets(ring: &ClusterKeys) -> Vec<GossipKey> {
 async fn tell_load(
     gossip: Arc<Gossip>,
     raft: RaftHandle,
-    calls: Vec<Arc<AtomicUsize>>,
-    fill: Option<watch::Receiver<DiskFill>>,
+    LoadSources { calls, fill, figures }: LoadSources,
     halt: CancellationToken,
 ) {
     loop {
@@ -86,7 +92,8 @@ async fn tell_load(
         gauge!("holdline_calls_up").set(f64::from(u32::try_from(up).unwrap_or(u32::MAX)));
         let calls = u64::try_from(up).unwrap_or(u64::MAX);
         let full = fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect);
-        let (safe, settled) = (raft.lease().is_safe(), raft.state().is_settled());
+        let safe = raft.lease().is_safe();
+        let settled = raft.state().is_settled() && !figures.is_behind();
         gossip.set_load(NodeLoad { calls, cpu_percent: None, safe, full, settled });
         tokio::select! {
             () = halt.cancelled() => return,

@@ -39,6 +39,7 @@ use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
 use crate::diagnostics::Diagnostics;
+use crate::figures::FigureKeeper;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -98,6 +99,7 @@ struct NodeShared<'a> {
     protection: Arc<Protection>,
     locator: Locator,
     traces: Arc<Traces>,
+    figures: Arc<FigureKeeper>,
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
@@ -161,6 +163,7 @@ impl RunningNode {
             raft: node.handle.clone(),
             table: SharedTable::default(),
             traces: Traces::start(context, node.handle.state(), &active, fill.clone(), halt),
+            figures: FigureKeeper::start(context, node.handle.state(), halt),
             forwarder,
             ports,
             again,
@@ -187,9 +190,10 @@ impl RunningNode {
         let refused = shared.ports.sockets().refused();
         let sources = Sources { sockets: datagrams, refused, streams, nodes: from_nodes };
         shared.start_dispatcher(sources, wires.tell.clone(), put_by);
-        let (network, fill) = (machine.gossip(), shared.fill.clone());
+        let (fill, figures) = (shared.fill.clone(), Arc::clone(&shared.figures));
+        let (network, load) = (machine.gossip(), gossip::LoadSources { calls, fill, figures });
         let gossip =
-            gossip::start(network, context, &announcement, &shared.keys, calls, fill, halt).await?;
+            gossip::start(network, context, &announcement, &shared.keys, load, halt).await?;
         let (view, broadcast) = (gossip.view(), gossip.broadcast());
         shared.start_protection(news, broadcast.clone(), announcement.incarnation);
         let trunk_view = shared.start_trunks(wires, trunk_calls, gossip)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use holdline_model::{CdrCommand, CdrId, Command, Millis, PurgeCdrs, limits};
 use holdline_raft::{RaftHandle, aside, offload, paced};
-use holdline_storage::{OldestCdrs, StateError, StateReader};
+use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
 use metrics::{counter, gauge};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -30,19 +30,21 @@ pub(crate) struct CdrKeeper {
 pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) = (keeper.clock.monotonic(), keeper.clock.monotonic());
     let mut compacted = keeper.state.cdr_keeping().floor;
-    let (mut is_behind, mut peak_bytes) = (false, keeper.state.about_bytes());
+    let (mut steps, mut is_backlog, mut peak_bytes) =
+        (0_u32, false, keeper.state.about_cdr_bytes());
     loop {
-        if !is_behind {
+        if steps == 0 || is_backlog {
             stop.run_until_cancelled(tokio::time::sleep(INDEX_EVERY)).await;
         }
         if stop.is_cancelled() {
             return;
         }
-        is_behind = keeper.index().await;
+        is_backlog = steps >= BACKLOG_FROM && keeper.raft.has_room(BACKLOG_ROOM).await;
+        steps = if keeper.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
         let now = keeper.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
             purged_at = now;
-            peak_bytes = peak_bytes.max(keeper.state.about_bytes());
+            peak_bytes = peak_bytes.max(keeper.state.about_cdr_bytes());
             if keeper.clock.is_set() && keeper.raft.leadership().borrow().is_me {
                 keeper.purge_old().await;
             }
@@ -52,30 +54,44 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
             && now.saturating_duration_since(compacted_at) >= COMPACT_EVERY
             && keeper.raft.has_room(1).await
         {
-            (compacted, compacted_at) = (floor, now);
-            peak_bytes = keeper.compact(peak_bytes).await;
+            compacted_at = now;
+            if let Some(bytes) = keeper.compact(peak_bytes).await {
+                (compacted, peak_bytes) = (floor, bytes);
+            }
         }
     }
 }
 
 impl CdrKeeper {
-    /// Indexes a few records; whether there are more. Records that are lacking are fetched first.
-    async fn index(&self) -> bool {
+    /// Indexes a few records, or many of a backlog; whether there are more. Those that are lacking are fetched first.
+    async fn index(&self, is_backlog: bool) -> bool {
         if !self.state.cdr_gaps().is_empty() || !self.raft.has_room(1).await {
             return false;
         }
-        let state = self.state.clone();
-        match paced(&self.tasks, move || state.index_cdrs(INDEXED_AT_ONCE)).await {
-            Ok(Ok(lot)) => {
+        let lot = if is_backlog {
+            self.index_backlog().await
+        } else {
+            let state = self.state.clone();
+            paced(&self.tasks, move || state.index_cdrs(INDEXED_AT_ONCE)).await.ok()
+        };
+        match lot {
+            Some(Ok(lot)) => {
                 counter!("holdline_cdrs_indexed_total").increment(lot.indexed as u64);
                 lot.more
             }
-            Ok(Err(error)) => {
+            Some(Err(error)) => {
                 error!(event = "cdr.index_failed", %error, "the index of CDRs cannot be written");
                 false
             }
-            Err(_) => false,
+            None => false,
         }
+    }
+
+    /// `None`: the node is stopping.
+    async fn index_backlog(&self) -> Option<Result<IndexState, StateError>> {
+        let (sorter, state) = (self.state.clone(), self.state.clone());
+        let sorted = aside(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_LOT)).await.ok()?;
+        offload(&self.tasks, move || state.index_cdr_backlog(sorted?)).await.ok()
     }
 
     /// Has those purged that are too old, a bounded lot an entry, as long as there are whole lots.
@@ -101,16 +117,17 @@ impl CdrKeeper {
     }
 
     /// Gives back the room of purged records, and that of their index if it pays. Takes, and returns, how large the
-    /// state has been at most since the index was written anew.
-    async fn compact(&self, peak_bytes: u64) -> u64 {
+    /// records have been at most since the index was written anew; `None` if there is no room for that yet.
+    async fn compact(&self, peak_bytes: u64) -> Option<u64> {
         self.compact_by(StateReader::compact_cdrs).await;
-        let bytes = self.state.about_bytes();
+        let bytes = self.state.about_cdr_bytes();
         match index_compaction_room(peak_bytes, bytes) {
             Some(room) if self.raft.has_room(room).await => {
                 self.compact_by(StateReader::compact_cdr_index).await;
-                bytes
+                Some(bytes)
             }
-            _ => peak_bytes,
+            Some(_) => None,
+            None => Some(peak_bytes),
         }
     }
 
@@ -122,7 +139,7 @@ impl CdrKeeper {
     }
 }
 
-/// The room that writing the index anew takes, if that pays: when the state has shrunk by a tenth. Where records go as
+/// The room that writing the index anew takes, if that pays: when the records have shrunk by a tenth. Where they go as
 /// they come, RocksDB's own compactions drop their entries. PURE.
 fn index_compaction_room(peak_bytes: u64, bytes: u64) -> Option<u64> {
     (bytes < peak_bytes - peak_bytes / 10).then_some(bytes.min(LARGEST_COMPACTION_BYTES))
@@ -213,8 +230,17 @@ const COMPACT_EVERY: Duration = Duration::from_secs(3_600);
 /// What RocksDB writes before it frees anything: 25 files of 64 MiB, and what overlaps them.
 const LARGEST_COMPACTION_BYTES: u64 = 4 << 30;
 
-/// Records that are indexed in one step, of about a millisecond.
+/// Records that are indexed in one step.
 const INDEXED_AT_ONCE: usize = 64;
+
+/// After so many steps without an end, what is left is a backlog.
+const BACKLOG_FROM: u32 = 256;
+
+/// Records of a backlog in one file, of some 10 MB.
+const BACKLOG_LOT: usize = 100_000;
+
+/// For such files, a flush and a merge; with less, a backlog is indexed in small steps.
+const BACKLOG_ROOM: u64 = 1 << 30;
 
 /// Between two looks at the floor.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -82,7 +82,7 @@ impl LeaderLoop {
             {
                 info!(
                     event = "member.vote_deferred", %node,
-                    "beside a dead voter the node first fetches and indexes call detail records; \
+                    "beside a dead voter the node first fetches, indexes and counts call detail records; \
                      `holdline member replace` gives it the dead one's vote now"
                 );
             }

@@ -9,6 +9,7 @@ mod lot;
 mod meters;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdline_admin::cluster_api::ClusterApiError;
@@ -35,6 +36,7 @@ pub(crate) struct FigureKeeper {
     /// Questions queue here, so that the task waits for one of them and not for all.
     asking: Mutex<()>,
     breakaways: watch::Sender<Option<Vec<Breakaway>>>,
+    is_behind: AtomicBool,
 }
 
 impl FigureKeeper {
@@ -45,8 +47,8 @@ impl FigureKeeper {
         halt: &CancellationToken,
     ) -> Arc<Self> {
         let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
-        let (fold, asking, breakaways) = Default::default();
-        let keeper = Arc::new(Self { state, clock, tasks, fold, asking, breakaways });
+        let (fold, asking, breakaways, is_behind) = Default::default();
+        let keeper = Arc::new(Self { state, clock, tasks, fold, asking, breakaways, is_behind });
         context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&keeper).run()));
         keeper
     }
@@ -54,6 +56,11 @@ impl FigureKeeper {
     /// As last judged; `None` before that, and while records are lacking.
     pub(crate) fn breakaways(&self) -> Option<Vec<Breakaway>> {
         self.breakaways.borrow().clone()
+    }
+
+    /// Whether it is catching up with a backlog of records.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.is_behind.load(Ordering::Relaxed)
     }
 
     /// Looks at all calls, those that are up included. Cancel-safe.
@@ -76,6 +83,8 @@ impl FigureKeeper {
                 Err(error) => {
                     tracing::error!(event = "figures.failed", %error, "figures cannot be counted; trying again");
                     self.breakaways.send_replace(None);
+                    // No vote waits for figures that cannot be counted.
+                    self.is_behind.store(false, Ordering::Relaxed);
                     AFTER_FAILURE
                 }
             };
@@ -86,6 +95,7 @@ impl FigureKeeper {
     async fn turn(&self, judged_ms: &mut Option<u64>) -> Result<Duration, ClusterApiError> {
         let (is_behind, is_saving) =
             self.advance(false, |fold| Ok((fold.reading().is_behind, fold.is_saving()))).await?;
+        self.is_behind.store(is_behind, Ordering::Relaxed);
         gauge!("holdline_figures_catching_up").set(u8::from(is_behind));
         if is_behind {
             self.breakaways.send_replace(None);

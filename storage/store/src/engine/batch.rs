@@ -35,6 +35,16 @@ impl EngineBatch {
         Self { ops: Vec::with_capacity(writes), bytes: 0 }
     }
 
+    /// A batch that sets these values.
+    pub(crate) fn of<'a>(
+        table: Table,
+        entries: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> Self {
+        let mut batch = Self::new();
+        entries.for_each(|(key, value)| batch.put(table, key, value.to_vec()));
+        batch
+    }
+
     /// Makes room for some writes more.
     pub fn reserve(&mut self, writes: usize) {
         self.ops.reserve(writes);

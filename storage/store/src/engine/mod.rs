@@ -32,6 +32,13 @@ pub use table::Table;
 /// What a scan calls for each key and value, in order, until it breaks.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
 
+/// Keys with their values, each key greater than the one before.
+pub type SortedEntries<'a, 'b> = &'a mut dyn Iterator<Item = (&'b [u8], &'b [u8])>;
+
+/// What [`Engine::stage_index`] has made: the entries, unless the engine keeps them in a file.
+#[derive(Debug)]
+pub struct StagedIndex(EngineBatch);
+
 /// Reads: of the newest state through an [`Engine`], of a fixed one through its view.
 pub trait Read {
     /// The value of one key.
@@ -72,9 +79,25 @@ pub trait Engine: Read + fmt::Debug + Send + Sync {
         [0; 16]
     }
 
-    /// How many bytes the state has, about; 0 if that is not known.
-    fn about_bytes(&self) -> u64 {
+    /// How many bytes a table has, about; 0 if that is not known.
+    fn about_bytes(&self, _table: Table) -> u64 {
         0
+    }
+
+    /// Prepares entries of [`Table::CdrIndex`], at least one, without holding up a writer. What was staged before is
+    /// void.
+    fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
+        Ok(StagedIndex(EngineBatch::of(Table::CdrIndex, entries)))
+    }
+
+    /// Sets what was staged, all or none. It may outlast a crash that takes earlier state.
+    fn ingest_index(&self, staged: StagedIndex) -> Result<(), EngineError> {
+        self.write(staged.0, Durability::State)
+    }
+
+    /// Whether what was ingested is merged far enough for more.
+    fn may_ingest_index(&self) -> bool {
+        true
     }
 
     /// Entries of [`Table::CdrIndex`] about records of log entries before `index` may be dropped,

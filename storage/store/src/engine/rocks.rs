@@ -5,23 +5,24 @@
 //! - The write-ahead log is *not* recycled, since RocksDB refuses writes without it otherwise.
 //! - Recovery stops at the first damaged record (point in time): what follows was never synced.
 
-use std::fmt;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fmt, fs, io};
 
 use holdline_model::{GroupId, mutant};
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
-    DBRawIterator, DBRecoveryMode, ErrorKind, FlushOptions, LogLevel, Options, ReadOptions,
-    Snapshot, WriteBatch, WriteOptions,
+    DBRawIterator, DBRecoveryMode, ErrorKind, FlushOptions, IngestExternalFileOptions, LogLevel,
+    Options, ReadOptions, Snapshot, SstFileWriter, WriteBatch, WriteOptions,
 };
 
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::rocks_floors::CdrFloors;
 use crate::engine::{
-    Durability, Engine, EngineError, KeyRange, Read, RocksOptions, ScanOrder, Table, Visit,
+    Durability, Engine, EngineError, KeyRange, Read, RocksOptions, ScanOrder, SortedEntries,
+    StagedIndex, Table, Visit,
 };
 
 /// A RocksDB database.
@@ -33,6 +34,8 @@ pub struct RocksEngine {
     /// what a failed sync has left on disk is unknown until the log is read again.
     failed: AtomicBool,
     floors: Arc<CdrFloors>,
+    /// For the files that are ingested.
+    index_options: Options,
     /// Is told, once, what is damaged.
     told: Option<OnDamage>,
     damaged: AtomicBool,
@@ -61,7 +64,8 @@ impl RocksEngine {
         let db = DB::open_cf_descriptors(&database_options(options), path, tables)
             .map_err(|cause| describe(path, cause))?;
         let (failed, damaged) = (AtomicBool::new(false), AtomicBool::new(false));
-        Ok(Self { db, path: path.to_owned(), failed, floors, told: None, damaged })
+        let index_options = table_options(Table::CdrIndex, options, &cache);
+        Ok(Self { db, path: path.to_owned(), failed, floors, index_options, told: None, damaged })
     }
 
     /// Has `told` called, once, when stored bytes are found not to be what was written: nothing is
@@ -106,6 +110,11 @@ impl RocksEngine {
             }
         }
         Ok(out)
+    }
+
+    fn property(&self, table: Table, name: &str) -> u64 {
+        let value = |table| self.db.property_int_value_cf(table, name).ok().flatten();
+        self.table(table).ok().and_then(value).unwrap_or(0)
     }
 
     fn check(&self) -> Result<(), EngineError> {
@@ -171,14 +180,45 @@ impl Engine for RocksEngine {
         self.db.flush_wal(true).map_err(|cause| self.fail(cause))
     }
 
-    fn about_bytes(&self) -> u64 {
-        let of = |table: &Table| {
-            let table = self.table(*table).ok()?;
-            let files = self.db.property_int_value_cf(table, LIVE_BYTES).ok()??;
-            let memory = self.db.property_int_value_cf(table, MEMORY_BYTES).ok()??;
-            Some(files.saturating_mul(COMPRESSION).saturating_add(memory))
+    fn about_bytes(&self, table: Table) -> u64 {
+        let files = self.property(table, LIVE_BYTES).saturating_mul(COMPRESSION);
+        files.saturating_add(self.property(table, MEMORY_BYTES))
+    }
+
+    fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
+        let file = self.path.join(STAGED);
+        // After a crash it may be a second name of a file of the database: it must not be written over.
+        if let Err(cause) = fs::remove_file(&file)
+            && cause.kind() != io::ErrorKind::NotFound
+        {
+            return Err(EngineError::Io { path: file, cause: Arc::new(cause) });
+        }
+        write_sorted(&file, &self.index_options, entries).map_err(|cause| {
+            fs::remove_file(&file).ok();
+            describe(&self.path, cause)
+        })?;
+        Ok(StagedIndex(EngineBatch::new()))
+    }
+
+    fn ingest_index(&self, _staged: StagedIndex) -> Result<(), EngineError> {
+        self.check()?;
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(true);
+        // Keys in memory between the file's must be flushed first; RocksDB would hold up all writers for that.
+        options.set_allow_blocking_flush(false);
+        let (table, file) = (self.table(Table::CdrIndex)?, self.path.join(STAGED));
+        let ingest = || self.db.ingest_external_file_cf_opts(table, &options, vec![&file]);
+        let done = match ingest() {
+            Err(cause) if cause.kind() == ErrorKind::InvalidArgument => {
+                self.flush_state().map(|()| ingest())?
+            }
+            done => done,
         };
-        Table::STATE.iter().filter_map(of).sum()
+        done.map_err(|cause| self.describe(cause))
+    }
+
+    fn may_ingest_index(&self) -> bool {
+        self.property(Table::CdrIndex, UNMERGED_FILES) < MOST_UNMERGED
     }
 
     fn set_cdr_floor(&self, group: GroupId, index: u64) {
@@ -253,6 +293,19 @@ fn walk(
     iterator.status().map_err(|cause| engine.describe(cause))
 }
 
+fn write_sorted(
+    file: &Path,
+    options: &Options,
+    entries: SortedEntries<'_, '_>,
+) -> Result<(), rocksdb::Error> {
+    let mut writer = SstFileWriter::create(options);
+    writer.open(file)?;
+    for (key, value) in entries {
+        writer.put(key, value)?;
+    }
+    writer.finish()
+}
+
 fn read_options(range: KeyRange<'_>) -> ReadOptions {
     let mut options = ReadOptions::default();
     if range.from < range.to {
@@ -311,6 +364,10 @@ fn table_options(table: Table, options: &RocksOptions, cache: &Cache) -> Options
     let compression = if is_kept_long { DBCompressionType::Zstd } else { DBCompressionType::Lz4 };
     out.set_compression_type(compression);
     out.set_level_compaction_dynamic_level_bytes(true);
+    if table == Table::CdrIndex {
+        // Each new file overlaps all older ones, so each merge writes a whole level anew.
+        out.set_level_zero_file_num_compaction_trigger(8);
+    }
     // Writes slow down and stop far later than by default: a stall stops the whole node.
     out.set_level_zero_slowdown_writes_trigger(40);
     out.set_level_zero_stop_writes_trigger(80);
@@ -343,6 +400,13 @@ struct MissingTable(Table);
 
 const LIVE_BYTES: &str = "rocksdb.estimate-live-data-size";
 const MEMORY_BYTES: &str = "rocksdb.cur-size-all-mem-tables";
+const UNMERGED_FILES: &str = "rocksdb.num-files-at-level0";
+
+/// Half of those at which all writes slow down.
+const MOST_UNMERGED: u64 = 20;
+
+/// The file of [`Engine::stage_index`].
+const STAGED: &str = "index.new";
 
 /// How much longer records are than what is on disk, about.
 const COMPRESSION: u64 = 2;

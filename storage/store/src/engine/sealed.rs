@@ -23,7 +23,8 @@ use holdline_model::GroupId;
 
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
-    Durability, Engine, EngineError, KeyRange, OnDamage, Read, ScanOrder, Table, Visit,
+    Durability, Engine, EngineError, KeyRange, OnDamage, Read, ScanOrder, SortedEntries,
+    StagedIndex, Table, Visit,
 };
 use crate::seal::{KeyId, Keyring, NONCE, NotAuthentic};
 
@@ -177,8 +178,21 @@ impl Engine for SealedEngine {
         self.keys.hash(Table::CdrIndex.ordinal(), b"index")
     }
 
-    fn about_bytes(&self) -> u64 {
-        self.inner.about_bytes()
+    fn about_bytes(&self, table: Table) -> u64 {
+        self.inner.about_bytes(table)
+    }
+
+    fn stage_index(&self, entries: SortedEntries<'_, '_>) -> Result<StagedIndex, EngineError> {
+        self.inner.stage_index(entries)
+    }
+
+    fn ingest_index(&self, staged: StagedIndex) -> Result<(), EngineError> {
+        self.watch.check()?;
+        self.inner.ingest_index(staged)
+    }
+
+    fn may_ingest_index(&self) -> bool {
+        self.inner.may_ingest_index()
     }
 
     fn set_cdr_floor(&self, group: GroupId, index: u64) {

@@ -190,6 +190,38 @@ fn a_crash_takes_the_state_back_to_its_last_flush_and_no_synced_entry<S: Subject
     assert_eq!(all(engine, Table::Vote, ScanOrder::Forward), [(vec![1], vec![1])]);
 }
 
+fn what_is_ingested_is_newer_than_what_was_written_before<S: Subject>() {
+    let subject = S::create();
+    let engine = subject.engine();
+    let mut batch = EngineBatch::new();
+    batch.delete_range(Table::CdrIndex, [0], [9]);
+    engine.write(batch, Durability::State).unwrap();
+    put(engine, Table::CdrIndex, &[(2, 0), (3, 3)], Durability::State);
+    ingest(engine, &[1, 2, 4]).unwrap();
+    ingest(engine, &[5]).unwrap();
+    let expected: Pairs = (1..=5).map(|key| (vec![key], vec![key])).collect();
+    assert_eq!(all(engine, Table::CdrIndex, ScanOrder::Forward), expected);
+}
+
+fn ingest(engine: &dyn Engine, keys: &[u8]) -> Result<(), EngineError> {
+    engine.ingest_index(engine.stage_index(&mut keys.chunks(1).map(|key| (key, key)))?)
+}
+
+#[test]
+fn an_ingestion_that_broke_off_harms_nothing() {
+    let rocks = Rocks::create();
+    ingest(rocks.engine(), &[1, 3]).unwrap();
+    let mut files = std::fs::read_dir(rocks.folder.path()).unwrap().map(|it| it.unwrap().path());
+    let taken = files.find(|path| path.extension().is_some_and(|it| it == "sst")).unwrap();
+    // As after a crash between linking the file and removing its first name.
+    let left = rocks.folder.path().join("index.new");
+    std::fs::hard_link(taken, &left).unwrap();
+    assert!(ingest(rocks.engine(), &[5, 4]).is_err(), "not in order");
+    assert!(!left.exists());
+    ingest(rocks.engine(), &[2]).unwrap();
+    assert_eq!(all(rocks.killed().engine(), Table::CdrIndex, ScanOrder::Forward).len(), 3);
+}
+
 macro_rules! suite {
     ($($test:ident),* $(,)?) => {
         mod memory {
@@ -205,6 +237,7 @@ suite!(
     reads_in_order,
     batches_keep_their_order,
     a_view_stands_still,
+    what_is_ingested_is_newer_than_what_was_written_before,
     a_batch_of_the_wrong_table_is_refused,
     a_crash_takes_the_state_back_to_its_last_flush_and_no_synced_entry,
 );

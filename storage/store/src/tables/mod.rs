@@ -40,7 +40,7 @@ pub use calls::CallCounts;
 pub use cdr_gaps::{CdrLot, CdrRange, LotError};
 pub(crate) use cdr_gaps::{first_gap, left_out, take_over};
 pub(crate) use cdr_index::is_index_entry_below;
-pub use cdr_index::{IndexState, OldestCdrs};
+pub use cdr_index::{IndexBacklog, IndexState, OldestCdrs};
 pub use error::{CdrReadError, StateError};
 pub use query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 pub use reader::StateReader;

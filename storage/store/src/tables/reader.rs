@@ -23,8 +23,8 @@ use crate::tables::query::{CallPage, CdrPage, CdrQuery, LocationPage, UserPage};
 use crate::tables::registrar::{read_location, read_user};
 use crate::tables::store::StateShared;
 use crate::tables::{
-    AuditSpool, CallCounts, CdrReadError, IndexState, OldestCdrs, RollupTable, StateBatch,
-    StateError, calls, cdr_index, cdrs, group_range, locations, users,
+    AuditSpool, CallCounts, CdrReadError, IndexBacklog, IndexState, OldestCdrs, RollupTable,
+    StateBatch, StateError, calls, cdr_index, cdrs, group_range, locations, users,
 };
 
 /// Reads one group's state as it was last committed. Cheap to clone.
@@ -253,6 +253,18 @@ impl StateReader {
         cdr_index::index(&self.shared, limit)
     }
 
+    /// For the same task: sorts the entries of up to `limit` records into a file; of none while the engine is behind
+    /// with merging such files. Nobody waits for it. Takes some 250 bytes of memory for each record.
+    pub fn sort_cdr_backlog(&self, limit: usize) -> Result<IndexBacklog, StateError> {
+        cdr_index::sort_backlog(&self.shared, limit)
+    }
+
+    /// Takes what was sorted last into the index, unless the records were replaced meanwhile. Commits wait for one
+    /// sync of it.
+    pub fn index_cdr_backlog(&self, backlog: IndexBacklog) -> Result<IndexState, StateError> {
+        cdr_index::ingest(&self.shared, backlog)
+    }
+
     /// Gives back the room of purged call detail records. Blocks on the disk; reads and writes go on.
     pub fn compact_cdrs(&self) -> Result<(), StateError> {
         let (from, _) = group_range(self.shared.group);
@@ -268,10 +280,10 @@ impl StateReader {
         Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
     }
 
-    /// How large the state is, roughly, in bytes; without the index.
+    /// How large the call detail records are, roughly, in bytes; without the index.
     #[must_use]
-    pub fn about_bytes(&self) -> u64 {
-        self.shared.engine_as_is().about_bytes()
+    pub fn about_cdr_bytes(&self) -> u64 {
+        self.shared.engine_as_is().about_bytes(Table::Cdrs)
     }
 
     /// Writes the whole state as a backup, in clear, as it is now; applying goes on meanwhile. Blocks
@@ -280,7 +292,8 @@ impl StateReader {
     /// # Errors
     /// [`BackupError::NoState`] before the cluster was formed; else what failed.
     pub fn back_up(&self, facts: BackupFacts, out: &mut dyn Write) -> Result<u64, BackupError> {
-        let facts = BackupFacts { about_bytes: self.about_bytes(), ..facts };
+        let bytes = Table::STATE.map(|table| self.shared.engine_as_is().about_bytes(table));
+        let facts = BackupFacts { about_bytes: bytes.iter().sum(), ..facts };
         let engine = self.shared.engine();
         let engine = engine.map_err(|cause| BackupError::State { cause: Box::new(cause) })?;
         backup::save(engine, self.shared.group, facts, out)

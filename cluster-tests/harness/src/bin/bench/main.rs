@@ -96,9 +96,6 @@ struct Args {
     /// Calls per second in it.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     join_rate: u32,
-    /// Niceness of the node that joins during the outage: on a small machine it takes the processors of the others.
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(0..=19))]
-    joiner_nice: u8,
     /// The first rate of the overload part, which is doubled until the nodes are saturated.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     overload_from: u32,
@@ -257,7 +254,7 @@ async fn on_request(args: &Args, options: &ClusterOptions, report: &mut Report) 
     if args.only.contains(&Part::Outage) {
         let records = args.pick(args.records, 10_000_000, 20_000).into();
         let plan = args.plan(args.seconds, 3_600, 40);
-        report.outage = outage::measure(records, args.joiner_nice, options, &plan).await?;
+        report.outage = outage::measure(records, options, &plan).await?;
     }
     if args.only.contains(&Part::Traces) {
         let plan = args.plan(args.seconds, 30, 5);

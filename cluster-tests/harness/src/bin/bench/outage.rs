@@ -47,7 +47,6 @@ struct Twins {
 /// Measures it. `plan.seconds`: how long the node is dead, at least.
 pub(crate) async fn measure(
     records: u64,
-    joiner_nice: u8,
     options: &ClusterOptions,
     plan: &Plan,
 ) -> Result<Vec<OutagePhase>> {
@@ -74,10 +73,8 @@ pub(crate) async fn measure(
     phases.push(twins.phase("one is dead", &mut from).await?);
 
     let seed = twins.cluster(0)?.site().node(leader, RPC_PORT);
-    let cluster = twins.cluster(0)?;
-    cluster.prepare_join(JOINER, &Joiner::by(seed))?;
-    cluster.node(JOINER)?.wrapper = vec!["nice".into(), format!("-n{joiner_nice}")];
-    cluster.restart(JOINER)?;
+    let mut joined = twins.read().await?;
+    twins.cluster(0)?.join(JOINER, &Joiner::by(seed))?;
     let joiner = twins.cluster(0)?.admin(JOINER);
     let count = async |name| joiner.metrics().await.map_or(0.0, |all| all.sum(name, &[]));
     while count("holdline_cdrs_fetched_total").await < records as f64 {
@@ -86,18 +83,15 @@ pub(crate) async fn measure(
     }
     phases.push(twins.phase("another fetches", &mut from).await?);
     let votes = async || joiner.members().await.is_ok_and(|it| it.standing(JOINER) == "voter");
-    twins.wait(sample).await?;
-    while !votes().await && Instant::now() < end {
+    twins.wait(LOOK_EVERY).await?;
+    while !votes().await {
+        ensure!(from.at.elapsed() < FETCH_LIMIT, "no vote after {FETCH_LIMIT:?}");
         twins.wait(LOOK_EVERY).await?;
     }
-    phases.push(twins.phase("it indexes", &mut from).await?);
-    let indexed = count("holdline_cdrs_indexed_total").await;
-    if votes().await {
-        twins.wait(sample.max(end.saturating_duration_since(Instant::now()))).await?;
-        phases.push(twins.phase("it votes", &mut from).await?);
-    } else {
-        say(&format!("outage: the node that joined has indexed {indexed} records; no vote yet"));
-    }
+    phases.push(twins.phase("it indexes and counts", &mut from).await?);
+    twins.wait(sample.max(end.saturating_duration_since(Instant::now()))).await?;
+    phases.push(twins.phase("it votes", &mut from).await?);
+    phases.push(twins.phase("since it joined", &mut joined).await?);
 
     for caller in callers {
         let ended = caller.end().await?;
@@ -186,5 +180,5 @@ impl OutagePhase {
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const SHORTEST_PHASE: Duration = Duration::from_secs(30);
 
-/// How long the node that joins may take to have all records.
+/// How long the node that joins may take to have all records, and then to get its vote.
 const FETCH_LIMIT: Duration = Duration::from_secs(1_800);

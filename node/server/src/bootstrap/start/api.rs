@@ -13,7 +13,6 @@ use crate::audit_trail::AuditTrail;
 use crate::bootstrap::machine::Machine;
 use crate::bootstrap::{NodeError, admin};
 use crate::diagnostics::Diagnostics;
-use crate::figures::FigureKeeper;
 
 impl NodeShared<'_> {
     /// Shows the machine the node that was started, and listens for administrators if it is to.
@@ -66,7 +65,7 @@ impl NodeShared<'_> {
             protection: Arc::clone(&self.protection),
             heard: seen.broadcast.heard(),
             changes: MemberChanges::default(),
-            figures: FigureKeeper::start(self.context, self.raft.state(), self.halt),
+            figures: Arc::clone(&self.figures),
             fit: self.fit.clone(),
             table: self.table.clone(),
             ports: self.ports.clone(),

@@ -52,7 +52,10 @@ impl CdrRange {
 
 impl fmt::Display for CdrRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "from {} to before {}", self.from, self.to)
+        match self.to {
+            END => write!(f, "from {} on", self.from),
+            to => write!(f, "from {} to before {to}", self.from),
+        }
     }
 }
 

@@ -28,8 +28,8 @@ use crate::engine::{Read, Table};
 use crate::tables::{StateError, TableKey};
 use holdline_codec as codec;
 
-pub use build::{IndexState, OldestCdrs};
-pub(super) use build::{index, oldest};
+pub use build::{IndexBacklog, IndexState, OldestCdrs};
+pub(super) use build::{index, ingest, oldest, sort_backlog};
 pub(super) use search::search;
 
 /// How far the index has come.

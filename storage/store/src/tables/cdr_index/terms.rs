@@ -41,6 +41,9 @@ pub(super) struct TermHasher {
     key: (u64, u64),
 }
 
+/// The longest value of an entry.
+pub(super) const HINTS: usize = 3;
+
 /// Group, kind, hash.
 const PREFIX: usize = 2 + 1 + HASH;
 const HASH: usize = 6;
@@ -75,7 +78,7 @@ impl TermHasher {
             add(self.term(whole as u8, number), &[]);
             for ((length, kind), next) in prefixes(prefix).zip(after()) {
                 let Some(begins) = number.get(..length) else { break };
-                let mut hints = [0; 3];
+                let mut hints = [0; HINTS];
                 let mut known = 0;
                 for (hint, longer) in hints.iter_mut().zip(length + 1..next) {
                     let Some(begins) = number.get(..longer) else { break };

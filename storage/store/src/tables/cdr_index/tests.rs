@@ -1,15 +1,19 @@
 //! The index against looking at every record.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use holdline_model::{Cdr, CdrId, CdrKeeping, GroupId, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
-use crate::engine::{Durability, Engine as _, MemoryEngine, RocksEngine, RocksOptions, Table};
+use crate::engine::{
+    Durability, Engine as _, EngineBatch, KeyRange, MemoryEngine, RocksEngine, RocksOptions,
+    ScanOrder, Table,
+};
 use crate::formats::samples::cdr;
 use crate::snapshot::SnapshotStore;
-use crate::tables::{CdrQuery, StateReader, StateStore};
+use crate::tables::{CdrQuery, IndexState, StateReader, StateStore};
 
 const GROUP: GroupId = GroupId(3);
 
@@ -40,6 +44,17 @@ fn open(engine: &MemoryEngine) -> (StateStore, TempDir) {
     let folder = TempDir::new().unwrap();
     let snapshots = SnapshotStore::open(folder.path()).unwrap();
     (StateStore::open(Arc::new(engine.clone()), GROUP, &snapshots).unwrap(), folder)
+}
+
+fn open_rocks(folder: &TempDir) -> (Arc<dyn crate::Engine>, StateStore) {
+    let engine = RocksEngine::open(&folder.path().join("db"), &RocksOptions::default()).unwrap();
+    let engine: Arc<dyn crate::Engine> = Arc::new(engine);
+    let snapshots = SnapshotStore::open(&folder.path().join("snapshots")).unwrap();
+    (Arc::clone(&engine), StateStore::open(engine, GROUP, &snapshots).unwrap())
+}
+
+fn backlog(reader: &StateReader, limit: usize) -> IndexState {
+    reader.index_cdr_backlog(reader.sort_cdr_backlog(limit).unwrap()).unwrap()
 }
 
 fn ids(reader: &StateReader, mut query: CdrQuery) -> Vec<CdrId> {
@@ -127,6 +142,48 @@ fn it_is_made_in_lots_and_goes_on_where_it_was() {
 }
 
 #[test]
+fn a_backlog_makes_the_same_index_though_a_crash_takes_its_progress() {
+    let entries = |engine: &dyn crate::Engine| {
+        let mut all = Vec::new();
+        let range = KeyRange { from: &[], to: &[0xff] };
+        let visit = &mut |key: &[u8], value: &[u8]| {
+            all.push((key.to_vec(), value.to_vec()));
+            ControlFlow::Continue(())
+        };
+        engine.scan(Table::CdrIndex, range, ScanOrder::Forward, visit).unwrap();
+        all
+    };
+    // A proxy in front may give both legs one Call-ID.
+    let looped = Cdr { callee_call_id: record(200).caller_call_id, ..record(200) };
+    let records = || (0..200).map(record).chain([looped.clone()]);
+    let memory = MemoryEngine::new();
+    let (store, _folder) = open(&memory);
+    put(&store, records());
+    store.reader().index_cdrs(300).unwrap();
+
+    let folder = TempDir::new().unwrap();
+    let (engine, store) = open_rocks(&folder);
+    put(&store, records());
+    let reader = store.reader();
+    reader.index_cdrs(20).unwrap();
+    let early = engine.get(Table::CdrIndex, &super::progress_key(GROUP)).unwrap().unwrap();
+    assert_eq!(backlog(&reader, 90), IndexState { indexed: 90, more: true });
+    let mut crash = EngineBatch::new();
+    crash.put(Table::CdrIndex, super::progress_key(GROUP), early);
+    engine.write(crash, Durability::State).unwrap();
+    let (ended_from, ended_before) = (Some(record(10).ended_at), Some(record(150).ended_at));
+    let account = Some("acme".into());
+    let query = CdrQuery { account, ended_from, ended_before, ..CdrQuery::default() };
+    let expected: Vec<_> = records().filter(|it| query.matches(it)).map(|it| it.id).collect();
+    assert_eq!(ids(&reader, query), expected);
+    assert!(!reader.is_settled());
+    while backlog(&reader, 70).more {}
+    assert_eq!(backlog(&reader, 70), IndexState { indexed: 0, more: false });
+    assert!(reader.is_settled());
+    assert_eq!(entries(&*engine), entries(&memory));
+}
+
+#[test]
 fn it_is_thrown_away_when_a_snapshot_is_installed() {
     let engine = MemoryEngine::new();
     let (store, folder) = open(&engine);
@@ -134,8 +191,10 @@ fn it_is_thrown_away_when_a_snapshot_is_installed() {
     let snapshots = SnapshotStore::open(folder.path()).unwrap();
     let file = store.build_snapshot(&snapshots).unwrap();
     put(&store, (9..20).map(record));
-    assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 20);
+    assert_eq!(store.reader().index_cdrs(15).unwrap().indexed, 15);
+    let sorted = store.reader().sort_cdr_backlog(100).unwrap();
     store.install_snapshot(&snapshots, &file).unwrap();
+    assert_eq!(store.reader().index_cdr_backlog(sorted).unwrap().indexed, 0, "of the old records");
     let acme = CdrQuery { account: Some("acme".into()), ..CdrQuery::default() };
     let before = ids(&store.reader(), acme.clone());
     assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 9, "made anew");
@@ -149,12 +208,12 @@ fn it_holds_no_number_and_no_call_id() {
     put(&store, (0..50).map(record));
     store.reader().index_cdrs(100).unwrap();
     let mut all = Vec::new();
-    let range = crate::engine::KeyRange { from: &[], to: &[0xff] };
-    let forward = crate::engine::ScanOrder::Forward;
+    let range = KeyRange { from: &[], to: &[0xff] };
+    let forward = ScanOrder::Forward;
     crate::engine::Read::scan(&engine, Table::CdrIndex, range, forward, &mut |key, value| {
         all.extend_from_slice(key);
         all.extend_from_slice(value);
-        std::ops::ControlFlow::Continue(())
+        ControlFlow::Continue(())
     })
     .unwrap();
     assert!(all.len() > 50 * 17);
@@ -166,22 +225,18 @@ fn it_holds_no_number_and_no_call_id() {
 #[test]
 fn entries_of_purged_records_go_when_the_table_is_compacted() {
     let folder = TempDir::new().unwrap();
-    let engine =
-        Arc::new(RocksEngine::open(&folder.path().join("db"), &RocksOptions::default()).unwrap());
-    let snapshots = SnapshotStore::open(&folder.path().join("snapshots")).unwrap();
-    let store =
-        StateStore::open(Arc::clone(&engine) as Arc<dyn crate::Engine>, GROUP, &snapshots).unwrap();
+    let (engine, store) = open_rocks(&folder);
     put(&store, (0..90).map(record));
     let reader = store.reader();
     reader.index_cdrs(100).unwrap();
     store.flush().unwrap();
     let entries = || {
         let mut count = 0;
-        let range = crate::engine::KeyRange { from: &[0, 3, 2], to: &[0, 4] };
-        let forward = crate::engine::ScanOrder::Forward;
+        let range = KeyRange { from: &[0, 3, 2], to: &[0, 4] };
+        let forward = ScanOrder::Forward;
         crate::engine::Read::scan(&*engine, Table::CdrIndex, range, forward, &mut |_, _| {
             count += 1;
-            std::ops::ControlFlow::Continue(())
+            ControlFlow::Continue(())
         })
         .unwrap();
         count
@@ -223,10 +278,7 @@ fn measure_a_million_records() {
     const MILLION: u64 = 1_000_000;
     let folder = TempDir::new().unwrap();
     let db = folder.path().join("db");
-    let engine = Arc::new(RocksEngine::open(&db, &RocksOptions::default()).unwrap());
-    let snapshots = SnapshotStore::open(&folder.path().join("snapshots")).unwrap();
-    let store =
-        StateStore::open(Arc::clone(&engine) as Arc<dyn crate::Engine>, GROUP, &snapshots).unwrap();
+    let (_, store) = open_rocks(&folder);
     let reader = store.reader();
     let clock = StoppedClock::start();
     for first in (0..MILLION).step_by(1_000) {
@@ -234,7 +286,7 @@ fn measure_a_million_records() {
     }
     eprintln!("written: {:?} a record", clock.each(MILLION));
     let clock = StoppedClock::start();
-    while reader.index_cdrs(4_096).unwrap().more {}
+    while backlog(&reader, 100_000).more {}
     eprintln!("indexed: {:?} a record", clock.each(MILLION));
     store.flush().unwrap();
     let mebibytes = size_of(&db) >> 20;
