@@ -1,5 +1,7 @@
 //! No 481: whatever becomes of a node, nobody is told that a call does not exist.
 
+use std::collections::BTreeSet;
+
 use holdline_cluster_tests::ua::UaRole;
 
 use super::{Checker, Finding, Opinion};
@@ -13,20 +15,29 @@ pub(super) const CHECKER: Checker = Checker {
 
 fn check(history: &History) -> Opinion {
     let mut findings = Vec::new();
-    let mut calls = 0;
+    let (mut calls, mut unanswered, mut answered) = (0, 0, BTreeSet::new());
     for role in [UaRole::Caller, UaRole::Callee] {
         for (op, entry) in history.facts::<EntryRecord>(witness_word(role)) {
             calls += 1;
+            match (role, entry.first(role == UaRole::Callee, "200 INVITE")) {
+                (UaRole::Caller, None) => unanswered += 1,
+                (UaRole::Callee, Some(_)) => answered.extend([entry.call_id.clone()]),
+                _ => {}
+            }
             for anomaly in entry.anomalies.iter().filter(|a| a.starts_with("does-not-exist")) {
                 let what = format!("call {}, {role:?}: {anomaly}", entry.number);
                 findings.push(Finding::new(what, &[op]));
             }
         }
     }
+    let mut given_up = BTreeSet::new();
     for (op, stray) in history.facts::<StrayRecord>("stray") {
         // A new owner cannot know whether the INVITE of a call that was given up has arrived.
-        if stray.side == "callee" && stray.kind == "CANCEL" {
-            continue;
+        if stray.side == "callee" && stray.kind == "CANCEL" && !answered.contains(&stray.call_id) {
+            given_up.insert(stray.call_id.clone());
+            if given_up.len() <= unanswered {
+                continue;
+            }
         }
         let what =
             format!("the {} got {} of no call (Call-ID {})", stray.side, stray.kind, stray.call_id);
@@ -62,5 +73,21 @@ mod tests {
         let stray =
             StrayRecord { side: "callee".into(), at: 1, kind: "BYE".into(), call_id: "x".into() };
         assert_eq!(check(&with(&[]).fact("stray", &stray).done()).verdict, Verdict::Invalid);
+    }
+
+    #[test]
+    fn an_unanswered_call_excuses_the_cancels_of_one_leg() {
+        let verdict = |legs: &[&str]| {
+            let history =
+                legs.iter().fold(Forge::default().fact("caller-call", &entry(&[])), |all, leg| {
+                    let (side, kind, call_id) = ("callee".into(), "CANCEL".into(), (*leg).into());
+                    all.fact("stray", &StrayRecord { side, at: 1, kind, call_id })
+                });
+            check(&history.done()).verdict
+        };
+        assert_eq!(
+            (verdict(&["x", "x"]), verdict(&["x", "y"])),
+            (Verdict::Valid, Verdict::Invalid)
+        );
     }
 }

@@ -64,6 +64,13 @@ fn dropped_tombstones_are_noticed() {
 }
 
 #[test]
+fn a_lost_cancel_that_no_next_owner_repeats_is_noticed() {
+    let lost = |run: &Run| (1..=run.counts.sends).map(Fault::LostSend).collect();
+    let found = complaints("cancel", Mutant::DropsTombstones, InFlight::Lost, lost);
+    assert_found(&found, "a callee is left ringing");
+}
+
+#[test]
 fn forgotten_calls_are_noticed() {
     let found =
         complaints("callee_hangs_up", Mutant::ForgetsCalls, InFlight::Lost, before_each_decision);

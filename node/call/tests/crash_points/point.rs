@@ -15,6 +15,8 @@ pub(crate) enum Fault {
     BeforeDecision(usize),
     /// It dies right after its k-th send; what it wanted to do next is lost.
     AfterSend(usize),
+    /// Its k-th datagram is lost; it goes on, and dies before it would send that again.
+    LostSend(usize),
     /// Its slots are moved when its k-th message, tick or hang-up arrives; it hears of that later.
     Handover(usize),
     /// It loses its lease when its k-th message, tick or hang-up arrives, and holds it again before
@@ -170,6 +172,7 @@ fn fault_text(fault: Fault) -> String {
         Fault::BeforeInput(k) => ("BeforeInput", k),
         Fault::BeforeDecision(k) => ("BeforeDecision", k),
         Fault::AfterSend(k) => ("AfterSend", k),
+        Fault::LostSend(k) => ("LostSend", k),
         Fault::Handover(k) => ("Handover", k),
         Fault::Suspended(k) => ("Suspended", k),
         Fault::CutOff(k) => ("CutOff", k),
@@ -186,6 +189,7 @@ fn parse_fault(text: &str) -> Option<Fault> {
         "BeforeInput" => Fault::BeforeInput(k),
         "BeforeDecision" => Fault::BeforeDecision(k),
         "AfterSend" => Fault::AfterSend(k),
+        "LostSend" => Fault::LostSend(k),
         "Handover" => Fault::Handover(k),
         "Suspended" => Fault::Suspended(k),
         "CutOff" => Fault::CutOff(k),

@@ -223,11 +223,16 @@ fn strike_twice(script: &'static Script) {
 }
 
 /// One datagram of ten is lost, one of twenty comes twice, and they overtake one another; with and without a crash.
+/// And each datagram of the owner is lost once, who dies before it repeats it.
 fn lose(script: &'static Script) {
     let mut found = Found::default();
     for flavour in FLAVOURS {
         let point = Point::new(script, flavour);
         let undisturbed = run(&point);
+        for k in 1..=undisturbed.counts.sends {
+            let run = run(&Point { faults: vec![Fault::LostSend(k)], ..point.clone() });
+            found.note(&run, &run.faults);
+        }
         for seed in 1..=12 {
             let k = usize::try_from(seed).expect("small");
             let lossy = Point { loss: 100, seed, ..point.clone() };

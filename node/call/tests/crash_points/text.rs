@@ -49,7 +49,8 @@ impl Text {
 
     /// The first value of a header; empty if there is none.
     pub(crate) fn get(&self, name: &str) -> &str {
-        self.all(name).first().copied().unwrap_or_default()
+        let field = self.headers.iter().find(|(field, _)| field.eq_ignore_ascii_case(name));
+        field.map_or("", |(_, value)| value)
     }
 
     /// All fields of a header.

@@ -125,6 +125,10 @@ impl<'a> Head<'a> {
 
 /// Whether a text holds another one that is not part of a longer word or number.
 fn contains(text: &str, secret: &str) -> bool {
+    // Nearly always; and the sweep asks a hundred times for each message.
+    if text.len() < secret.len() || !(text.contains('%') || text.contains(secret)) {
+        return false;
+    }
     // In the header fields of a URI.
     let text = text.replace("%3B", ";").replace("%3D", "=").replace("%40", "@");
     let is_word = |c: char| c.is_ascii_alphanumeric();

@@ -32,6 +32,8 @@ const HORIZON_MS: u64 = 300_000;
 const SWEEP_EVERY_MS: u64 = 5_000;
 /// How long a reply to a proposal takes to come back.
 const REPLY_MS: u64 = 1;
+/// Less than T1.
+const BEFORE_RESEND_MS: u64 = 400;
 const MAX_TICKS_AT_ONCE: u32 = 100;
 
 /// What happens at a time.
@@ -40,6 +42,7 @@ enum Due {
     Arrive(SocketAddr, SocketAddr, Bytes),
     Apply(NodeId, Box<CallCommand>, Option<Fault>),
     Decided(NodeId, CallId, Step, Result<Reply, Undecided>),
+    Kill(NodeId),
     Takeover(NodeId),
     Licence(NodeId, SlotId, Epoch, Vec<CallRecord>),
     Deposed(NodeId, SlotId),
@@ -133,7 +136,7 @@ impl World {
 
     /// Whether datagrams are lost.
     pub(crate) fn is_lossy(&self) -> bool {
-        self.point.loss > 0
+        self.point.loss > 0 || self.point.faults.iter().any(|it| matches!(it, Fault::LostSend(_)))
     }
 
     /// What the first owner did.
@@ -211,6 +214,7 @@ impl World {
             Due::Decided(node, call, step, outcome) => {
                 self.feed(node, Input::Decided { call, step, outcome });
             }
+            Due::Kill(node) => self.kill(node),
             Due::Takeover(dead) => self.take_over(dead),
             Due::Licence(node, slot, epoch, calls) => {
                 self.holder = Some(node);
@@ -317,10 +321,14 @@ impl World {
         if let Some(leak) = self.topology.said(&self.party(to), &bytes) {
             self.complain(leak);
         }
-        self.transmit(from, to, bytes);
         let Some(node) = self.node(id) else { return };
         node.counts.sends += 1;
-        if node.fault == Some(Fault::AfterSend(node.counts.sends)) {
+        let (fault, k) = (node.fault, node.counts.sends);
+        if fault == Some(Fault::LostSend(k)) {
+            return self.at(BEFORE_RESEND_MS, Due::Kill(id));
+        }
+        self.transmit(from, to, bytes);
+        if fault == Some(Fault::AfterSend(k)) {
             self.kill(id);
         }
     }
