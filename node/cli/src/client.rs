@@ -72,6 +72,7 @@ pub enum ClientError {
 
 /// A list, of mistakes or of changes, has its lines to itself.
 fn in_words(Problem { title, detail, next_step, .. }: &Problem) -> String {
+    let next_step = next_step.replace("consistency=stale", "--stale");
     match detail.contains('\n') {
         true => format!("{title}:\n{detail}\n{next_step}"),
         false => format!("{title}: {detail}; {next_step}"),
@@ -186,26 +187,22 @@ impl AdminClient {
         path: &str,
         whole: Duration,
     ) -> Result<(Response<Body>, &'a String), ClientError> {
-        let mut tried = Vec::new();
+        let (mut tried, mut unavailable) = (Vec::new(), None);
         for url in urls {
             match self.open(url, path, whole) {
                 Ok(response) if response.status().is_success() => return Ok((response, url)),
                 Ok(response) => match read(url, response) {
                     // Busy with other exports, or stopping: the next node may not be.
                     Ok(answer) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
-                        tried.push(answer.told());
+                        unavailable.get_or_insert(answer);
                     }
-                    Ok(answer) => {
-                        return Err(answer.checked().err().unwrap_or_else(|| {
-                            ClientError::Unreachable { tried: vec![url.clone()] }
-                        }));
-                    }
+                    Ok(answer) => return Err(answer.refusal()),
                     Err(error) => tried.push(format!("{url}: {error}")),
                 },
                 Err(error) => tried.push(format!("{url}: {error}")),
             }
         }
-        Err(ClientError::Unreachable { tried })
+        Err(unavailable.map_or(ClientError::Unreachable { tried }, HttpAnswer::refusal))
     }
 
     pub(super) fn put(&self, path: &str, body: &str) -> Result<HttpAnswer, ClientError> {
@@ -373,21 +370,14 @@ impl HttpAnswer {
         serde_json::from_str(&self.body).map_err(|error| self.foreign(&error.to_string()))
     }
 
-    /// Why this node does not do what it was asked.
-    fn told(&self) -> String {
-        match serde_json::from_str::<Problem>(&self.body) {
-            Ok(problem) => format!("{}: {}", self.url, problem.detail),
-            Err(_) => format!("{}: {}", self.url, self.status),
-        }
+    fn checked(self) -> Result<Self, ClientError> {
+        if self.status.is_success() { Ok(self) } else { Err(self.refusal()) }
     }
 
-    fn checked(self) -> Result<Self, ClientError> {
-        if self.status.is_success() {
-            return Ok(self);
-        }
+    fn refusal(self) -> ClientError {
         match serde_json::from_str(&self.body) {
-            Ok(problem) => Err(ClientError::Refused(problem)),
-            Err(_) => Err(self.foreign(&format!("status {}", self.status))),
+            Ok(problem) => ClientError::Refused(problem),
+            Err(_) => self.foreign(&format!("status {}", self.status)),
         }
     }
 

@@ -327,9 +327,11 @@ fn cdrs_are_exported_from_the_nodes_that_answer() {
 #[test]
 fn what_one_node_knows_is_shown_when_there_is_no_majority() {
     let served = serve(Fake { no_majority: true, ..Fake::populated() });
-    let (code, text) = holdline(&["call", "list", "--url", &served.url]).error();
-    assert_eq!(code, FAILED);
-    assert!(text.contains("consistency=stale"), "{text}");
+    for [noun, verb] in [["call", "list"], ["cdr", "export"]] {
+        let (code, text) = holdline(&[noun, verb, "--url", &served.url]).error();
+        assert_eq!(code, FAILED);
+        assert!(text.contains("ask with --stale") && !text.contains("addresses"), "{text}");
+    }
     assert!(shown(&served, &["call", "list", "--stale"]).contains("000100c0ffee00000001"));
     assert!(shown(&served, &["status", "--stale"]).contains("red"));
 }

@@ -272,7 +272,7 @@ pub const fn generation_of(index: u64) -> u64 {
 }
 
 /// Log indices of one generation: more than a cluster writes in its life.
-const GENERATION: u64 = 1_000_000_000_000;
+pub(crate) const GENERATION: u64 = 1_000_000_000_000;
 
 fn commit(batch: StateBatch, mark: &LogId) -> Result<(), RestoreError> {
     batch.commit(&to_bytes(mark).map_err(storage)?).map_err(storage)

@@ -72,6 +72,12 @@ impl RaftHandle {
 }
 
 impl RaftStatus {
+    /// [`Self::lag`] for people: the indices that a restore has leapt over are no entries.
+    #[must_use]
+    pub fn entries_behind(&self, node: NodeId) -> Option<u64> {
+        Some(of_this_generation(*self.lag.get(&node)?, self.last_log?))
+    }
+
     /// Reads the metrics. A member counts as failed if it acknowledged nothing for `silent_after`.
     pub(crate) fn read(
         metrics: &RaftMetrics<TypeConfig>,
@@ -127,6 +133,10 @@ fn lag(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<NodeId, u64> {
     all.filter(|(id, _)| **id != metrics.id).map(|(id, matched)| (*id, of(matched))).collect()
 }
 
+fn of_this_generation(lag: u64, last_log: u64) -> u64 {
+    lag.min(last_log % crate::restore::GENERATION + 1)
+}
+
 /// How many voters were heard lately, the leader included.
 fn reachable(
     metrics: &RaftMetrics<TypeConfig>,
@@ -149,6 +159,12 @@ fn tolerated(voters: usize, reachable: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn who_has_nothing_of_a_restored_log_lacks_only_its_entries() {
+        let last = 2 * crate::restore::GENERATION + 40;
+        assert_eq!((of_this_generation(last + 1, last), of_this_generation(7, last)), (41, 7));
+    }
 
     #[test]
     fn counts_how_many_more_may_fail() {

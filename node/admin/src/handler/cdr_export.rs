@@ -29,7 +29,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, NotAvailable, RecordsGone};
-use crate::view::{CSV_HEADER, CdrView};
+use crate::view::{CSV_HEADER, CdrView, RESTORED_HEADER};
 use crate::{AdminLimits, AdminOptions, Caller, Problem};
 
 /// The exports that may run at a time. Clones share them.
@@ -170,7 +170,7 @@ pub(crate) async fn export(
     };
     let generation = generation_of(options.api.local().applied_index);
     let restored = after.filter(|after| generation_of(after.index) < generation);
-    let restored = restored.map(|_| [("holdline-restored", generation.to_string())]);
+    let restored = restored.map(|_| [(RESTORED_HEADER, generation.to_string())]);
     let mut export = CdrExport {
         api: options.api,
         pages,

@@ -7,6 +7,9 @@ use utoipa::ToSchema;
 use super::time::{self, Timestamp};
 use super::{OwnerView, words};
 
+/// Of an export that goes on into a later generation: that generation.
+pub const RESTORED_HEADER: &str = "holdline-restored";
+
 /// One finished call, as it is billed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CdrView {

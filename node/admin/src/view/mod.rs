@@ -26,7 +26,7 @@ pub use super::handler::*;
 pub use alarm::{AcknowledgementView, AlarmReceiverView, AlarmView, AlarmsView, SilenceView};
 pub use audit::{AuditChainView, AuditEntryView, AuditLogView};
 pub use call::{CallDetailView, CallEndView, CallView, DialogView, LegView, TargetView, number_of};
-pub use cdr::{AttemptView, CdrView};
+pub use cdr::{AttemptView, CdrView, RESTORED_HEADER};
 pub use cdr_csv::CSV_HEADER;
 pub use certificate::CertificateView;
 pub use certificate::days_left;

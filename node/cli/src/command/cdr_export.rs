@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use holdline_admin::view::RESTORED_HEADER;
 use serde::Deserialize;
 
 use crate::CliError;
@@ -114,7 +115,7 @@ impl CdrDownload<'_> {
 
     /// Whoever goes on into a new generation may have billed some of its first calls already.
     fn tell_of_restore(&mut self, stream: &StreamedAnswer, output: &mut Console) {
-        let generation = stream.headers.get("holdline-restored").and_then(|it| it.to_str().ok());
+        let generation = stream.headers.get(RESTORED_HEADER).and_then(|it| it.to_str().ok());
         if let (Some(generation), Some(after), true) = (generation, &self.after, self.resumes)
             && self.restored.as_deref() != Some(generation)
         {

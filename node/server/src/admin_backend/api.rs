@@ -364,7 +364,7 @@ impl NodeApi {
             log_lag: if *node == self.me {
                 Some(status.last_log.unwrap_or(0).saturating_sub(status.applied.unwrap_or(0)))
             } else {
-                status.lag.get(node).copied()
+                status.entries_behind(*node)
             },
             slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
             slots_home: slots.iter().filter(|slot| slot.home == *node).count(),
