@@ -25,6 +25,7 @@ fn folder(name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs the machine alone, and `limits::` kills leaders in a storm: make chaos"]
 fn a_limited_class_admits_no_more_in_any_window_though_a_follower_dies() {
     let out = folder("limits");
     let run = ["run", "--workload", "limits", "--fault", "kill-follower", "--minutes", "0.1"];

@@ -147,7 +147,10 @@ async fn calls_of_the_good(stage: &mut Stage, count: usize, apart: Duration) -> 
 }
 
 /// One tenant calls at ten times its share, the other within its own.
-async fn noisy_neighbour(count: usize) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes minutes, and judges delays to 5 %; .ci/chaos runs it"]
+async fn a_tenant_does_not_feel_another_at_ten_times_its_share() {
+    let count = 200;
     let limits = "
         [[class]]\nname = \"all\"\nassured = \"6/s\"\nburst = 12
         [[class]]\nname = \"good\"\nparent = \"all\"\nmatch = { tenant = [\"caller\"] }\nassured = \"50%\"\nburst = 3
@@ -180,15 +183,4 @@ async fn noisy_neighbour(count: usize) {
     assert!(beside.answered * 100 >= alone.answered * 95, "{beside:?}, alone {alone:?}");
     assert!(beside.delay_us * 100 <= alone.delay_us * 105, "{beside:?}, alone {alone:?}");
     stage.cluster.pass().unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tenant_does_not_feel_another_at_ten_times_its_share() {
-    noisy_neighbour(20).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes minutes; .ci/chaos runs it"]
-async fn the_same_neighbour_for_minutes() {
-    noisy_neighbour(200).await;
 }

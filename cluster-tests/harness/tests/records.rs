@@ -1,5 +1,6 @@
 //! Many call detail records, put into the nodes' tables as if calls had left them: neither a node that is away for
-//! long nor one that comes with an empty disk costs the others a commit.
+//! long nor one that comes with an empty disk makes the others read them all. How long commits take meanwhile is
+//! measured by `bench --only outage`.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -104,17 +105,12 @@ async fn cluster() -> Cluster {
     cluster
 }
 
-/// How long so many commits take, one after the other; in order.
-async fn commits(admin: &Admin, count: u64) -> Vec<Duration> {
-    let mut took = Vec::new();
+/// So many commits, one after the other.
+async fn commits(admin: &Admin, count: u64) {
     for number in 0..count {
-        let began = Instant::now();
         let path = format!("/v1/cdrs/retention?keep_s={}", 10_000_000 + number);
         assert_eq!(admin.request("PUT", &path).await.unwrap().status, 200);
-        took.push(began.elapsed());
     }
-    took.sort_unstable();
-    took
 }
 
 /// Bytes that a process has read so far, from files and connections.
@@ -157,30 +153,23 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn neither_a_dead_node_nor_an_empty_one_slows_the_others_down() {
+async fn nothing_is_read_for_a_dead_node_and_an_empty_one_gets_all_records() {
     let mut cluster = cluster().await;
     let leader = cluster.leader().await.unwrap();
     let away = (1..=3).find(|id| *id != leader).unwrap();
     let admin = cluster.admin(leader);
     cluster.kill(away).unwrap();
     let read = bytes_read(&mut cluster, leader);
-    let before = commits(&admin, 60).await;
+    commits(&admin, 60).await;
     let read_before = bytes_read(&mut cluster, leader) - read;
     // The log is purged past the dead node by then.
     commits(&admin, 100).await;
     let read = bytes_read(&mut cluster, leader);
-    let after = commits(&admin, 60).await;
+    commits(&admin, 60).await;
     let read_after = bytes_read(&mut cluster, leader) - read;
-    let median = |of: &[Duration]| of[of.len() / 2];
-    println!(
-        "{:?}, {read_before} bytes before; {:?}, {read_after} after",
-        median(&before),
-        median(&after)
-    );
     // What it hears of the others and of this test is in both. At each attempt to reach the dead node all records would
     // be read, which is a hundred times as much.
     assert!(read_after < read_before * 3, "the leader reads {read_after} bytes, not {read_before}");
-    assert!(median(&after) < median(&before) * 2, "{:?}, {:?}", median(&before), median(&after));
 
     // Its disk is new: it gets a small snapshot, and fetches the records, whatever happens meanwhile.
     std::fs::remove_dir_all(&cluster.node(away).unwrap().data_dir).unwrap();
@@ -198,8 +187,7 @@ async fn neither_a_dead_node_nor_an_empty_one_slows_the_others_down() {
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    let meanwhile = commits(&admin, 10).await;
-    println!("{:?} while they are fetched", median(&meanwhile));
+    commits(&admin, 10).await;
     cluster.kill(away).unwrap();
     cluster.restart(away).unwrap();
     wait_records(&cluster.admin(away)).await;
@@ -228,9 +216,9 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
         .await;
     let advice = admin.members().await.unwrap().advice;
     assert!(advice[0].contains("member remove 3"), "{advice:?}");
-    let indexed = cluster.admin(4).metrics().await.unwrap().sum("holdline_cdrs_indexed_total", &[]);
-    assert!(
-        indexed > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()),
-        "{indexed} are indexed"
-    );
+    let metrics = cluster.admin(4).metrics().await.unwrap();
+    for name in ["holdline_cdrs_indexed_total", "holdline_figures_records_total"] {
+        let done = metrics.sum(name, &[]);
+        assert!(done > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()), "{name} {done}");
+    }
 }
