@@ -44,11 +44,13 @@ fn note(cluster: &mut Cluster, id: u64) -> String {
     fs::read_to_string(data.join("damaged/DAMAGED")).unwrap()
 }
 
-/// Waits until a node votes again and has its slots, and compares what it has with another.
+/// Waits until a node votes again and has its slots and records, and compares what it has with another.
 async fn is_whole_again(stage: &mut Stage, id: u64, numbers: &[String]) {
     stage.cluster.wait_home(LIMIT).await.unwrap();
     let deadline = Instant::now() + LIMIT;
-    while stage.cluster.admin(id).members().await.unwrap().standing(id) != "voter" {
+    let admin = stage.cluster.admin(id);
+    // It votes while it fetches records, and lists none until it has them.
+    while admin.members().await.unwrap().standing(id) != "voter" || admin.cdrs().await.is_err() {
         assert!(Instant::now() < deadline, "{}", stage.cluster.node(id).unwrap().log_tail(30));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -57,7 +59,7 @@ async fn is_whole_again(stage: &mut Stage, id: u64, numbers: &[String]) {
         cdrs.into_iter().map(|cdr| (cdr.id, cdr.call, cdr.ended_at)).collect::<Vec<_>>()
     };
     let other = id % 3 + 1;
-    let here = of(stage.cluster.admin(id).cdrs().await.unwrap());
+    let here = of(admin.cdrs().await.unwrap());
     assert_eq!(here, of(stage.cluster.admin(other).cdrs().await.unwrap()));
 }
 

@@ -139,7 +139,7 @@ impl AdminClient {
         let ask = |url: &str| {
             let answer = self.ask(&Method::GET, url, path, None);
             let answer = answer.map_err(|error| error.to_string());
-            answer.and_then(|answer| answer.checked().map_err(|error| error.to_string()))
+            answer.and_then(|answer| answer.checked().map_err(|it| it.refusal().to_string()))
         };
         let all = thread::scope(|scope| {
             let asked: Vec<_> = self.urls.iter().map(|url| scope.spawn(|| ask(url))).collect();
@@ -168,41 +168,19 @@ impl AdminClient {
         let path = format!("{path}{}", query_string(query));
         let skip = usize::try_from(skip).unwrap_or(0) % self.urls.len().max(1);
         let (later, first) = self.urls.split_at(skip);
-        let (response, url) = self.opened(first.iter().chain(later), &path, STREAM)?;
-        let (head, body) = response.into_parts();
-        let lines = BufReader::new(body.into_reader());
-        Ok(StreamedAnswer { headers: head.headers, lines, url: url.clone() })
+        first_answer(first.iter().chain(later), |url| {
+            Ok(self.open(url, &path, STREAM)?.map(|response| {
+                let (head, body) = response.into_parts();
+                let lines = BufReader::new(body.into_reader());
+                StreamedAnswer { headers: head.headers, lines, url: url.to_owned() }
+            }))
+        })
     }
 
     /// Asks for a stream of bytes that may take hours.
     pub(super) fn download(&self, path: &str) -> Result<BodyReader<'static>, ClientError> {
-        let (response, _) = self.opened(self.urls.iter(), path, DOWNLOAD)?;
+        let response = first_answer(&self.urls, |url| self.open(url, path, DOWNLOAD))?;
         Ok(response.into_body().into_reader())
-    }
-
-    /// The answer of the first node that sends what is asked for; `whole`: how long that may take.
-    fn opened<'a>(
-        &self,
-        urls: impl Iterator<Item = &'a String>,
-        path: &str,
-        whole: Duration,
-    ) -> Result<(Response<Body>, &'a String), ClientError> {
-        let (mut tried, mut unavailable) = (Vec::new(), None);
-        for url in urls {
-            match self.open(url, path, whole) {
-                Ok(response) if response.status().is_success() => return Ok((response, url)),
-                Ok(response) => match read(url, response) {
-                    // Busy with other exports, or stopping: the next node may not be.
-                    Ok(answer) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
-                        unavailable.get_or_insert(answer);
-                    }
-                    Ok(answer) => return Err(answer.refusal()),
-                    Err(error) => tried.push(format!("{url}: {error}")),
-                },
-                Err(error) => tried.push(format!("{url}: {error}")),
-            }
-        }
-        Err(unavailable.map_or(ClientError::Unreachable { tried }, HttpAnswer::refusal))
     }
 
     pub(super) fn put(&self, path: &str, body: &str) -> Result<HttpAnswer, ClientError> {
@@ -211,12 +189,12 @@ impl AdminClient {
 
     /// Puts a CSV file, which may take minutes.
     pub(super) fn upload(&self, path: &str, file: &[u8]) -> Result<HttpAnswer, ClientError> {
-        self.first_answer(|url| {
+        first_answer(&self.urls, |url| {
             // A node that refuses says so before the file is sent.
             let request = self.head(&Method::PUT, url, path).header("expect", "100-continue");
             let request = request.header("content-type", "text/csv").body(file)?;
             let request = self.agent.configure_request(request).timeout_global(Some(UPLOAD));
-            read(url, self.agent.run(request.build())?)
+            Ok(read(url, self.agent.run(request.build())?)?.checked())
         })
     }
 
@@ -247,25 +225,7 @@ impl AdminClient {
         path: &str,
         body: Option<&str>,
     ) -> Result<HttpAnswer, ClientError> {
-        self.first_answer(|url| self.ask(method, url, path, body))
-    }
-
-    fn first_answer(
-        &self,
-        ask: impl Fn(&str) -> Result<HttpAnswer, ureq::Error>,
-    ) -> Result<HttpAnswer, ClientError> {
-        let (mut tried, mut unavailable) = (Vec::new(), None);
-        for url in &self.urls {
-            match ask(url) {
-                // The next one may be able to.
-                Ok(answer) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
-                    unavailable.get_or_insert(answer);
-                }
-                Ok(answer) => return answer.checked(),
-                Err(error) => tried.push(format!("{url}: {error}")),
-            }
-        }
-        unavailable.map_or(Err(ClientError::Unreachable { tried }), HttpAnswer::checked)
+        first_answer(&self.urls, |url| Ok(self.ask(method, url, path, body)?.checked()))
     }
 
     fn ask(
@@ -290,10 +250,11 @@ impl AdminClient {
     }
 
     /// Asks, and leaves the body to be read, for as long as a stream may take.
-    fn open(&self, url: &str, path: &str, whole: Duration) -> Result<Response<Body>, ureq::Error> {
+    fn open(&self, url: &str, path: &str, whole: Duration) -> Asked<Response<Body>> {
         let request = self.head(&Method::GET, url, path).body(())?;
         let request = self.agent.configure_request(request);
-        self.agent.run(request.timeout_global(Some(whole)).build())
+        let response = self.agent.run(request.timeout_global(Some(whole)).build())?;
+        Ok(if response.status().is_success() { Ok(response) } else { Err(read(url, response)?) })
     }
 
     fn head(&self, method: &Method, url: &str, path: &str) -> Builder {
@@ -313,6 +274,28 @@ impl AdminClient {
             None => request,
         }
     }
+}
+
+/// What came of asking one node: no answer, a refusal, or what was wanted.
+type Asked<T> = Result<Result<T, HttpAnswer>, ureq::Error>;
+
+fn first_answer<'a, T>(
+    urls: impl IntoIterator<Item = &'a String>,
+    ask: impl Fn(&str) -> Asked<T>,
+) -> Result<T, ClientError> {
+    let (mut tried, mut unavailable) = (Vec::new(), None);
+    for url in urls {
+        match ask(url) {
+            Ok(Ok(wanted)) => return Ok(wanted),
+            // The next one may be able to.
+            Ok(Err(answer)) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
+                unavailable.get_or_insert(answer);
+            }
+            Ok(Err(answer)) => return Err(answer.refusal()),
+            Err(error) => tried.push(format!("{url}: {error}")),
+        }
+    }
+    Err(unavailable.map_or(ClientError::Unreachable { tried }, HttpAnswer::refusal))
 }
 
 fn advice(tried: &[String]) -> &'static str {
@@ -370,8 +353,8 @@ impl HttpAnswer {
         serde_json::from_str(&self.body).map_err(|error| self.foreign(&error.to_string()))
     }
 
-    fn checked(self) -> Result<Self, ClientError> {
-        if self.status.is_success() { Ok(self) } else { Err(self.refusal()) }
+    fn checked(self) -> Result<Self, Self> {
+        if self.status.is_success() { Ok(self) } else { Err(self) }
     }
 
     fn refusal(self) -> ClientError {

@@ -6,9 +6,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::net::UdpSocket;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
+const T1: Duration = Duration::from_millis(500);
 pub(crate) const SDP: &str = "v=0\r\no=- 1 1 IN IP4 127.0.0.1\r\ns=-\r\n";
 
 /// A phone of few words: it says what it is told to, and hears what it waits for.
@@ -138,8 +139,17 @@ pub(crate) async fn call(
     id: &str,
     more: &str,
 ) -> (ManualDialog, ManualDialog, String) {
-    caller.say(via, &caller.invite(uri, id, more)).await;
-    let (invite, peer) = callee.hear("INVITE ").await;
+    let repeated = async {
+        // RFC 3261, 17.1.1.2: a node that waits for its lease, as after an election, drops what comes.
+        loop {
+            caller.say(via, &caller.invite(uri, id, more)).await;
+            sleep(T1).await;
+        }
+    };
+    let (invite, peer) = tokio::select! {
+        heard = callee.hear("INVITE ") => heard,
+        never = repeated => never,
+    };
     let local = callee.answer(&invite, peer, "200 OK", SDP).await;
     let (ok, _) = caller.hear("SIP/2.0 200").await;
     let at_caller = ManualDialog::of_answer(&ok, via);
