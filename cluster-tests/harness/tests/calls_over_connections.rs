@@ -1,8 +1,11 @@
 //! Calls between peers on different transports, through every node.
 
+use std::time::Duration;
+
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
-use holdline_cluster_tests::ua::{CallerPlan, DOMAIN};
+use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, DOMAIN, Entry, Kind, Tell, UaMethod};
+use tokio::time::sleep;
 
 use crate::until;
 
@@ -37,6 +40,63 @@ async fn from_tls_to_udp() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn from_tls_to_tls() {
     calls(SipTransport::Tls, SipTransport::Tls).await;
+}
+
+fn over_tcp(options: ClusterOptions) -> ClusterOptions {
+    ClusterOptions { caller_over: SipTransport::Tcp, callee_over: SipTransport::Tcp, ..options }
+}
+
+/// Leases end whenever a leader dies, and no takeover follows at the nodes that live.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_that_comes_while_the_lease_is_gone_is_heard() {
+    const LIMIT: Duration = Duration::from_secs(10);
+    let mut stage = Stage::open(&over_tcp(ClusterOptions::default()), 1).await.unwrap();
+    let owner = stage.cluster.leader().await.unwrap();
+    let numbers = stage.numbers(1, CalleeScript::wait()).await.unwrap();
+    stage.place(vec![CallerPlan::hold(&numbers[0], stage.cluster.sip(owner))]).await.unwrap();
+    Stage::all(&stage.callee, &numbers, LIMIT, "it is called", |_| true).await.unwrap();
+    let others = [owner % 3 + 1, (owner + 1) % 3 + 1];
+    for id in others {
+        stage.cluster.node(id).unwrap().pause().await.unwrap();
+    }
+    let admin = stage.cluster.admin(owner);
+    let sum = async |name, labels: &[&str]| admin.metrics().await.unwrap().sum(name, labels);
+    until("the lease ends", async || sum("holdline_lease_held", &[]).await < 0.5).await;
+    Stage::tell_each(&stage.callee, &numbers, Tell::Ring, Duration::ZERO).await.unwrap();
+    let waits = async || sum("holdline_waiting", &["reason=\"lease\""]).await > 0.5;
+    let is_dropped =
+        async || sum("holdline_sip_dropped_total", &["reason=\"suspended\""]).await > 0.5;
+    until("the node reads the 180", async || waits().await || is_dropped().await).await;
+    for id in others {
+        stage.cluster.node(id).unwrap().resume().unwrap();
+    }
+    let rings = |call: &Entry| call.received(Kind::Response(180, UaMethod::Invite)).is_some();
+    Stage::all(&stage.caller, &numbers, LIMIT, "it rings", rings).await.unwrap();
+    stage.cluster.pass().unwrap();
+}
+
+/// The node stands still for longer than a lease, in the middle of its work.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_is_decided_as_the_lease_ends_is_sent() {
+    let alone = ClusterOptions { nodes: 1, ..ClusterOptions::shipped() };
+    let mut stage = Stage::open(&over_tcp(alone), 1).await.unwrap();
+    let numbers = stage.numbers(400, CalleeScript::answer_after_ms(20)).await.unwrap();
+    let to = stage.cluster.sip(1);
+    for some in numbers.chunks(50) {
+        stage.place(some.iter().map(|it| CallerPlan::hold(it, to)).collect()).await.unwrap();
+        let first = &some[..1];
+        Stage::all(&stage.callee, first, Duration::from_secs(20), "called", |_| true)
+            .await
+            .unwrap();
+        let node = stage.cluster.node(1).unwrap();
+        node.pause().await.unwrap();
+        sleep(Duration::from_millis(400)).await;
+        node.resume().unwrap();
+    }
+    Stage::all(&stage.caller, &numbers, Duration::from_secs(20), "all up", Entry::up)
+        .await
+        .unwrap();
+    stage.cluster.pass().unwrap();
 }
 
 fn by_certificate(domain: &str) -> ClusterOptions {

@@ -54,6 +54,7 @@ use crate::switch::flows::FlowLookup;
 use crate::switch::lookups::PendingLookups;
 use crate::switch::names::{self, KnownNames};
 use crate::switch::ownership::{self, OwnershipProgress, SlotReconciler};
+use crate::switch::resting_sends::RestingSends;
 use crate::switch::shard::{self, ToShard};
 use crate::switch::tls_peers::{ShownCertificates, TlsPeers};
 use crate::switch::trunks::{self, TellTrunks, TrunkChannels};
@@ -95,6 +96,7 @@ struct NodeShared<'a> {
     ports: Ports,
     again: DeferredSends,
     unanswered: UnansweredRequests,
+    resting: RestingSends,
     shards: Vec<mpsc::Sender<ToShard>>,
     protection: Arc<Protection>,
     locator: Locator,
@@ -168,6 +170,7 @@ impl RunningNode {
             ports,
             again,
             unanswered: UnansweredRequests::default(),
+            resting: RestingSends::default(),
             shards,
             protection,
             locator,
@@ -190,10 +193,7 @@ impl RunningNode {
         let refused = shared.ports.sockets().refused();
         let sources = Sources { sockets: datagrams, refused, streams, nodes: from_nodes };
         shared.start_dispatcher(sources, wires.tell.clone(), put_by);
-        let (fill, figures) = (shared.fill.clone(), Arc::clone(&shared.figures));
-        let (network, load) = (machine.gossip(), gossip::LoadSources { calls, fill, figures });
-        let gossip =
-            gossip::start(network, context, &announcement, &shared.keys, load, halt).await?;
+        let gossip = shared.start_gossip(machine, &announcement, calls).await?;
         let (view, broadcast) = (gossip.view(), gossip.broadcast());
         shared.start_protection(news, broadcast.clone(), announcement.incarnation);
         let trunk_view = shared.start_trunks(wires, trunk_calls, gossip)?;
@@ -202,9 +202,8 @@ impl RunningNode {
         let progress = shared.start_ownership(announcement, node.applied, fail);
         let refused = shared.start_duties(&view, broadcast.clone());
         let seen = ApiViews { progress, stopping, refused, view, trunk_view, broadcast };
-        let progress = seen.progress.clone();
+        let (progress, unanswered) = (seen.progress.clone(), shared.unanswered.clone());
         shared.start_api(machine, shared.api(peer_service, data_dir, seen)?).await?;
-        let unanswered = shared.unanswered;
         let KeyExchange { me, raft, book, clock, .. } = shared.keys;
         Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, unanswered })
     }
@@ -231,6 +230,17 @@ impl NodeShared<'_> {
         }
     }
 
+    async fn start_gossip(
+        &self,
+        machine: &impl Machine,
+        announcement: &NodeUp,
+        calls: Vec<Arc<AtomicUsize>>,
+    ) -> Result<Arc<Gossip>, NodeError> {
+        let (fill, figures) = (self.fill.clone(), Arc::clone(&self.figures));
+        let (network, load) = (machine.gossip(), gossip::LoadSources { calls, fill, figures });
+        gossip::start(network, self.context, announcement, &self.keys, load, self.halt).await
+    }
+
     fn egress(&self) -> Egress {
         Egress {
             me: self.config().node.id,
@@ -241,6 +251,7 @@ impl NodeShared<'_> {
             flows: FlowLookup { state: self.raft.state(), clock: self.context.clock.clone() },
             again: self.again.clone(),
             unanswered: self.unanswered.clone(),
+            resting: self.resting.clone(),
         }
     }
 

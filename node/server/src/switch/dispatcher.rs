@@ -133,8 +133,9 @@ impl Dispatcher {
         Millis(self.protection.clock.elapsed_ms())
     }
 
-    /// Says again what came over connections and was not answered.
+    /// Says again what came over connections and was not answered, and what could not go over them.
     fn say_again(&self) {
+        self.egress.send_rested(self.counted());
         let due = self.egress.unanswered.due(self.counted());
         if due.is_empty() {
             return;

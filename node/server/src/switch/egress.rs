@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_cluster::forward::Forwarder;
-use holdline_model::{Hop, NodeId, Transport};
+use holdline_model::{Hop, Millis, NodeId, Transport};
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 use metrics::counter;
 
 use super::deferred_sends::DeferredSends;
 use super::flows::{FlowLookup, KnownFlow};
+use super::resting_sends::{Listener, RestingSends};
 use super::tls_peers::{TlsPeer, TlsPeers};
 use super::unanswered::UnansweredRequests;
 use super::{SharedTable, next_hop};
@@ -29,6 +30,7 @@ pub(crate) struct Egress {
     pub(crate) again: DeferredSends,
     /// What came over this node's connections.
     pub(crate) unanswered: UnansweredRequests,
+    pub(crate) resting: RestingSends,
 }
 
 impl Egress {
@@ -50,14 +52,32 @@ impl Egress {
         other.map_or(hop, |local| Hop { local, ..hop })
     }
 
-    /// Sends; what cannot be sent is dropped and counted, as UDP allows. Never waits. `hops` is how
-    /// often the datagram was forwarded before: 0 if it is this node's own.
+    /// Sends; what cannot be sent is dropped and counted, as UDP allows, or left to [`RestingSends`]. Never waits.
+    /// `hops` is how often the datagram was forwarded before: 0 if it is this node's own.
     pub(crate) fn send(&self, hop: Hop, bytes: Bytes, hops: u8) {
         // The address may go between the question and the send; every other outcome is counted
         // where it is found out.
         let is_here = self.ports.is_open(hop.transport, hop.local);
+        if is_here && hop.transport.is_reliable() {
+            self.wake((hop.transport, hop.local));
+        }
         if !is_here || !self.send_from_here(hop, &bytes) {
             self.forward(hop, bytes, hops);
+        }
+    }
+
+    /// Sends what has waited for addresses that are open again.
+    pub(crate) fn send_rested(&self, now: Millis) {
+        let is_ours = |address| self.table.load().holder_of(address) == Some(self.me);
+        let listeners = self.resting.look(now, is_ours).into_iter();
+        listeners.filter(|(over, at)| self.ports.is_open(*over, *at)).for_each(|it| self.wake(it));
+    }
+
+    fn wake(&self, listener: Listener) {
+        for (hop, bytes) in self.resting.take(listener) {
+            if !self.send_from_here(hop, &bytes) {
+                self.forward(hop, bytes, 0);
+            }
         }
     }
 
@@ -78,12 +98,14 @@ impl Egress {
         }
         let Some(streams) = self.ports.streams() else { return false };
         self.unanswered.answered(bytes);
-        if streams.send(hop, bytes.clone()) == StreamOutcome::NoConnection
-            && let Ok(message) = Message::parse(bytes.clone())
-        {
+        if streams.send(hop, bytes.clone()) != StreamOutcome::NoConnection {
+            return true;
+        }
+        let is_here = streams.is_listening(hop.transport, hop.local);
+        if is_here && let Ok(message) = Message::parse(bytes.clone()) {
             self.without_connection(streams, hop, &message, false);
         }
-        true
+        is_here
     }
 
     /// Sends what was put by: this node has applied everything that was committed then.
@@ -130,6 +152,7 @@ impl Egress {
             Some(holder) if holder != self.me => {
                 self.forwarder.egress(holder, hop, bytes, hops);
             }
+            Some(_) if hop.transport.is_reliable() && self.resting.put(hop, bytes.clone()) => {}
             Some(_) | None => counter!("holdline_egress_homeless_total").increment(1),
         }
     }

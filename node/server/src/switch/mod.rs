@@ -9,6 +9,7 @@
 //! | [`deferred_sends`] | the same before something for a registered device is sent to where it is no more | one |
 //! | [`egress`] | sends from the address that the peer knows, here or through the node that holds it | none |
 //! | [`recovering_slots`] | keeps what comes for a slot until its calls are here | none |
+//! | [`resting_sends`] | keeps what is to go over a connection until its address is open again | none |
 //! | [`names`] | keeps it known where the trunks' names lead | one |
 //! | [`ownership`] | makes shards and floating addresses follow the replicated slot table and the lease | one |
 //! | [`trunks`] | probes trunks, keeps their breakers, tells the shards which of them may be called | one |
@@ -35,6 +36,7 @@ pub(crate) mod ownership;
 pub(crate) mod recovering_slots;
 pub(crate) mod refusals;
 pub(crate) mod report;
+pub(crate) mod resting_sends;
 pub(crate) mod shard;
 pub(crate) mod table;
 pub(crate) mod tls_peers;

@@ -113,7 +113,8 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         tell_counts_at,
         catch_up,
         expected: RecoveringSlots::default(),
-        waiting: [0; 8],
+        unheard: Vec::new(),
+        waiting: [0; 9],
         refusals: RefusalLog::default(),
     };
     shard.run(stop).await;
@@ -163,8 +164,10 @@ struct Shard {
     catch_up: CatchUp,
     /// What waits for a slot's calls.
     expected: RecoveringSlots,
+    /// What nobody says twice, while the engine is suspended.
+    unheard: Vec<Input>,
     /// What was told of what waits.
-    waiting: [usize; 8],
+    waiting: [usize; 9],
     refusals: RefusalLog,
 }
 
@@ -247,6 +250,9 @@ impl Shard {
             self.suspended = suspended;
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
+            for input in std::mem::take(&mut self.unheard) {
+                self.input(ToShard::Engine(input));
+            }
         }
     }
 
@@ -276,7 +282,8 @@ impl Shard {
         if let Some(calls) = self.parts.engine.take_trunk_calls() {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
-        let ours = [("takeover", self.expected.len()), ("name", self.parts.lookups.len())];
+        let (takeover, name) = (self.expected.len(), self.parts.lookups.len());
+        let ours = [("takeover", takeover), ("name", name), ("lease", self.unheard.len())];
         let waiting = self.parts.engine.waiting().into_iter().chain(ours);
         for ((reason, count), told) in waiting.zip(&mut self.waiting) {
             report::waiting(reason, std::mem::replace(told, count), count);
@@ -310,6 +317,11 @@ impl Shard {
     fn input(&mut self, input: ToShard) {
         let now = self.parts.clock.now();
         match input {
+            ToShard::Engine(input)
+                if self.suspended && is_said_once(&input) && self.unheard.len() < UNHEARD =>
+            {
+                self.unheard.push(input);
+            }
             ToShard::Engine(input) => {
                 let Some(input) = self.expected.pass(input) else { return };
                 let engine = &self.parts.engine;
@@ -471,6 +483,18 @@ impl Shard {
         }
     }
 }
+
+/// An answer over a connection (RFC 3261 section 17.2.1), or the word that a message did not leave. Requests are said
+/// again by [`super::unanswered`].
+fn is_said_once(input: &Input) -> bool {
+    match input {
+        Input::Sip { hop, message, .. } => hop.transport.is_reliable() && !message.is_request(),
+        other => matches!(other, Input::Unsent { .. }),
+    }
+}
+
+/// Inputs that wait for the lease at most; a suspended engine drops and counts the others.
+const UNHEARD: usize = 8_192;
 
 /// Inputs and outcomes handled per wake-up.
 const BATCH: usize = 256;

@@ -1,0 +1,103 @@
+//! What was to go over a connection at an address of this node's that is not open just now.
+//!
+//! A lease may end between an engine's decision and the send. Nothing is said twice over a connection, and without a
+//! takeover nobody resends. So the message waits for the address; to its peer that is a slow network.
+//!
+//! Invariant: what waits is bounded in number and time, and never leaves after its address has been another node's.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use holdline_model::{Hop, Millis, Transport};
+use metrics::counter;
+
+use super::report;
+
+/// What waits, by listener. Clones share it; a field lock.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RestingSends(Arc<Mutex<BTreeMap<Listener, RestingLine>>>);
+
+/// Transport and address of ours.
+pub(crate) type Listener = (Transport, SocketAddr);
+
+#[derive(Debug, Default)]
+struct RestingLine {
+    /// When it was first looked at.
+    since: Option<Millis>,
+    messages: Vec<(Hop, Bytes)>,
+}
+
+impl RestingSends {
+    /// Keeps a message; false if there is no room.
+    pub(crate) fn put(&self, hop: Hop, bytes: Bytes) -> bool {
+        let mut lines = self.lock();
+        let messages = &mut lines.entry((hop.transport, hop.local)).or_default().messages;
+        let has_room = messages.len() < MOST;
+        if has_room {
+            messages.push((hop, bytes));
+            report::waiting(REASON, 0, 1);
+        }
+        has_room
+    }
+
+    /// What has waited for a listener, in order.
+    pub(crate) fn take(&self, listener: Listener) -> Vec<(Hop, Bytes)> {
+        let messages = self.lock().remove(&listener).unwrap_or_default().messages;
+        report::waiting(REASON, messages.len(), 0);
+        messages
+    }
+
+    /// Gives up what is too old or at another node's address; the listeners that are still waited for.
+    pub(crate) fn look(&self, now: Millis, is_ours: impl Fn(SocketAddr) -> bool) -> Vec<Listener> {
+        let mut lines = self.lock();
+        lines.retain(|(_, address), RestingLine { since, messages }| {
+            let stays = is_ours(*address) && now.since(*since.get_or_insert(now)) < LONGEST_MS;
+            if !stays {
+                report::waiting(REASON, messages.len(), 0);
+                counter!("holdline_egress_homeless_total").increment(messages.len() as u64);
+            }
+            stays
+        });
+        lines.keys().copied().collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Listener, RestingLine>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+const REASON: &str = "address";
+
+/// Messages for one listener: more than all shards say in a turn.
+const MOST: usize = 8_192;
+
+/// Half of 64 × T1: a request leaves while its transaction still waits for the answer.
+const LONGEST_MS: u64 = 16_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hop(port: u16) -> Hop {
+        let local = SocketAddr::from(([192, 0, 2, 1], port));
+        Hop { transport: Transport::Tcp, local, peer: "192.0.2.7:999".parse().unwrap() }
+    }
+
+    #[test]
+    fn messages_wait_in_order_while_their_address_is_ours_and_not_for_ever() {
+        let resting = RestingSends::default();
+        let listener = |port| (Transport::Tcp, hop(port).local);
+        for (port, text) in [(1, "a"), (2, "b"), (1, "c"), (3, "d")] {
+            assert!(resting.put(hop(port), text.into()));
+        }
+        let is_ours = |address: SocketAddr| address.port() != 2;
+        assert_eq!(resting.look(Millis(5), is_ours), [listener(1), listener(3)]);
+        assert_eq!(resting.take(listener(1)), [(hop(1), "a".into()), (hop(1), "c".into())]);
+        assert_eq!(resting.take(listener(2)), []);
+        assert_eq!(resting.look(Millis(4 + LONGEST_MS), is_ours), [listener(3)]);
+        assert_eq!(resting.look(Millis(5 + LONGEST_MS), is_ours), []);
+        assert_eq!((0..=MOST).filter(|_| resting.put(hop(1), "a".into())).count(), MOST);
+    }
+}
