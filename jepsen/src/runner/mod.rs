@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::checker;
 use crate::fact::Converged;
 use crate::history::{History, Recorder};
 use crate::workload::{
@@ -72,18 +73,17 @@ pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<Hist
     let mut run = Run { plan, world, calls, registers, dice, say };
     let outcome = run.carry_out().await;
     // A history of a run that broke off is evidence, too.
-    run.world.cluster.set_quiet(outcome.is_ok());
-    match outcome {
-        Ok(()) => Ok(recorder.history()),
-        Err(error) => {
-            let fact = Converged { after: None, ok: false, ms: 0, missing: format!("{error:#}") };
-            recorder.fact("run", "converged", &fact);
-            run.calls.give_up();
-            run.calls.testify();
-            (run.say)(&format!("the run broke off: {error:#}"));
-            Ok(recorder.history())
-        }
+    if let Err(error) = &outcome {
+        let fact = Converged { after: None, ok: false, ms: 0, missing: format!("{error:#}") };
+        recorder.fact("run", "converged", &fact);
+        run.calls.give_up();
+        run.calls.testify();
+        (run.say)(&format!("the run broke off: {error:#}"));
     }
+    let history = recorder.history();
+    // So are the nodes' logs.
+    run.world.cluster.set_quiet(outcome.is_ok() && checker::passed(&checker::check_all(&history)));
+    Ok(history)
 }
 
 impl Run<'_> {
