@@ -1,5 +1,6 @@
 //! One `holdline node` process: started, killed, stopped, continued, measured, by its own id.
 
+use std::env;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,11 @@ const POLL: Duration = Duration::from_millis(10);
 
 /// How long a process may take to stop: one that writes to a disk stops afterwards.
 const STOPPING: Duration = Duration::from_secs(5);
+
+/// Linux shares processors among sessions first (sched(7), "autogroup"): a busy process in another terminal would get as
+/// much as all nodes of all tests together, and their leases would end. So in tests each node has a session of its own.
+/// No signal to the test's group reaches it there; it ends with the thread that started it.
+const OWN_SHARE: [&str; 4] = ["setpriv", "--pdeathsig", "KILL", "setsid"];
 
 /// A node of a test cluster.
 #[derive(Debug)]
@@ -121,10 +127,12 @@ impl NodeProcess {
         let log = |cause| NodeProcessError::Log { path: self.log.clone(), cause };
         let out = File::options().create(true).append(true).open(&self.log).map_err(log)?;
         let err = out.try_clone().map_err(log)?;
-        let mut command = match self.wrapper.split_first() {
-            Some((wrapper, args)) => {
+        let own_share = OWN_SHARE.iter().filter(|_| env::var_os("NEXTEST").is_some()).copied();
+        let mut words = own_share.chain(self.wrapper.iter().map(String::as_str));
+        let mut command = match words.next() {
+            Some(wrapper) => {
                 let mut command = Command::new(wrapper);
-                command.args(args).arg(program);
+                command.args(words).arg(program);
                 command
             }
             None => Command::new(program),
