@@ -8,7 +8,7 @@
 # make bench   what a call costs, beside Kamailio; rates, memory, takeover, PoPs (ARGS='--help')
 # make bench-store  the replicated store by itself: proposals per second, beside the disk (ARGS='--help')
 # make bench-micro  single steps beside the stored baseline (ARGS=--accept stores a new one; FILTER=call)
-# make build-times  how long a build from nothing takes, step by step
+# make build-times  how long the demo and the tests take in a new clone, without and with caches (ARGS=demo)
 # make chaos   the long version: simulated clusters, faults of all kinds at random, the demo with new seeds (MINUTES=20)
 
 CARGO ?= cargo
@@ -84,8 +84,8 @@ bench-micro: setup
 	@$(CARGO) run --locked --quiet -p holdline-micro-report -- $(ARGS)
 
 build-times:
-	@.ci/setup
-	@.ci/build-times
+	@.ci/setup test
+	@.ci/build-times $(ARGS)
 
 chaos: setup
 	@.ci/setup chaos
