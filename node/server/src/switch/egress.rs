@@ -74,11 +74,7 @@ impl Egress {
     }
 
     fn wake(&self, listener: Listener) {
-        for (hop, bytes) in self.resting.take(listener) {
-            if !self.send_from_here(hop, &bytes) {
-                self.forward(hop, bytes, 0);
-            }
-        }
+        self.resting.wake(listener, |hop, bytes| self.send_from_here(hop, bytes));
     }
 
     /// Sends datagrams of this node's own, in order, with as few system calls as can be. The same holds as

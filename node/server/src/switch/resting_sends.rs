@@ -17,7 +17,10 @@ use super::report;
 
 /// What waits, by listener. Clones share it; a field lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RestingSends(Arc<Mutex<BTreeMap<Listener, RestingLine>>>);
+pub(crate) struct RestingSends {
+    lines: Arc<Mutex<BTreeMap<Listener, RestingLine>>>,
+    waking: Arc<Mutex<()>>,
+}
 
 /// Transport and address of ours.
 pub(crate) type Listener = (Transport, SocketAddr);
@@ -42,11 +45,19 @@ impl RestingSends {
         has_room
     }
 
-    /// What has waited for a listener, in order.
-    pub(crate) fn take(&self, listener: Listener) -> Vec<(Hop, Bytes)> {
-        let messages = self.lock().remove(&listener).unwrap_or_default().messages;
-        report::waiting(REASON, messages.len(), 0);
-        messages
+    /// Sends what has waited for a listener, in order; what `send` refuses waits on. Whoever comes meanwhile returns
+    /// only after that, so that his message overtakes none.
+    pub(crate) fn wake(&self, listener: Listener, mut send: impl FnMut(Hop, &Bytes) -> bool) {
+        let _turn = self.waking.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(mut line) = self.lock().remove(&listener) else { return };
+        let sent = line.messages.iter().take_while(|(hop, bytes)| send(*hop, bytes)).count();
+        line.messages.drain(..sent);
+        report::waiting(REASON, sent, 0);
+        if !line.messages.is_empty() {
+            let mut lines = self.lock();
+            line.messages.extend(lines.remove(&listener).unwrap_or_default().messages);
+            lines.insert(listener, line);
+        }
     }
 
     /// Gives up what is too old or at another node's address; the listeners that are still waited for.
@@ -64,7 +75,7 @@ impl RestingSends {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Listener, RestingLine>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -94,8 +105,14 @@ mod tests {
         }
         let is_ours = |address: SocketAddr| address.port() != 2;
         assert_eq!(resting.look(Millis(5), is_ours), [listener(1), listener(3)]);
-        assert_eq!(resting.take(listener(1)), [(hop(1), "a".into()), (hop(1), "c".into())]);
-        assert_eq!(resting.take(listener(2)), []);
+        let mut tried = Vec::new();
+        for port in [1, 2, 1, 1] {
+            resting.wake(listener(port), |_, text| {
+                tried.extend_from_slice(text);
+                tried.len() != 2
+            });
+        }
+        assert_eq!(tried, b"acc", "the address closed again before the first c");
         assert_eq!(resting.look(Millis(4 + LONGEST_MS), is_ours), [listener(3)]);
         assert_eq!(resting.look(Millis(5 + LONGEST_MS), is_ours), []);
         assert_eq!((0..=MOST).filter(|_| resting.put(hop(1), "a".into())).count(), MOST);

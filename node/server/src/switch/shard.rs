@@ -114,6 +114,7 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
         catch_up,
         expected: RecoveringSlots::default(),
         unheard: Vec::new(),
+        unheard_bytes: 0,
         waiting: [0; 9],
         refusals: RefusalLog::default(),
     };
@@ -166,6 +167,7 @@ struct Shard {
     expected: RecoveringSlots,
     /// What nobody says twice, while the engine is suspended.
     unheard: Vec<Input>,
+    unheard_bytes: usize,
     /// What was told of what waits.
     waiting: [usize; 9],
     refusals: RefusalLog,
@@ -201,7 +203,9 @@ impl Shard {
                 self.input(input);
             }
             for input in ready.drain(..) {
-                self.engine(input);
+                if let Some(input) = self.unless_unheard(input) {
+                    self.engine(input);
+                }
             }
             self.tick();
             self.parts.tap.hand_over();
@@ -250,6 +254,7 @@ impl Shard {
             self.suspended = suspended;
             let now = self.parts.clock.now();
             self.feed(now, Input::Suspended(suspended));
+            self.unheard_bytes = 0;
             for input in std::mem::take(&mut self.unheard) {
                 self.input(ToShard::Engine(input));
             }
@@ -317,13 +322,9 @@ impl Shard {
     fn input(&mut self, input: ToShard) {
         let now = self.parts.clock.now();
         match input {
-            ToShard::Engine(input)
-                if self.suspended && is_said_once(&input) && self.unheard.len() < UNHEARD =>
-            {
-                self.unheard.push(input);
-            }
             ToShard::Engine(input) => {
                 let Some(input) = self.expected.pass(input) else { return };
+                let Some(input) = self.unless_unheard(input) else { return };
                 let engine = &self.parts.engine;
                 let input = self.parts.lookups.pass(input, |answer| engine.expects(answer));
                 if let Some(input) = input {
@@ -349,6 +350,25 @@ impl Shard {
                 }
             }
         }
+    }
+
+    /// Keeps for a suspended engine what nobody says twice: an answer over a connection (RFC 3261 section 17.2.1), the
+    /// word that a message did not leave. Requests are said again by [`super::unanswered`].
+    fn unless_unheard(&mut self, input: Input) -> Option<Input> {
+        let message = match &input {
+            _ if !self.suspended => return Some(input),
+            Input::Sip { hop, message, .. } if hop.transport.is_reliable() => message,
+            Input::Unsent { message } => message,
+            _ => return Some(input),
+        };
+        let bytes = self.unheard_bytes + message.bytes().len();
+        // Strangers have no branch of ours.
+        if bytes > UNHEARD_BYTES || !self.parts.engine.expects(message) {
+            return Some(input);
+        }
+        self.unheard_bytes = bytes;
+        self.unheard.push(input);
+        None
     }
 
     fn engine(&mut self, input: Input) {
@@ -484,17 +504,8 @@ impl Shard {
     }
 }
 
-/// An answer over a connection (RFC 3261 section 17.2.1), or the word that a message did not leave. Requests are said
-/// again by [`super::unanswered`].
-fn is_said_once(input: &Input) -> bool {
-    match input {
-        Input::Sip { hop, message, .. } => hop.transport.is_reliable() && !message.is_request(),
-        other => matches!(other, Input::Unsent { .. }),
-    }
-}
-
-/// Inputs that wait for the lease at most; a suspended engine drops and counts the others.
-const UNHEARD: usize = 8_192;
+/// Of messages that wait for the lease; a suspended engine drops and counts the others.
+const UNHEARD_BYTES: usize = 8 << 20;
 
 /// Inputs and outcomes handled per wake-up.
 const BATCH: usize = 256;
