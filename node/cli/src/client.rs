@@ -102,6 +102,8 @@ impl AdminClient {
         let config = Agent::config_builder()
             .tls_config(context.tls()?)
             .http_status_as_error(false)
+            // A node closes a connection whose request it has not read to the end, when the next may be on its way.
+            .max_idle_connections(0)
             .timeout_connect(Some(CONNECT))
             .timeout_global(Some(WHOLE))
             .proxy(None);

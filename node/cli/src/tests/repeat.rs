@@ -30,6 +30,29 @@ fn watching_outlasts_a_cluster_that_is_away_and_repeats_no_change() {
 }
 
 #[test]
+fn no_request_is_lost_with_the_connection_of_the_one_before() {
+    use std::io::{BufRead as _, BufReader};
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let node = std::thread::spawn(move || {
+        for stream in listener.incoming().take(2) {
+            let mut stream = &stream.unwrap();
+            let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+            lines.find(String::is_empty).unwrap();
+            stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
+            // It closes without a word as soon as anything follows.
+            lines.next();
+        }
+    });
+    let line = ["holdline", "status", "--url", &url, "--token-file", token_file()];
+    let client = crate::client::AdminClient::new(&Args::parse_from(line).target).unwrap();
+    for _ in 0..2 {
+        client.get("/v1/nodes", &[]).unwrap();
+    }
+    node.join().unwrap();
+}
+
+#[test]
 fn completion_and_man_pages_know_all_commands() {
     for shell in ["bash", "zsh", "fish"] {
         assert!(holdline(&["completion", shell]).out.contains("undrain"), "{shell}");
