@@ -128,17 +128,26 @@ async fn an_overloaded_node_refuses_new_calls_first() {
     let held = stage.bring_up(5, 1).await.unwrap();
     fs::write(&slow, "40").unwrap();
     let script = CalleeScript::answer_after_ms(20);
-    let numbers = stage.numbers(450, script).await.unwrap();
-    for number in &numbers {
-        let plan = CallerPlan::hold(number.clone(), stage.cluster.sip(1)).hang_up_after_ms(200);
-        stage.place(vec![plan]).await.unwrap();
+    let numbers = stage.numbers(500, script).await.unwrap();
+    let plan = |it: &String| CallerPlan::hold(it, stage.cluster.sip(1)).hang_up_after_ms(200);
+    // The pace begins near the most that was decided in any moment, which on a busy machine is above an even load.
+    let mut burst = Some(numbers[..50].iter().map(plan).collect());
+    let admin = stage.cluster.admin(1);
+    let is_paced =
+        async || admin.document("/v1/protection").await.unwrap()["overload"]["limited"] == true;
+    for (place, number) in numbers[50..].iter().enumerate() {
+        stage.place(vec![plan(number)]).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
+        if burst.is_some() && place % 10 == 9 && is_paced().await {
+            stage.place(burst.take().unwrap()).await.unwrap();
+        }
     }
+    assert!(burst.is_none(), "new calls were never paced");
     let is_over = |entry: &Entry| entry.final_status().is_some();
     Stage::all(&stage.caller, &numbers, LIMIT, "every call has an outcome", is_over).await.unwrap();
     let status =
         |number: &String| stage.caller.ledger().call(number).and_then(Entry::final_status).unwrap();
-    let late = numbers.iter().skip(400).filter(|number| status(number) == 503).count();
+    let late = numbers.iter().skip(450).filter(|number| status(number) == 503).count();
     assert!(late < 10, "{late} of the last 50 are refused still");
     let (refused, admitted): (Vec<String>, Vec<String>) =
         numbers.into_iter().partition(|number| status(number) == 503);
