@@ -223,12 +223,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut plan = plan(dir.path(), &["127.0.0.1:5070"]);
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let free = |node: &mut DevNode| {
-            let port = || UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-            (node.sip, node.rpc) = (port(), port());
-        };
+        let any = "127.0.0.1:0".parse().unwrap();
         plan.nodes.truncate(1);
-        plan.nodes.iter_mut().for_each(free);
+        (plan.nodes[0].sip, plan.nodes[0].rpc) = (any, any);
         plan.nodes[0].admin = taken.local_addr().unwrap();
         let error = plan.check_ports().unwrap_err().to_string();
         let expected = format!("{} (admin API, TCP of node 1) cannot be used", plan.nodes[0].admin);
