@@ -1,10 +1,13 @@
 //! Calls between peers on different transports, through every node.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{ClusterOptions, SipTransport};
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, DOMAIN, Entry, Kind, Tell, UaMethod};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
 use tokio::time::sleep;
 
 use crate::until;
@@ -128,4 +131,31 @@ async fn a_trunk_with_another_certificate_than_its_own_is_refused() {
     let refused = metrics.sum("holdline_sip_refused_total", &["reason=\"unknown_source\""]);
     assert!(refused > 0.0, "{refused}");
     stage.cluster.set_quiet(true);
+}
+
+/// As in every upgrade. The peer is far away: it spoke before it could know, and will not again.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_on_its_way_to_a_node_that_stops_is_heard() {
+    const LIMIT: Duration = Duration::from_secs(10);
+    let mut stage = Stage::open(&over_tcp(ClusterOptions::default()), 1).await.unwrap();
+    let numbers = stage.numbers(1, CalleeScript::wait()).await.unwrap();
+    let (number, local) = (&numbers[0], stage.cluster.site().caller());
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(SocketAddr::new(local.ip(), 0)).unwrap();
+    let mut stream = socket.connect(stage.cluster.sip(2)).await.unwrap();
+    let invite = format!(
+        "INVITE sip:{number}@{DOMAIN} SIP/2.0\r\nVia: SIP/2.0/TCP {local};branch=z9hG4bK1\r\n\
+         From: <sip:a@{local}>;tag=1\r\nTo: <sip:{number}@{DOMAIN}>\r\nCall-ID: late\r\nCSeq: 1 INVITE\r\n\
+         Contact: <sip:a@{local};transport=tcp>\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
+    );
+    let late = async move {
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+        sleep(Duration::from_millis(200)).await;
+        stream.write_all(invite.as_bytes()).await.unwrap();
+    };
+    let (stopped, ()) = tokio::join!(stage.cluster.node(2).unwrap().terminate(LIMIT), late);
+    assert!(stopped.unwrap().success());
+    Stage::all(&stage.callee, &numbers, LIMIT, "it is called", |_| true).await.unwrap();
+    stage.cluster.forget(2);
+    stage.cluster.pass().unwrap();
 }

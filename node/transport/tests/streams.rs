@@ -292,11 +292,27 @@ async fn what_came_before_an_address_was_given_up_is_read() {
         }
         bench.packet().await;
         bench.streams.close(transport, local);
+        // The node is busy.
+        tokio::time::sleep(Duration::from_millis(600)).await;
         for _ in 1..100 {
             assert_eq!(bench.packet().await.1, OPTIONS);
         }
         client.expect_end().await;
+        drop(client);
         bench.until_connections(0).await;
+    }
+}
+
+/// To its peer a connection is open once the kernel has it. One that was just closed is opened again at once.
+#[tokio::test]
+async fn what_came_over_a_connection_that_was_not_accepted_yet_is_read() {
+    for give_up in [Streams::close, Streams::rest] {
+        let mut bench = Bench::new(StreamOptions::default());
+        let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
+        let mut client = std::net::TcpStream::connect(local).unwrap();
+        std::io::Write::write_all(&mut client, OPTIONS.as_bytes()).unwrap();
+        give_up(&bench.streams, Transport::Tcp, local);
+        assert_eq!(bench.packet().await.1, OPTIONS);
     }
 }
 

@@ -176,7 +176,9 @@ impl Inner {
         queued: mpsc::Receiver<Bytes>,
     ) {
         let (reader, writer) = tokio::io::split(wire);
+        // Nothing is written to a connection that is known to be closed.
         tokio::select! {
+            biased;
             () = self.stop.cancelled() => {}
             () = self.read(reader, name, queue) => {}
             () = self.write(writer, queued) => {}

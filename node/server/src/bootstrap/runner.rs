@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use holdline_model::{Command, NodeId, SetDraining};
 use holdline_raft::Dismissal;
 use holdline_storage::note_damage;
+use holdline_transport::Streams;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -17,6 +18,7 @@ use super::machine::{Machine, RealMachine};
 use super::raft_timing::RaftTiming;
 use super::start::{JoinState, RunningNode};
 use crate::node_runner::{NodeContext, NodeRunner};
+use crate::switch::egress::Egress;
 use crate::switch::unanswered;
 
 /// A real node, on a real machine unless it is given another.
@@ -89,18 +91,18 @@ impl RunningNode {
     async fn leave(&mut self) {
         self.stopping.send_replace(true);
         let others = self.raft.leadership().borrow().members.len() > 1;
-        if !others || self.progress.borrow().slots == 0 {
+        if !others {
             return;
         }
-        info!(event = "node.draining", "handing the slots away before stopping");
         if tokio::time::timeout(LEAVE_WITHIN, self.hand_away(self.me)).await.is_err() {
             warn!(
                 event = "node.drain_timed_out",
                 "the slots could not be handed away in time; the others will take them over"
             );
         }
+        let Egress { ports, unanswered, .. } = &self.egress;
         let answered = async {
-            while !self.unanswered.is_empty() {
+            while !ports.streams().is_none_or(Streams::is_drained) || !unanswered.is_empty() {
                 tokio::time::sleep(unanswered::LOOK_EVERY).await;
             }
         };
@@ -109,6 +111,10 @@ impl RunningNode {
     }
 
     async fn hand_away(&self, me: NodeId) {
+        if self.progress.borrow().slots == 0 {
+            return;
+        }
+        info!(event = "node.draining", "handing the slots away before stopping");
         let at = self.clock.now();
         let drain = Command::SetDraining(SetDraining { node: me, draining: true, at });
         if let Err(error) = self.raft.propose(&drain).await {
@@ -124,5 +130,5 @@ impl RunningNode {
 /// How long a node that is told to stop waits until others have its slots: they may wait for calls in set-up.
 const LEAVE_WITHIN: Duration = Duration::from_secs(7);
 
-/// How long it then waits until they have answered what came over its connections.
+/// How long it then waits until its peers have closed their connections, and what came over them is answered.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);

@@ -72,7 +72,7 @@ pub(super) struct RunningNode {
     pub(super) progress: watch::Receiver<OwnershipProgress>,
     pub(super) stopping: watch::Sender<bool>,
     pub(super) failed: mpsc::Receiver<String>,
-    pub(super) unanswered: UnansweredRequests,
+    pub(super) egress: Egress,
 }
 
 /// How this node stands in the cluster when it starts.
@@ -202,10 +202,10 @@ impl RunningNode {
         let progress = shared.start_ownership(announcement, node.applied, fail);
         let refused = shared.start_duties(&view, broadcast.clone());
         let seen = ApiViews { progress, stopping, refused, view, trunk_view, broadcast };
-        let (progress, unanswered) = (seen.progress.clone(), shared.unanswered.clone());
+        let (progress, egress) = (seen.progress.clone(), shared.egress());
         shared.start_api(machine, shared.api(peer_service, data_dir, seen)?).await?;
         let KeyExchange { me, raft, book, clock, .. } = shared.keys;
-        Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, unanswered })
+        Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, egress })
     }
 }
 

@@ -113,10 +113,8 @@ impl ConnectionPlaces {
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
-                    let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-                    // Without a place the socket is dropped, which closes it.
-                    if let Ok(place) = self.take(peer.ip()) {
-                        return (PlacedStream::new(socket, place), peer);
+                    if let Some(placed) = self.place(socket, peer) {
+                        return placed;
                     }
                 }
                 Err(error) => {
@@ -130,6 +128,30 @@ impl ConnectionPlaces {
                 }
             }
         }
+    }
+
+    /// Closes a listener, and gives the connections that waited in its backlog: the kernel would reset them.
+    pub(crate) fn accept_backlog(
+        &self,
+        listener: TcpListener,
+    ) -> Vec<(PlacedStream<TcpStream>, SocketAddr)> {
+        let Ok(listener) = listener.into_std() else { return Vec::new() };
+        let waiting = std::iter::from_fn(|| listener.accept().ok()).take(LONGEST_BACKLOG);
+        let placed = waiting.filter_map(|(socket, peer)| {
+            socket.set_nonblocking(true).ok()?;
+            self.place(TcpStream::from_std(socket).ok()?, peer)
+        });
+        placed.collect()
+    }
+
+    /// Without a place the socket is dropped, which closes it.
+    fn place(
+        &self,
+        socket: TcpStream,
+        peer: SocketAddr,
+    ) -> Option<(PlacedStream<TcpStream>, SocketAddr)> {
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        Some((PlacedStream::new(socket, self.take(peer.ip()).ok()?), peer))
     }
 
     /// Takes a place for a connection from this address.
@@ -227,6 +249,9 @@ impl fmt::Debug for ConnectionPlace {
 
 /// Keeps a host without file descriptors from using a whole core.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
+
+/// Linux's `somaxconn`: a flood does not keep a listener open.
+const LONGEST_BACKLOG: usize = 4_096;
 
 #[cfg(test)]
 mod tests;

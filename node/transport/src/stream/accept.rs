@@ -16,10 +16,10 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, Response};
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
-use tokio_util::sync::CancellationToken;
 
 use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
+use super::table::ListenerHandle;
 use super::{StreamsShared, origin};
 use crate::PlacedStream;
 
@@ -38,33 +38,39 @@ pub(super) fn open(addr: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// Accepts until `stop`.
+/// Accepts until the listener ends or rests.
 pub(super) async fn run(
     inner: Arc<StreamsShared>,
     transport: Transport,
     local: SocketAddr,
     listener: TcpListener,
-    stop: CancellationToken,
+    handle: ListenerHandle,
 ) {
     let places = match matches!(transport, Transport::Ws | Transport::Wss) {
         true => inner.places.for_strangers(),
         false => inner.places.clone(),
     };
+    let start = |(socket, peer)| start(&inner, &handle, Hop { transport, local, peer }, socket);
     loop {
         tokio::select! {
             biased;
-            () = stop.cancelled() => return,
-            (socket, peer) = places.accept(&listener) => {
-                start(&inner, Hop { transport, local, peer }, socket);
-            }
+            () = handle.accepting.cancelled() => break,
+            accepted = places.accept(&listener) => start(accepted),
         }
+    }
+    // Without a handshake a peer has spoken already, and will not again.
+    if transport == Transport::Tcp {
+        places.accept_backlog(listener).into_iter().for_each(start);
     }
 }
 
-fn start(inner: &Arc<StreamsShared>, hop: Hop, socket: PlacedStream<TcpStream>) {
-    // If nothing listens any more the socket is dropped, which closes it.
-    let place = Arc::clone(socket.place());
-    let Some((handle, mut queue)) = inner.admit(hop, place) else { return };
+fn start(
+    inner: &Arc<StreamsShared>,
+    listener: &ListenerHandle,
+    hop: Hop,
+    socket: PlacedStream<TcpStream>,
+) {
+    let (handle, mut queue) = inner.admit(hop, Arc::clone(socket.place()), listener);
     StreamCounters::opened(hop.transport, "peer");
     tune(socket.socket());
     let inner = Arc::clone(inner);

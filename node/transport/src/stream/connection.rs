@@ -3,9 +3,7 @@
 //! Invariant: it holds at most one message that is being read, and the bounded line of those that
 //! are to be written. A peer that does not take what it is sent is cut.
 
-use std::future::pending;
 use std::io;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -114,17 +112,20 @@ impl Connection {
         if self.handle.stop.is_cancelled() { ConnectionEnd::Unbound } else { end }
     }
 
-    /// Comes back a moment after the address was given up. Until then what the peer had said before is read: it says
-    /// it once, and a socket that is closed with something unread takes back what was written, too.
-    async fn given_up(&self) {
-        self.handle.stop.cancelled().await;
-        tokio::time::sleep(LINGER).await;
+    /// The address is given up. The peer is told, and read until it closes: what it has said it says once, and a socket
+    /// that is closed with something unread takes back what was written, too.
+    async fn linger(&self, tell: impl Future) -> ConnectionEnd {
+        let told = async {
+            tell.await;
+            self.packets.closed().await;
+        };
+        let _late = timeout(LINGER, told).await;
+        ConnectionEnd::Unbound
     }
 
     async fn read(&self, mut reader: impl AsyncRead + Unpin) -> ConnectionEnd {
         let mut framer = Framer::default();
         let mut begun = None;
-        let mut given_up = pin!(self.given_up());
         loop {
             loop {
                 match framer.next_frame() {
@@ -146,12 +147,7 @@ impl Connection {
                 None => self.idle_deadline(),
             };
             framer.buffer().reserve(READ_BYTES);
-            let read = tokio::select! {
-                biased;
-                () = &mut given_up => return ConnectionEnd::Unbound,
-                read = timeout_at(deadline, reader.read_buf(framer.buffer())) => read,
-            };
-            match read {
+            match timeout_at(deadline, reader.read_buf(framer.buffer())).await {
                 Ok(Ok(0)) => return ConnectionEnd::Peer,
                 Ok(Ok(_)) => self.touch(),
                 Ok(Err(_)) => return ConnectionEnd::Broken,
@@ -208,8 +204,7 @@ impl Connection {
                 Err(_) => return ConnectionEnd::Slow,
             }
         }
-        let _closed = timeout(LINGER, writer.shutdown()).await;
-        pending().await
+        self.linger(writer.shutdown()).await
     }
 
     /// What is to be written next; nothing more when the address is given up: who has it now says it.
@@ -225,14 +220,8 @@ impl Connection {
     where
         S: Stream<Item = Result<WsMessage, WsError>> + Unpin,
     {
-        let mut given_up = pin!(self.given_up());
         loop {
-            let read = tokio::select! {
-                biased;
-                () = &mut given_up => return ConnectionEnd::Unbound,
-                read = timeout_at(self.idle_deadline(), stream.next()) => read,
-            };
-            let message = match read {
+            let message = match timeout_at(self.idle_deadline(), stream.next()).await {
                 Ok(Some(Ok(message))) => message,
                 Ok(Some(Err(_))) => return ConnectionEnd::Broken,
                 Ok(None) => return ConnectionEnd::Peer,
@@ -275,8 +264,7 @@ impl Connection {
                 Err(_) => return ConnectionEnd::Slow,
             }
         }
-        let _closed = timeout(LINGER, sink.close()).await;
-        pending().await
+        self.linger(sink.close()).await
     }
 
     fn wrote(&self, bytes: usize, messages: u64) {
@@ -302,5 +290,5 @@ const READ_BYTES: usize = 2_048;
 /// Messages that wait are written together up to about this much.
 const BATCH_BYTES: usize = 16_384;
 
-/// How long a connection is read when its address is given up.
-const LINGER: Duration = Duration::from_millis(500);
+/// How long a connection is read when its address is given up, if its peer does not close it.
+const LINGER: Duration = Duration::from_secs(5);

@@ -39,7 +39,11 @@ pub(super) fn start(
     let Ok(place) = inner.places.take_for_ours(hop.peer.ip()) else {
         return StreamOutcome::Refused;
     };
-    let Some((handle, mut queue)) = inner.admit(hop, place) else { return StreamOutcome::Refused };
+    let Some(listener) = inner.read().listeners.get(&(hop.transport, hop.local)).cloned() else {
+        StreamCounters::refused("no_listener");
+        return StreamOutcome::Refused;
+    };
+    let (handle, mut queue) = inner.admit(hop, place, &listener);
     StreamCounters::opened(hop.transport, "us");
     let outcome = inner.enqueue(hop, &handle, first);
     let inner = Arc::clone(inner);

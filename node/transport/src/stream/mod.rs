@@ -178,10 +178,10 @@ impl Streams {
         let all = table.resting.remove(&(transport, local));
         let all = all.unwrap_or_else(|| self.inner.stop.child_token());
         let accepting = all.child_token();
-        let stop = accepting.clone();
-        table.listeners.insert((transport, local), ListenerHandle { all, accepting });
+        let handle = ListenerHandle { all, accepting };
+        table.listeners.insert((transport, local), handle.clone());
         drop(table);
-        let accept = accept::run(Arc::clone(&self.inner), transport, local, listener, stop);
+        let accept = accept::run(Arc::clone(&self.inner), transport, local, listener, handle);
         self.inner.tasks.spawn(accept);
         info!(event = "listener.opened", %local, transport = transport.param(), "listening");
         Ok(local)
@@ -228,6 +228,13 @@ impl Streams {
     #[must_use]
     pub fn connections(&self) -> [usize; Transport::ALL.len()] {
         self.inner.read().count_by_transport()
+    }
+
+    /// Whether no connection is left, and all that they brought was taken.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        let packets = &self.inner.packets;
+        self.inner.read().len() == 0 && packets.capacity() == packets.max_capacity()
     }
 
     /// The one connection of the same kind and listener from the same host as a hop's peer; `None` if
@@ -315,23 +322,19 @@ impl StreamsShared {
         let _full = self.unsent.try_send(UnsentMessage { hop, bytes });
     }
 
-    /// Writes a connection in; `None` if nothing listens at its address any more.
+    /// Writes a connection in. It ends with its listener, which may have ended already.
     fn admit(
         &self,
         hop: Hop,
         place: Arc<ConnectionPlace>,
-    ) -> Option<(ConnectionHandle, mpsc::Receiver<Bytes>)> {
+        listener: &ListenerHandle,
+    ) -> (ConnectionHandle, mpsc::Receiver<Bytes>) {
         let mut table = self.write();
-        let listener = table.listeners.get(&(hop.transport, hop.local)).map(|it| it.all.clone());
-        let Some(listener) = listener else {
-            StreamCounters::refused("no_listener");
-            return None;
-        };
         let messages = self.options.write_queue_bytes / SMALL_MESSAGE_BYTES;
         let (queue, queued) = mpsc::channel(messages.max(1));
-        let handle = table.insert(hop, queue, listener.child_token(), place);
+        let handle = table.insert(hop, queue, listener.all.child_token(), place);
         self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
-        Some((handle, queued))
+        (handle, queued)
     }
 
     fn connection(&self, hop: Hop, handle: ConnectionHandle) -> Connection {

@@ -29,6 +29,7 @@ pub(super) struct ConnectionTable {
 }
 
 /// What ends a listener.
+#[derive(Clone)]
 pub(super) struct ListenerHandle {
     /// Ends it and its connections.
     pub(super) all: CancellationToken,
