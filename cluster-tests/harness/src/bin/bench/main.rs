@@ -90,6 +90,10 @@ struct Args {
     /// Call detail records of the cluster that a node joins [default: 1000000, outage 10000000; quick: 20000].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     records: Option<u32>,
+    /// In an outage the node that joins is as on another machine: its data folder is in /dev/shm, and until it votes it
+    /// gets only idle processors. Needs root.
+    #[arg(long)]
+    joiner_apart: bool,
     /// Calls up in it [default: 100000; quick: 1000].
     #[arg(long)]
     join_calls: Option<u32>,
@@ -254,7 +258,7 @@ async fn on_request(args: &Args, options: &ClusterOptions, report: &mut Report) 
     if args.only.contains(&Part::Outage) {
         let records = args.pick(args.records, 10_000_000, 20_000).into();
         let plan = args.plan(args.seconds, 3_600, 40);
-        report.outage = outage::measure(records, options, &plan).await?;
+        report.outage = outage::measure(records, args.joiner_apart, options, &plan).await?;
     }
     if args.only.contains(&Part::Traces) {
         let plan = args.plan(args.seconds, 30, 5);

@@ -3,11 +3,13 @@
 //! A machine changes within an hour. So a healthy cluster without records takes the same load at the same time, as the
 //! control.
 
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, Metrics, RPC_PORT};
 use serde::Serialize;
+use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::figures::{Quantiles, round, short};
@@ -47,9 +49,11 @@ struct Twins {
 /// Measures it. `plan.seconds`: how long the node is dead, at least.
 pub(crate) async fn measure(
     records: u64,
+    is_apart: bool,
     options: &ClusterOptions,
     plan: &Plan,
 ) -> Result<Vec<OutagePhase>> {
+    ensure!(!is_apart || rustix::process::geteuid().is_root(), "--joiner-apart needs root");
     // The two share their machine: neither is to refuse calls because of the other.
     let options = ClusterOptions { overload: false, ..options.clone() };
     let mut twins = Twins::start(records, &options).await?;
@@ -74,7 +78,7 @@ pub(crate) async fn measure(
 
     let seed = twins.cluster(0)?.site().node(leader, RPC_PORT);
     let mut joined = twins.read().await?;
-    twins.cluster(0)?.join(JOINER, &Joiner::by(seed))?;
+    let own_disk = start_joiner(twins.cluster(0)?, &Joiner::by(seed), is_apart)?;
     let joiner = twins.cluster(0)?.admin(JOINER);
     let count = async |name| joiner.metrics().await.map_or(0.0, |all| all.sum(name, &[]));
     while count("holdline_cdrs_fetched_total").await < records as f64 {
@@ -88,6 +92,13 @@ pub(crate) async fn measure(
         ensure!(from.at.elapsed() < FETCH_LIMIT, "no vote after {FETCH_LIMIT:?}");
         twins.wait(LOOK_EVERY).await?;
     }
+    if is_apart {
+        let pid =
+            twins.cluster(0)?.node(JOINER)?.pid().context("the joiner has ended")?.to_string();
+        let chrt =
+            Command::new("chrt").args(["--all-tasks", "--other", "-p", "0", &pid]).status()?;
+        ensure!(chrt.success(), "the joiner did not get its share of the processors back");
+    }
     phases.push(twins.phase("it indexes and counts", &mut from).await?);
     twins.wait(sample.max(end.saturating_duration_since(Instant::now()))).await?;
     phases.push(twins.phase("it votes", &mut from).await?);
@@ -99,7 +110,21 @@ pub(crate) async fn measure(
         ensure!(ended.failed == 0, "calls failed");
     }
     twins.stands.into_iter().try_for_each(Stand::end_now)?;
+    drop(own_disk);
     Ok(phases)
+}
+
+/// Gives the folder in memory that a node apart has for its disk.
+fn start_joiner(cluster: &mut Cluster, joiner: &Joiner, is_apart: bool) -> Result<Option<TempDir>> {
+    cluster.prepare_join(JOINER, joiner)?;
+    let node = cluster.node(JOINER)?;
+    let own_disk = is_apart.then(|| TempDir::new_in("/dev/shm")).transpose()?;
+    if let Some(folder) = &own_disk {
+        std::os::unix::fs::symlink(folder, &node.data_dir)?;
+        node.wrapper.extend(["chrt", "--idle", "0"].map(String::from));
+    }
+    cluster.restart(JOINER)?;
+    Ok(own_disk)
 }
 
 impl Twins {
