@@ -148,7 +148,7 @@ impl Egress {
             Some(holder) if holder != self.me => {
                 self.forwarder.egress(holder, hop, bytes, hops);
             }
-            Some(_) if hop.transport.is_reliable() && self.resting.put(hop, bytes.clone()) => {}
+            Some(_) if hop.transport.is_reliable() && self.resting.put(hop, bytes) => {}
             Some(_) | None => counter!("holdline_egress_homeless_total").increment(1),
         }
     }
