@@ -3,6 +3,7 @@
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
+use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -36,10 +37,11 @@ pub(crate) struct Receiver {
 impl Receiver {
     /// Runs until `stop` is cancelled or nobody takes batches any more.
     pub(crate) async fn run(self) {
+        let mut stopped = pin!(self.stop.cancelled());
         loop {
             let ready = tokio::select! {
                 biased;
-                () = self.stop.cancelled() => return,
+                () = &mut stopped => return,
                 ready = self.socket.ready(Interest::READABLE | Interest::ERROR) => ready,
             };
             let mut batch = Vec::new();

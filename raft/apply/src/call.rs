@@ -5,14 +5,13 @@ use holdline_model::{
     CallChange, CallCommand, CallRecord, CdrId, Phase, Rejection, Reply, SlotRecord, limits, mutant,
 };
 
-use crate::{Action, ApplyOutcome, LogPosition};
+use crate::{ApplyOutcome, LogPosition};
 use crate::{admit, answer, attempt, branch_over, early, end, fail};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
     position: LogPosition,
     command: &CallCommand,
-    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let Some(slot) = state.slot(command.call.slot)? else {
         return Ok(Err(Rejection::UnknownSlot { slot: command.call.slot }));
@@ -57,11 +56,11 @@ pub(crate) fn apply<S: LimitState>(
             Reply::Done
         }),
         CallChange::Fail(change) => {
-            return fail::apply(state, position, record, &slot, command.at, change, actions);
+            return fail::apply(state, position, record, &slot, command.at, change);
         }
         CallChange::End(end) => {
             let change = (command.at, &command.change, end);
-            return end::apply(state, position, record, &slot, change, actions);
+            return end::apply(state, position, record, &slot, change);
         }
     };
     if outcome.as_ref().is_ok_and(|reply| !matches!(reply, Reply::Refused(_))) {

@@ -8,7 +8,7 @@ use holdline_model::{
 };
 
 use crate::cdr::{self, CallEnding};
-use crate::{Action, ApplyOutcome, LogPosition};
+use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -16,7 +16,6 @@ pub(crate) fn apply<S: LimitState>(
     mut record: CallRecord,
     slot: &SlotRecord,
     (at, change, end): (Millis, &CallChange, &End),
-    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     let ending =
         CallEnding { at, by: end.by, cause: &end.cause, disposition: Disposition::Answered };
@@ -36,6 +35,5 @@ pub(crate) fn apply<S: LimitState>(
     } else {
         state.put_call(record)?;
     }
-    actions.push(Action::CallEnded(cdr.id, cdr.disposition));
     Ok(Ok(Reply::Ended(cdr.id)))
 }

@@ -4,7 +4,7 @@ use holdline_limit::LimitState;
 use holdline_model::{CallRecord, Fail, Millis, Rejection, Reply, SlotRecord, limits};
 
 use crate::cdr::{self, CallEnding};
-use crate::{Action, ApplyOutcome, LogPosition};
+use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -13,7 +13,6 @@ pub(crate) fn apply<S: LimitState>(
     slot: &SlotRecord,
     at: Millis,
     fail: &Fail,
-    actions: &mut Vec<Action>,
 ) -> Result<ApplyOutcome, S::Error> {
     if fail.response.len() > limits::MAX_MESSAGE_BYTES {
         return Ok(Err(Rejection::OutOfBounds { what: "size of the answer".to_owned() }));
@@ -28,6 +27,5 @@ pub(crate) fn apply<S: LimitState>(
     state.limits(|table| table.call_over(record.call))?;
     record.failed(fail, at, cdr.id);
     state.put_call(record)?;
-    actions.push(Action::CallEnded(cdr.id, cdr.disposition));
     Ok(Ok(Reply::Ended(cdr.id)))
 }

@@ -60,7 +60,7 @@ mod tests;
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CdrId, Command, Disposition, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason,
+    Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason,
 };
 
 /// The place of a command in the log.
@@ -92,8 +92,6 @@ pub enum Action {
     NodeChanged(NodeId),
     /// The cluster was formed.
     Formed,
-    /// A call ended, and how.
-    CallEnded(CdrId, Disposition),
     /// The limits were replaced; this is their version now.
     LimitsChanged(u64),
     /// Slots have other homes.
@@ -115,7 +113,7 @@ pub fn apply<S: LimitState>(
     actions: &mut Vec<Action>,
 ) -> Result<Reply, S::Error> {
     let outcome = match command {
-        Command::Call(command) => call::apply(state, position, command, actions)?,
+        Command::Call(command) => call::apply(state, position, command)?,
         Command::TransferSlots(command) => transfer_slots::apply(state, command, actions)?,
         Command::NodeUp(command) => node_up::apply(state, command, actions)?,
         Command::SetDraining(command) => set_draining::apply(state, position, *command, actions)?,

@@ -62,6 +62,11 @@ impl RaftObserver {
         }
     }
 
+    pub(crate) fn leads(&self) -> bool {
+        let server = self.server.borrow_watched();
+        leads(self.node, server.state, &server.vote)
+    }
+
     /// If this node leads: when a majority last acknowledged something, as the time at which the
     /// leader had *sent* it. A leader that is the only voter is its own majority at any time.
     pub(crate) fn quorum_acked(&self) -> Option<Instant> {

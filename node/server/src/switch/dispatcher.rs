@@ -12,6 +12,7 @@
 //! Invariant: nothing that came over a connection is dropped because a shard's queue is full. What waits
 //! is at most what one turn had taken.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -70,13 +71,14 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
     let mut watch = Pressure::dispatcher();
     let mut look = tokio::time::interval(unanswered::LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut stopped = pin!(stop.cancelled());
     loop {
         if sources.sockets.is_empty() {
             watch.idle();
         }
         tokio::select! {
             biased;
-            () = stop.cancelled() => return,
+            () = &mut stopped => return,
             _ = look.tick() => dispatcher.say_again(),
             Some(mut batch) = sources.sockets.recv() => {
                 dispatcher.screened(&mut batch, &mut watch, !sources.sockets.is_empty());

@@ -352,7 +352,7 @@ impl SlotReconciler {
     }
 }
 
-/// What may have changed by what was applied. Most of it is calls that ended: nothing.
+/// What may have changed by what was applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct AppliedConcerns {
     /// Who owns what.
@@ -378,7 +378,6 @@ impl AppliedConcerns {
                         | Action::Formed => self.ownership = true,
                         Action::LimitsChanged(_) => self.limits = true,
                         Action::ConfigChanged(_) | Action::RatesPinned => self.config = true,
-                        Action::CallEnded(..) => {}
                     }
                 }
             }

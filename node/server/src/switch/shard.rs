@@ -8,6 +8,7 @@
 //! lease the engine is suspended, so nothing is sent.
 
 use std::collections::{BTreeMap, HashMap};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use holdline_routing::{Listeners, TrunksView};
 use holdline_sip::message::is_refusal;
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up::CatchUp;
@@ -178,19 +180,24 @@ impl Shard {
         let mut inputs = Vec::with_capacity(BATCH);
         let mut decided = Vec::with_capacity(BATCH);
         let mut ready = Vec::new();
+        let (mut stopped, mut timer) = (pin!(stop.cancelled()), pin!(sleep(Duration::ZERO)));
         loop {
-            let pause = self.pause();
+            // It is never put off: that would cost more, in each turn, than a turn for nothing.
+            let due = tokio::time::Instant::now() + self.pause();
+            if timer.is_elapsed() || due + TIMER_GRAIN < timer.deadline() {
+                timer.as_mut().reset(due);
+            }
             if self.parts.inputs.is_empty() {
                 self.parts.watch.idle();
             }
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return,
+                () = &mut stopped => return,
                 _ = self.decided.recv_many(&mut decided, BATCH) => {}
                 count = self.parts.inputs.recv_many(&mut inputs, BATCH) => if count == 0 { return },
                 found = self.parts.lookups.ready() => ready = found,
                 told = self.catch_up.ready() => ready = told,
-                () = tokio::time::sleep(pause) => {}
+                () = &mut timer => {}
             }
             self.await_config().await;
             self.measure(!inputs.is_empty());
@@ -524,6 +531,9 @@ const ADDRESS_WAIT: Duration = Duration::from_millis(500);
 
 /// How long a new version of the configuration is waited for: less than T1.
 const CONFIG_WAIT: Duration = Duration::from_millis(250);
+
+/// The engine's times are whole milliseconds.
+const TIMER_GRAIN: Duration = Duration::from_millis(1);
 
 /// How often a suspended shard looks whether it holds the lease again.
 const LEASE_POLL: Duration = Duration::from_millis(10);

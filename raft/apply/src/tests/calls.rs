@@ -88,7 +88,7 @@ fn an_answered_call_is_billed_from_answer_to_end_by_the_ending_entry() {
     assert_eq!(cdr.callee_call_id, "hl00000000000000000abcc");
     assert_eq!(cdr.takeovers, 0);
     assert_eq!(cdr.owners.len(), 1);
-    assert_eq!(cluster.actions, [Action::CallEnded(ended, Disposition::Answered)]);
+    assert_eq!(cluster.actions, [], "no task is woken for a call");
 
     let record = &cluster.state.calls[&CALL];
     assert_eq!(record.phase, Phase::Finished);

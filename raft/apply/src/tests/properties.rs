@@ -91,8 +91,5 @@ proptest! {
             prop_assert_eq!(finished, billed.contains_key(&record.call));
             prop_assert_eq!(finished, record.end.is_some());
         }
-        let ended =
-            one.actions.iter().filter(|action| matches!(action, Action::CallEnded(..))).count();
-        prop_assert_eq!(ended, one.state.cdrs.len());
     }
 }

@@ -127,12 +127,12 @@ async fn ask(
     if peers.is_cut(node) {
         return None;
     }
-    let mut client = peers.client(address, Lane::Pulse);
     let request = peers.envelope(node, ask);
     let limit = peers.tuning().lease_renew * 2;
     // Read before the request leaves: the lease runs from no later than its sending.
     let (ahead, sent) = (ClockOffsets::read(), clock::now());
-    let asked = stream.pool.ask(request, |asked| async move { client.leases(asked).await });
+    let open = |asked| async move { peers.client(address, Lane::Pulse).leases(asked).await };
+    let asked = stream.pool.ask(request, open);
     let mut granted = None;
     let outcome = match timeout(limit, asked).await {
         Ok(Ok(answer)) => match answer {

@@ -1,9 +1,9 @@
 //! Replication: one stream of appends to a follower, and its answers, for as long as it leads to
 //! something. A call for each append would cost several times as much as the append itself.
 //!
-//! openraft asks for an append without entries as soon as the commit index moves. One that follows
-//! entries is held back for [`COMMIT_HOLD`]: with calls going on, the next append with entries tells
-//! the same. Nobody waits for it but the follower's own apply.
+//! A follower hears that the commit index has moved up to [`COMMIT_HOLD`] later, and so applies many entries at once:
+//! nobody waits for that but its own apply. Meanwhile appends with entries repeat the index that it knows, and the one
+//! without entries, for which openraft asks as soon as the index moves, is held back.
 //!
 //! A follower that no majority waits for (see `spare`) is not sent entries one by one: after each
 //! append the stream rests for `spare_hold`, and takes what has come meanwhile together.
@@ -14,6 +14,7 @@
 //! Invariant: an answer is passed on only for something that was sent; one that was held back and
 //! overtaken has none of its own.
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -23,20 +24,20 @@ use holdline_model::NodeId;
 use openraft::errors::{RPCError, Timeout, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::{OptionalSend, RPCTypes};
-use tokio::time::timeout;
+use tokio::time::{Sleep, sleep, timeout};
 use tonic::{Status, Streaming};
 
 use crate::clock;
 use crate::network::client::{MemberNetwork, failure};
 use crate::network::delayed_followers::{Followers, UnansweredAppends};
 use crate::network::wire::{Append, AppendOutcome};
-use crate::types::TypeConfig;
+use crate::types::{LogId, TypeConfig};
 
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 type AppendOutcomes<'s> = BoxStream<'s, AppendResult>;
 
-/// How long an append that only tells the commit index waits for one with entries.
+/// How long a move of the commit index is kept from a follower.
 const COMMIT_HOLD: Duration = Duration::from_millis(10);
 
 /// A follower that was just sent more entries than this has some catching up to do: no rest for it.
@@ -88,7 +89,12 @@ where
 /// What is sent.
 struct OutgoingAppends<S> {
     input: S,
+    /// It has no entries.
     held: Option<AppendRequest>,
+    /// The commit index that was sent last.
+    told: Option<LogId>,
+    /// Ends when a newer one has to be sent.
+    due: Option<Pin<Box<Sleep>>>,
     /// Entries were sent on this stream, so that more may be expected.
     had_entries: bool,
     ended: bool,
@@ -131,7 +137,8 @@ where
 
 impl<S> OutgoingAppends<S> {
     const fn new(input: S) -> Self {
-        Self { input, held: None, had_entries: false, ended: false, rest_until: None }
+        let (held, told, due) = (None, None, None);
+        Self { input, held, told, due, had_entries: false, ended: false, rest_until: None }
     }
 
     /// Lets entries come together while nobody waits for this follower. What comes meanwhile is read
@@ -156,27 +163,51 @@ impl<S> OutgoingAppends<S> {
 
 impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     async fn next(&mut self) -> Option<AppendRequest> {
+        let request = self.next_due().await?;
+        if request.leader_commit != self.told {
+            (self.told, self.due) = (request.leader_commit, None);
+        }
+        self.had_entries |= !request.entries.is_empty();
+        Some(request)
+    }
+
+    async fn next_due(&mut self) -> Option<AppendRequest> {
         while !self.ended {
-            let next = match &self.held {
+            let next = match self.due.as_mut().filter(|_| self.held.is_some()) {
                 None => self.input.next().await,
-                Some(_) => match timeout(COMMIT_HOLD, self.input.next()).await {
-                    Ok(next) => next,
-                    Err(_) => return self.held.take(),
+                Some(due) => tokio::select! {
+                    biased;
+                    next = self.input.next() => next,
+                    () = due => break,
                 },
             };
-            match next {
-                Some(request) if request.entries.is_empty() && self.had_entries => {
-                    self.held = Some(request);
-                }
-                Some(request) => {
-                    self.held = None;
-                    self.had_entries |= !request.entries.is_empty();
-                    return Some(request);
-                }
-                None => self.ended = true,
+            let Some(mut request) = next else {
+                self.ended = true;
+                break;
+            };
+            self.held = None;
+            if !self.may_keep_commit(&request) {
+                return Some(request);
+            }
+            if request.entries.is_empty() {
+                self.held = Some(request);
+            } else {
+                request.leader_commit = self.told;
+                return Some(request);
             }
         }
         self.held.take()
+    }
+
+    /// Whether the follower may hear of this commit index later. Of an append with entries only if the last of them is
+    /// not committed: when it is, openraft asks for another append.
+    fn may_keep_commit(&mut self, request: &AppendRequest) -> bool {
+        let is_last = request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
+        if !self.had_entries || is_last || request.leader_commit == self.told {
+            return false;
+        }
+        let due = self.due.get_or_insert_with(|| Box::pin(sleep(COMMIT_HOLD)));
+        tokio::time::Instant::now() < due.deadline()
     }
 }
 
@@ -276,7 +307,7 @@ mod tests {
     use openraft::impls::leader_id_adv::LeaderId;
 
     use super::*;
-    use crate::types::{LogEntry, LogId, Vote};
+    use crate::types::{LogEntry, Vote};
 
     fn log_id(index: u64) -> LogId {
         LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index)
@@ -304,14 +335,30 @@ mod tests {
         request.leader_commit.map_or(0, |id| id.index)
     }
 
-    #[tokio::test]
-    async fn a_commit_index_alone_waits_for_entries_that_tell_it_too() {
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_hears_of_commits_in_lots_however_many_entries_come() {
         let (to, mut outgoing) = start();
-        for request in [request(1, 1), request(0, 2), request(1, 3)] {
-            to.unbounded_send(request).unwrap();
+        let mut told = Vec::new();
+        for index in 1..=9 {
+            if index > 1 {
+                to.unbounded_send(request(0, index)).unwrap();
+            }
+            to.unbounded_send(request(1, index)).unwrap();
+            let sent = outgoing.next().await.unwrap();
+            assert_eq!(sent.entries.len(), 1, "the one in between is dropped");
+            told.push(commit(&sent));
+            tokio::time::advance(COMMIT_HOLD * 2 / 5).await;
         }
-        assert_eq!(commit(&outgoing.next().await.unwrap()), 1);
-        assert_eq!(commit(&outgoing.next().await.unwrap()), 3, "the one in between is dropped");
+        assert_eq!(told, [1, 1, 1, 1, 5, 5, 5, 5, 9]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_that_are_all_committed_say_so_since_nothing_may_follow() {
+        let (to, mut outgoing) = start();
+        for index in [1, 10] {
+            to.unbounded_send(request(1, index)).unwrap();
+            assert_eq!(commit(&outgoing.next().await.unwrap()), index);
+        }
     }
 
     #[tokio::test]

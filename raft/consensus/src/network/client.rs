@@ -143,9 +143,8 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         };
         let last = rpc.entries.last().map_or(rpc.prev_log_id, |entry| Some(entry.log_id()));
         let message = self.peers.envelope(self.target, rpc);
-        let mut client = self.client();
         let asked = async {
-            let open = |asked| async move { client.appends(asked).await };
+            let open = |asked| async { self.client().appends(asked).await };
             self.single.ask(message, open).await.map(Response::new)
         };
         Ok(match self.within(RPCTypes::AppendEntries, limit, asked).await? {

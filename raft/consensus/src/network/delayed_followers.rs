@@ -7,7 +7,8 @@
 //!
 //! Who is prompt changes as followers do: one whose stream ends is replaced at once; while one is
 //! late with an answer nobody is spare; and one that a spare follower outruns by far changes places
-//! with it, so that the nearest site is waited for, not the first that connected.
+//! with it, so that the nearest site is waited for, not the first that connected. Of two that are as quick, the one that
+//! proposes far more is prompt: it is awake for each entry anyway, and the other can sleep.
 //!
 //! Invariant: this decides only when an append is sent, never what is in it nor who counts. A spare
 //! follower is behind by `spare_hold` at most, by less than the shortest election time-out.
@@ -36,6 +37,8 @@ struct FollowersState {
     streams: BTreeMap<NodeId, UnansweredAppends>,
     /// How long answers to entries take, smoothed. Outlives the streams.
     latency: BTreeMap<NodeId, Duration>,
+    /// Commands that each has proposed, the older ones counting less and less.
+    proposed: BTreeMap<NodeId, u64>,
     prompt: BTreeSet<NodeId>,
 }
 
@@ -90,6 +93,13 @@ impl Followers {
         }
     }
 
+    /// A follower says how many commands it has proposed since it last said so.
+    pub(super) fn told(&self, follower: NodeId, commands: u64) {
+        let mut inner = self.lock();
+        let known = inner.proposed.entry(follower).or_default();
+        *known = (*known - known.div_ceil(8)).saturating_add(commands);
+    }
+
     /// Whether entries for `follower` may wait for others.
     pub(super) fn is_spare(&self, follower: NodeId, now: Instant) -> bool {
         let inner = self.lock();
@@ -138,16 +148,19 @@ impl FollowersState {
         self.prompt.extend(others.into_iter().take(missing));
     }
 
-    /// Takes the slowest prompt one's place away if `follower` outruns it by far.
+    /// Takes a prompt one's place away if `follower` outruns it by far, or is as quick and proposes far more.
     fn may_replace(&mut self, follower: NodeId) -> bool {
         if self.prompt.contains(&follower) || !self.voters.contains(&follower) {
             return false;
         }
         let latency = |node: &NodeId| self.latency.get(node).copied().unwrap_or_default();
-        let Some(slowest) = self.prompt.iter().copied().max_by_key(latency) else { return false };
-        if latency(&slowest) <= latency(&follower) * 2 + MARGIN {
-            return false;
-        }
+        let proposed = |node: &NodeId| self.proposed.get(node).copied().unwrap_or_default();
+        let is_outrun = |node: &NodeId| latency(node) > latency(&follower) * 2 + MARGIN;
+        let is_idler = |node: &NodeId| {
+            latency(&follower) <= latency(node) + MARGIN && proposed(node) < proposed(&follower) / 4
+        };
+        let worse = self.prompt.iter().copied().filter(|node| is_outrun(node) || is_idler(node));
+        let Some(slowest) = worse.max_by_key(latency) else { return false };
         self.prompt.remove(&slowest);
         self.prompt.insert(follower);
         true
@@ -302,6 +315,21 @@ mod tests {
             answer(&followers, &all[0], now, 15 * MS);
         }
         assert_eq!(spare(&followers, &all, now), [2], "and does not change back for little");
+    }
+
+    #[test]
+    fn one_that_proposes_far_more_is_prompt_unless_it_is_slower() {
+        let now = clock::now();
+        for (proposed, took, expected) in [(100, MS, 2), (30, MS, 3), (100, 3 * MS, 3)] {
+            let (followers, all) = led(3);
+            followers.told(all[0].id, 10);
+            followers.told(all[1].id, proposed);
+            for _ in 0..3 {
+                answer(&followers, &all[0], now, MS);
+                answer(&followers, &all[1], now, took);
+                assert_eq!(spare(&followers, &all, now), [expected], "{proposed}, {took:?}");
+            }
+        }
     }
 
     #[test]

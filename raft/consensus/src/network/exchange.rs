@@ -42,7 +42,8 @@ impl<Q, A> AskStream<Q, A> {
             Err(question) => {
                 let (mut questions, asked) = mpsc::channel(1);
                 questions.try_send(question).map_err(|_| ended())?;
-                OpenStream { questions, answers: open(asked).await?.into_inner() }
+                // Boxed: it is large, seldom needed, and would be copied with each question.
+                OpenStream { questions, answers: Box::pin(open(asked)).await?.into_inner() }
             }
         };
         let answer = stream.answers.message().await?.ok_or_else(ended)?;

@@ -144,8 +144,8 @@ impl Peers {
             let mut all = self.shared.proposals.lock().unwrap_or_else(PoisonError::into_inner);
             all.entry(address).or_insert_with(ExchangePool::new).clone()
         };
-        let mut client = self.client(address, Lane::Log);
-        pool.ask(proposal, |asked| async move { client.proposals(asked).await }).await
+        let open = |asked| async move { self.client(address, Lane::Log).proposals(asked).await };
+        pool.ask(proposal, open).await
     }
 
     /// Puts a message into an envelope for `to`.

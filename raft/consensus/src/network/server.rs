@@ -35,7 +35,7 @@ use crate::network::wire::{
     TransferLeaderAnswer, VoteAnswer,
 };
 use crate::placement::ProposalOrigins;
-use crate::proposal::{self, Proposals};
+use crate::proposal;
 use crate::read;
 use crate::restore::generation_of;
 use crate::store::{SnapshotData, Snapshots};
@@ -49,7 +49,6 @@ pub(crate) struct RaftService {
     pub(crate) observer: RaftObserver,
     pub(crate) held: Lease,
     pub(crate) failure_detector: FailureDetector,
-    pub(crate) proposals: Proposals,
     pub(crate) origins: ProposalOrigins,
     pub(crate) snapshots: Snapshots,
     /// Batches of other nodes that are worked on.
@@ -69,7 +68,6 @@ impl RaftService {
             observer: shared.observer.clone(),
             held: shared.lease.clone(),
             failure_detector: shared.failure_detector.clone(),
-            proposals: shared.proposals.clone(),
             origins,
             snapshots: shared.snapshots.clone(),
             remote: Arc::new(Semaphore::new(shared.peers.tuning().propose_remote.get())),
@@ -113,7 +111,7 @@ impl RaftService {
         proposal: Propose,
     ) -> Result<ProposeAnswer, Status> {
         let proposal = self.open(shown, proposal)?;
-        if !self.observer.leadership().is_me {
+        if !self.observer.leads() {
             return Ok(ProposeAnswer::NotLeader);
         }
         let Ok(_permit) = self.remote.try_acquire() else {
@@ -121,7 +119,7 @@ impl RaftService {
             return Ok(ProposeAnswer::Busy);
         };
         let longest = self.peers.tuning().propose_timeout;
-        Ok(proposal::answer(&self.proposals, proposal, longest).await)
+        Ok(proposal::answer(&self.raft, proposal, longest).await)
     }
 
     fn lease(
@@ -140,6 +138,7 @@ impl RaftService {
             return Ok(LeaseAnswer::Refused);
         }
         self.origins.told(from, ask.proposed, Duration::from_micros(ask.round_trip_us));
+        self.peers.followers().told(from, ask.proposed);
         let tuning = self.peers.tuning();
         let votes = self.observer.leadership().voters.contains(&from);
         let safe = votes && ready(self.observer.last_log(), ask.applied);
@@ -287,9 +286,9 @@ impl Raft for RaftService {
         &self,
         request: Request<Streaming<Propose>>,
     ) -> Result<Response<Self::ProposalsStream>, Status> {
-        let (this, shown) = (self.clone(), certified(&request));
+        let (this, shown) = (Arc::new(self.clone()), certified(&request));
         let answer = move |proposal| {
-            let this = this.clone();
+            let this = Arc::clone(&this);
             async move { this.propose(shown, proposal).await }
         };
         Ok(Response::new(exchange::answers(request.into_inner(), answer)))

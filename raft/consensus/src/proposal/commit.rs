@@ -1,6 +1,6 @@
 //! Getting one batch decided, whoever leads meanwhile.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use holdline_model::Reply;
 use tokio::sync::watch;
@@ -13,6 +13,7 @@ use crate::leadership::Leadership;
 use crate::network::peers::Peers;
 use crate::proposal::queue::PendingProposal;
 use crate::proposal::{UnknownOutcome, local, to_leader};
+use crate::types::CommandBatch;
 
 /// Gets batches decided, each by itself.
 #[derive(Clone)]
@@ -24,7 +25,7 @@ pub(super) struct Decider {
 
 /// What came of trying to get a batch decided.
 pub(super) enum CommitAttempt {
-    /// For each command its reply; nothing for those to try again.
+    /// For each command its reply; nothing, or no place, for those to try again.
     Decided(Vec<Option<Reply>>),
     /// Not known: to be tried again, after a pause or a change of leadership.
     Unknown,
@@ -51,21 +52,19 @@ impl Decider {
         cancel: CancellationToken,
     ) {
         // What has waited too long will be proposed again, or is wanted by nobody any more.
-        batch = self.drop_overdue(batch).await;
+        batch = drop_overdue(batch).await;
         while !batch.is_empty() {
-            let leader = self.leadership.borrow_and_update().clone();
             let attempt = tokio::select! {
-                attempt = self.attempt(&leader, &batch) => attempt,
+                biased;
+                attempt = self.attempt(&batch) => attempt,
                 () = cancel.cancelled() => CommitAttempt::Stopped,
             };
             batch = match attempt {
                 CommitAttempt::Decided(replies) => tell(batch, replies).await,
                 CommitAttempt::Unknown => batch,
-                CommitAttempt::Stopped => {
-                    give_up(batch, |_| true, |_| UnknownOutcome::Stopped).await
-                }
+                CommitAttempt::Stopped => give_up(batch, |_| Some(UnknownOutcome::Stopped)).await,
             };
-            batch = self.drop_overdue(batch).await;
+            batch = drop_overdue(batch).await;
             if batch.is_empty() {
                 return;
             }
@@ -75,41 +74,47 @@ impl Decider {
         }
     }
 
-    async fn attempt(&self, leader: &Leadership, batch: &[PendingProposal]) -> CommitAttempt {
+    async fn attempt(&mut self, batch: &[PendingProposal]) -> CommitAttempt {
         let now = clock::now();
         let limit = batch.iter().map(|pending| pending.deadline).max();
         let limit = limit.map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
+        let Leadership { term, leader, is_me, .. } = *self.leadership.borrow_and_update();
+        let commands = batch.iter().map(|pending| pending.command.clone()).collect();
+        let batch = CommandBatch { commands };
         let mut watch = self.leadership.clone();
         // Asking a deposed or dead leader any longer is no use: there is another one to ask.
-        let moved = watch.wait_for(|seen| seen.term != leader.term || seen.leader != leader.leader);
+        let moved = watch.wait_for(|seen| seen.term != term || seen.leader != leader);
         let tried = async {
-            match leader.leader {
-                _ if leader.is_me => local::write(&self.raft, batch).await,
+            match leader {
+                _ if is_me => local::write(&self.raft, batch, limit).await,
                 Some((node, address)) => {
                     to_leader::send(&self.peers, node, address, limit, batch).await
                 }
-                None => std::future::pending().await,
+                None => {
+                    tokio::time::sleep(limit).await;
+                    CommitAttempt::Unknown
+                }
             }
         };
         tokio::select! {
+            biased;
             attempt = tried => attempt,
             _ = moved => CommitAttempt::Unknown,
-            () = tokio::time::sleep(limit) => CommitAttempt::Unknown,
         }
     }
+}
 
-    /// Tells those whose time is over, and those of other nodes when this one does not lead.
-    async fn drop_overdue(&self, batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
-        let now = clock::now();
-        let leads = self.leadership.borrow().is_me;
-        let over =
-            |pending: &PendingProposal| pending.deadline <= now || (pending.is_remote && !leads);
-        give_up(batch, over, |pending| match pending.deadline <= now {
-            true => UnknownOutcome::TimedOut { after: since(pending.submitted, now) },
-            false => UnknownOutcome::LeaderLost,
-        })
-        .await
+/// Tells those whose time is over; returns the others, in order.
+async fn drop_overdue(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
+    let now = clock::now();
+    if batch.iter().all(|pending| pending.deadline > now) {
+        return batch;
     }
+    give_up(batch, |pending| {
+        let after = now.saturating_duration_since(pending.submitted);
+        (pending.deadline <= now).then_some(UnknownOutcome::TimedOut { after })
+    })
+    .await
 }
 
 /// Tells the decided ones; returns the others, in order.
@@ -125,24 +130,17 @@ async fn tell(batch: Vec<PendingProposal>, replies: Vec<Option<Reply>>) -> Vec<P
     rest
 }
 
-/// Tells those that are `over`; returns the others, in order.
+/// Tells those for which there is a reason; returns the others, in order.
 async fn give_up(
     batch: Vec<PendingProposal>,
-    over: impl Fn(&PendingProposal) -> bool,
-    why: impl Fn(&PendingProposal) -> UnknownOutcome,
+    why: impl Fn(&PendingProposal) -> Option<UnknownOutcome>,
 ) -> Vec<PendingProposal> {
     let mut rest = Vec::new();
     for pending in batch {
-        if over(&pending) {
-            let outcome = Err(why(&pending));
-            pending.tell(outcome).await;
-        } else {
-            rest.push(pending);
+        match why(&pending) {
+            Some(why) => pending.tell(Err(why)).await,
+            None => rest.push(pending),
         }
     }
     rest
-}
-
-fn since(earlier: Instant, now: Instant) -> Duration {
-    now.saturating_duration_since(earlier)
 }

@@ -35,8 +35,6 @@ pub(super) struct PendingProposal {
     pub(super) reply_to: ReplyTo,
     pub(super) submitted: Instant,
     pub(super) deadline: Instant,
-    /// Another node proposed it, and will propose it again if this one does not decide it.
-    pub(super) is_remote: bool,
 }
 
 impl Proposals {
@@ -71,7 +69,6 @@ impl Proposals {
             reply_to,
             submitted,
             deadline: submitted + self.timeout,
-            is_remote: false,
         })?;
         self.proposed.one();
         Ok(())
@@ -88,7 +85,7 @@ impl Proposals {
         }
     }
 
-    pub(super) fn push(&self, pending: PendingProposal) -> Result<(), SubmitError> {
+    fn push(&self, pending: PendingProposal) -> Result<(), SubmitError> {
         self.queue.try_send(pending).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => {
                 metrics::counter!("holdline_propose_queue_full_total").increment(1);
@@ -102,12 +99,10 @@ impl Proposals {
 impl PendingProposal {
     /// Tells the proposer.
     pub(super) async fn tell(self, outcome: Result<Reply, UnknownOutcome>) {
-        if !self.is_remote {
-            let waited = clock::now().saturating_duration_since(self.submitted);
-            match &outcome {
-                Ok(_) => metrics::histogram!("holdline_commit_seconds").record(waited),
-                Err(_) => metrics::counter!("holdline_propose_undecided_total").increment(1),
-            }
+        let waited = clock::now().saturating_duration_since(self.submitted);
+        match &outcome {
+            Ok(_) => metrics::histogram!("holdline_commit_seconds").record(waited),
+            Err(_) => metrics::counter!("holdline_propose_undecided_total").increment(1),
         }
         let ReplyTo { token, to } = self.reply_to;
         let Err(unsent) = to.try_send(DecidedProposal { token, outcome }) else { return };

@@ -39,9 +39,6 @@ pub enum UnknownOutcome {
     /// This node is stopping.
     #[error("the node is stopping; the command may still take effect")]
     Stopped,
-    /// The node lost its leadership. Only told to other nodes that had sent it the proposal.
-    #[error("the leader was deposed; the command may still take effect")]
-    LeaderLost,
 }
 
 /// A proposal was not accepted. It has had and will have no effect.

@@ -10,7 +10,7 @@ use crate::millis;
 use crate::network::peers::Peers;
 use crate::network::wire::{Proposal, ProposeAnswer};
 use crate::proposal::commit::CommitAttempt;
-use crate::proposal::queue::PendingProposal;
+use crate::types::CommandBatch;
 
 /// Sends the batch and waits for the outcome, for `limit` at most.
 pub(super) async fn send(
@@ -18,13 +18,12 @@ pub(super) async fn send(
     leader: NodeId,
     address: SocketAddr,
     limit: Duration,
-    batch: &[PendingProposal],
+    batch: CommandBatch,
 ) -> CommitAttempt {
     if peers.is_cut(leader) {
         return CommitAttempt::Unknown;
     }
-    let commands = batch.iter().map(|pending| pending.command.clone()).collect();
-    let proposal = Proposal { budget_ms: millis::whole(limit), commands };
+    let proposal = Proposal { budget_ms: millis::whole(limit), commands: batch.commands };
     let call = peers.propose(address, peers.envelope(leader, proposal));
     let (attempt, word) = match timeout(limit, call).await {
         Ok(Ok(answer)) => match answer {

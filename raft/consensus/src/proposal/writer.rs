@@ -1,6 +1,7 @@
 //! The writer: makes batches of what waits, and has several decided at a time.
 
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -43,11 +44,12 @@ impl ProposalWriter {
         cancel: CancellationToken,
     ) {
         let mut writes = FuturesUnordered::new();
+        let mut cancelled = pin!(cancel.cancelled());
         loop {
             let (in_flight, may_begin) = (!writes.is_empty(), writes.len() < self.writes.get());
             tokio::select! {
                 biased;
-                () = cancel.cancelled() => break,
+                () = &mut cancelled => break,
                 Some(()) = writes.next() => {}
                 batch = self.batch(&mut waiting, in_flight), if may_begin => match batch {
                     Some(batch) => {

@@ -20,6 +20,7 @@ use tokio_util::task::TaskTracker;
 use crate::offload;
 use crate::store::PendingSyncs;
 use crate::store::mark::{from_bytes, to_bytes};
+use crate::store::newest::NewestEntries;
 use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 
 /// Writes the log.
@@ -36,6 +37,7 @@ pub(crate) struct LogStorage {
 #[derive(Clone, Debug)]
 pub(crate) struct LogReader {
     log: LogStore,
+    newest: NewestEntries,
     /// Entries of one read, in bytes at most.
     max_bytes: usize,
     tasks: TaskTracker,
@@ -54,7 +56,7 @@ impl LogStorage {
         pending: PendingSyncs,
     ) -> Self {
         Self {
-            reader: LogReader { log, max_bytes, tasks },
+            reader: LogReader { log, newest: NewestEntries::default(), max_bytes, tasks },
             state,
             purging: Arc::default(),
             pending,
@@ -102,6 +104,7 @@ impl LogStorage {
 
 impl LogReader {
     fn purge_to(&self, log_id: LogId) -> io::Result<()> {
+        self.newest.clear();
         self.log.purge_to(log_id.index, to_bytes(&log_id)?).map_err(io::Error::other)
     }
 
@@ -160,7 +163,12 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let encode = |entry: LogEntry| Ok((entry.index(), to_bytes(&entry)?));
+        let encode = |entry: LogEntry| {
+            let (index, bytes) = (entry.index(), to_bytes(&entry)?);
+            // If the append fails, Raft ends.
+            self.reader.newest.push(entry, bytes.len());
+            Ok((index, bytes))
+        };
         let entries = entries.into_iter().map(encode).collect::<io::Result<Vec<(u64, Bytes)>>>()?;
         let on_durable = self
             .pending
@@ -170,6 +178,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let last = last_log_id.map(|id| id.index);
+        self.reader.newest.clear();
         self.durable(|log, on_durable| log.truncate_after(last, on_durable)).await
     }
 
@@ -196,6 +205,9 @@ impl LogReader {
     /// The entries of `range` that exist, until `max_bytes` are reached; at least one if there is
     /// one.
     async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
+        if let Some(entries) = self.newest.read(&range, max_bytes) {
+            return Ok(entries);
+        }
         let newest = self.log.last_index().map_or(0, |index| index.saturating_add(1));
         let read = if newest.saturating_sub(range.start) <= IN_MEMORY {
             self.log.read(range, max_bytes)

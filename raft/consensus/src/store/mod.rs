@@ -3,6 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `log` | entries, vote and marks as bytes of the log store |
+//! | `newest` | the last entries, decoded |
 //! | `machine` | applies entries to the state |
 //! | `snapshot` | builds and names snapshots |
 //! | `replay` | applies entries outside Raft, for checkers |
@@ -13,6 +14,7 @@
 mod log;
 mod machine;
 pub(crate) mod mark;
+mod newest;
 mod replay;
 mod snapshot;
 mod syncs;

@@ -27,13 +27,11 @@ async fn follower_and_leader_can_propose(kind: Kind) {
         let all = holdline_storage::CdrQuery::default();
         let is_there = || state.cdrs(&all).unwrap().cdrs.iter().any(|it| it.id == cdr);
         eventually("the CDR", || is_there().then_some(())).await;
-        let ended = |one: &AppliedEffect| {
+        let formed = |one: &AppliedEffect| {
             let AppliedEffect::Actions { actions, .. } = one else { return false };
-            actions.iter().any(
-                |action| matches!(action, holdline_apply::Action::CallEnded(id, _) if *id == cdr),
-            )
+            actions.contains(&holdline_apply::Action::Formed)
         };
-        eventually("the action", || cluster.applied(id).iter().any(ended).then_some(())).await;
+        eventually("the action", || cluster.applied(id).iter().any(formed).then_some(())).await;
     }
 }
 

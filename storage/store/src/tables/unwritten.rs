@@ -20,7 +20,7 @@ use crate::engine::{EngineBatch, Table};
 use crate::tables::{StateError, applied_key, calls, cdrs, expiry, limits};
 
 /// Commits gathered at most.
-const COMMITS: usize = 16;
+const COMMITS: usize = 128;
 
 /// Records gathered, after which they are written: so much takes a millisecond, and stays in the
 /// processor's caches.

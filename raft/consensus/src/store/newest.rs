@@ -1,0 +1,86 @@
+//! The newest entries of the log as they were appended: replication and apply read each a moment later, and need not
+//! decode it again.
+//!
+//! Invariant: the indices are consecutive, and each entry is the log's.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::types::LogEntry;
+
+/// Entries, each with the size of its encoding. Clones share them. A field lock.
+#[derive(Clone, Debug, Default)]
+pub(super) struct NewestEntries(Arc<Mutex<VecDeque<(LogEntry, usize)>>>);
+
+/// More than a spare follower is behind.
+const ENTRIES: usize = 128;
+
+/// Larger entries are rare, and not kept.
+const ENTRY_BYTES: usize = 64 << 10;
+
+impl NewestEntries {
+    pub(super) fn push(&self, entry: LogEntry, bytes: usize) {
+        let mut kept = self.lock();
+        let next = kept.back().and_then(|(last, _)| last.log_id.index.checked_add(1));
+        if next != Some(entry.log_id.index) {
+            kept.clear();
+        }
+        if kept.len() == ENTRIES {
+            kept.pop_front();
+        }
+        if bytes <= ENTRY_BYTES {
+            kept.push_back((entry, bytes));
+        }
+    }
+
+    /// Before entries leave the log.
+    pub(super) fn clear(&self) {
+        self.lock().clear();
+    }
+
+    /// The entries of `range`, if all are here and have no more than `max_bytes` together.
+    pub(super) fn read(&self, range: &Range<u64>, max_bytes: usize) -> Option<Vec<LogEntry>> {
+        let kept = self.lock();
+        let first = kept.front()?.0.log_id.index;
+        let place = |index: u64| usize::try_from(index.checked_sub(first)?).ok();
+        let (from, to) = (place(range.start)?, place(range.end)?);
+        let wanted = (from <= to && to <= kept.len()).then(|| kept.range(from..to))?;
+        let bytes: usize = wanted.clone().map(|(_, bytes)| bytes).sum();
+        (bytes <= max_bytes).then(|| wanted.map(|(entry, _)| entry.clone()).collect())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, VecDeque<(LogEntry, usize)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdline_model::NodeId;
+    use openraft::EntryPayload;
+    use openraft::entry::RaftEntry;
+    use openraft::impls::leader_id_adv::LeaderId;
+
+    use super::*;
+    use crate::types::LogId;
+
+    #[test]
+    fn a_range_is_read_whole_or_not_at_all() {
+        let newest = NewestEntries::default();
+        let push = |index, bytes| {
+            let id = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index);
+            newest.push(LogEntry::new(id, EntryPayload::Blank), bytes);
+        };
+        let read = |range, max_bytes| {
+            let entries = newest.read(&range, max_bytes)?;
+            Some(entries.iter().map(RaftEntry::index).collect::<Vec<_>>())
+        };
+        (1..=130).for_each(|index| push(index, 10));
+        assert_eq!(read(3..5, 20), Some(vec![3, 4]));
+        assert_eq!([read(3..5, 19), read(2..5, 99), read(130..132, 99)], [None, None, None]);
+        push(131, ENTRY_BYTES + 1);
+        push(132, 10);
+        assert_eq!([read(130..133, usize::MAX), read(132..133, 10)], [None, Some(vec![132])]);
+    }
+}
