@@ -1,6 +1,7 @@
 //! The machine beneath a simulated node: a disk in memory, a place in the simulated network.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -14,12 +15,9 @@ use holdline_rpc::Connect;
 use holdline_server::bootstrap::{AlarmSender, Machine, NodeError};
 use holdline_storage::{DataDir, LogOptions, LogStore, SnapshotStore, StateStore};
 use holdline_transport::{Datagram, SocketOptions, Sockets};
-use http::Uri;
-use hyper_util::rt::TokioIo;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::transport::{Channel, Endpoint};
 
 use crate::disk::Disk;
 use crate::invariants::alarms::Pager;
@@ -55,30 +53,6 @@ impl std::fmt::Debug for Started {
     }
 }
 
-impl SimMachine {
-    /// Makes channels to other nodes. It must not know the node, which knows it.
-    fn dial(&self) -> impl Fn(Endpoint) -> Channel + Send + Sync + 'static {
-        let (place, hosts) = (self.place.clone(), Arc::clone(&self.hosts));
-        move |endpoint| {
-            let (place, hosts) = (place.clone(), Arc::clone(&hosts));
-            endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
-                let to = address(&uri);
-                let (place, hosts) = (place.clone(), Arc::clone(&hosts));
-                async move {
-                    let unknown = || std::io::Error::from(std::io::ErrorKind::AddrNotAvailable);
-                    let to = to.ok_or_else(unknown)?;
-                    let host = *hosts.get(&to).ok_or_else(unknown)?;
-                    place.connect(to, host).await.map(TokioIo::new)
-                }
-            }))
-        }
-    }
-}
-
-fn address(uri: &Uri) -> Option<SocketAddr> {
-    uri.authority()?.as_str().parse().ok()
-}
-
 #[async_trait]
 impl Machine for SimMachine {
     type Connection = SimStream;
@@ -111,7 +85,12 @@ impl Machine for SimMachine {
     }
 
     fn simulated_links(&self) -> Option<Connect> {
-        Some(Connect::new(self.dial()))
+        // It must not know the node, which knows it.
+        let (place, hosts) = (self.place.clone(), Arc::clone(&self.hosts));
+        Some(Connect::new(move |to| {
+            let (place, host) = (place.clone(), hosts.get(&to).copied());
+            async move { place.connect(to, host.ok_or(ErrorKind::AddrNotAvailable)?).await }
+        }))
     }
 
     fn alarm_sender(&self) -> Arc<dyn AlarmSender> {

@@ -90,10 +90,9 @@ struct NodeArgs {
 /// What log and state are kept in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 enum EngineChoice {
-    /// RocksDB, every entry synced; set up as a node is by default, which waits some milliseconds for
-    /// proposals that can share an entry.
+    /// RocksDB, every entry synced; set up as a node is by default.
     Disk,
-    /// The same without that wait: every follower is sent every entry at once.
+    /// The same, but every follower is sent every entry at once.
     Prompt,
     /// Maps: nothing is written to a disk. What is left is openraft, the network, and apply.
     Memory,

@@ -64,6 +64,7 @@ async fn serve(args: &NodeArgs) -> Result<()> {
     let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
     let node = RaftNode::start(options, storage(args)?, tasks.clone(), cancel).await?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    let incoming = holdline_rpc::serve_direct(incoming, node.routes.clone());
     let server = Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(1)))
         .add_routes(node.routes)
@@ -100,8 +101,7 @@ fn tuning(engine: EngineChoice) -> RaftTuning {
     match engine {
         EngineChoice::Disk => RaftTuning::default(),
         EngineChoice::Prompt | EngineChoice::Memory => {
-            let none = Duration::ZERO;
-            RaftTuning { propose_interval: none, spare_hold: none, ..RaftTuning::default() }
+            RaftTuning { spare_hold: Duration::ZERO, ..RaftTuning::default() }
         }
     }
 }

@@ -297,6 +297,13 @@ const METRICS: &[Metric] = &[
     metric(
         "raft",
         MetricKind::Gauge,
+        "holdline_raft_direct_members",
+        &[],
+        "Other members that are near, and get appends and proposals without HTTP/2.",
+    ),
+    metric(
+        "raft",
+        MetricKind::Gauge,
         "holdline_clock_off_seconds",
         &[],
         "How far this machine's clock is ahead of the cluster's time; negative if it is behind. More than a second: set it (NTP).",

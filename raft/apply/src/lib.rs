@@ -59,9 +59,7 @@ pub mod testing;
 mod tests;
 
 use holdline_limit::LimitState;
-use holdline_model::{
-    Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason,
-};
+use holdline_model::{Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
 
 /// The place of a command in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

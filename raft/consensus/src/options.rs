@@ -146,7 +146,7 @@ pub struct RaftTuning {
     pub propose_writes: NonZeroUsize,
     /// From the beginning of one write to that of the next when many commands come: what comes
     /// meanwhile shares an entry. It is shorter the fewer come, and nothing for a lone one. Longer
-    /// costs a call up to twice as much time to be set up, and saves syncs.
+    /// costs a call up to twice as much time to be set up, and saves syncs. Zero: nobody waits for company.
     #[serde(rename = "propose_interval_ms", with = "millis")]
     pub propose_interval: Duration,
     /// Batches from other nodes that a leader works on at a time; more are told to wait.
@@ -214,7 +214,7 @@ impl Default for RaftTuning {
             propose_timeout: Duration::from_secs(5),
             propose_queue: NonZeroUsize::MIN.saturating_add(65_535),
             propose_writes: NonZeroUsize::MIN.saturating_add(63),
-            propose_interval: Duration::from_millis(8),
+            propose_interval: Duration::ZERO,
             propose_remote: NonZeroUsize::MIN.saturating_add(255),
             actions_queue: NonZeroUsize::MIN.saturating_add(1_023),
             snapshot_every: 200_000,

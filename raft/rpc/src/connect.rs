@@ -1,31 +1,65 @@
-//! How an endpoint becomes a channel: over TCP, unless a simulation says otherwise.
+//! How a node connects to another: over TCP, unless TLS or a simulation says otherwise.
 
-use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::{fmt, io};
 
+use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
+use http::Uri;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 
-/// Asked once for each channel, never for a message.
+/// Opens connections.
 #[derive(Clone)]
-pub struct Connect(Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>);
+pub struct Connect(Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>);
+
+type Dialling = BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
+
+/// A connection of any kind.
+pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 impl Connect {
-    /// Channels are made by `make`, which must not wait for the connection.
-    pub fn new(make: impl Fn(Endpoint) -> Channel + Send + Sync + 'static) -> Self {
-        Self(Arc::new(make))
+    /// Connections are opened by `dial`.
+    pub fn new<F, S>(dial: impl Fn(SocketAddr) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = io::Result<S>> + Send + 'static,
+        S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    {
+        let erased = |stream: S| -> Box<dyn ByteStream> { Box::new(stream) };
+        Self(Arc::new(move |address| dial(address).map_ok(erased).boxed()))
     }
 
-    /// The channel to an endpoint.
+    /// The channel to an endpoint that names an address and a port. It connects when it is first used.
     #[must_use]
     pub fn channel(&self, endpoint: Endpoint) -> Channel {
-        (self.0)(endpoint)
+        let connect = self.clone();
+        endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
+            let address = uri.authority().and_then(|it| it.as_str().parse().ok());
+            let dialling = address.map(|address| connect.dial(address));
+            async move {
+                let dialling = dialling.ok_or_else(|| io::Error::other("the address is none"))?;
+                dialling.await.map(TokioIo::new)
+            }
+        }))
+    }
+
+    pub(crate) fn dial(&self, address: SocketAddr) -> Dialling {
+        (self.0)(address)
     }
 }
 
 impl Default for Connect {
-    /// TCP, connected when it is first used.
+    /// TCP, in clear.
     fn default() -> Self {
-        Self::new(|endpoint| endpoint.connect_lazy())
+        Self::new(|address| async move {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true).map(|()| stream)
+        })
     }
 }
 

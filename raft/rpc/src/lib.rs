@@ -6,10 +6,12 @@
 
 mod codec;
 mod connect;
+mod direct;
 mod token;
 
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::Connect;
+pub use direct::{DirectChannel, Http2Connection, serve_direct};
 pub use token::{
     ClusterToken, FORMAT_REFUSED, InvalidToken, SpokenFormat, TokenCheck, TokenSigner,
 };

@@ -6,14 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use holdline_rpc::Connect;
-use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
-use tonic::codegen::http::Uri;
-use tonic::transport::{Channel, Endpoint};
 
 use super::guarded::GuardedConnection;
 use super::{NodeTls, PeerRefusal};
@@ -24,23 +21,14 @@ type DialledConnection = GuardedConnection<Either<TlsStream<TcpStream>, TcpStrea
 impl NodeTls {
     /// How this node connects to others.
     pub(crate) fn connect(&self) -> Connect {
-        Connect::new(self.clone().channels())
-    }
-
-    fn channels(self) -> impl Fn(Endpoint) -> Channel + Send + Sync + 'static {
-        let trust = Arc::new(self);
-        move |endpoint| {
+        let trust = Arc::new(self.clone());
+        Connect::new(move |address| {
             let trust = Arc::clone(&trust);
-            endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
-                let trust = Arc::clone(&trust);
-                async move { trust.dial(&uri).await.map(TokioIo::new) }
-            }))
-        }
+            async move { trust.dial(address).await }
+        })
     }
 
-    pub(super) async fn dial(&self, uri: &Uri) -> io::Result<DialledConnection> {
-        let authority = uri.authority().and_then(|it| it.as_str().parse::<SocketAddr>().ok());
-        let address = authority.ok_or_else(|| io::Error::other("the address is none"))?;
+    pub(super) async fn dial(&self, address: SocketAddr) -> io::Result<DialledConnection> {
         // Before the certificates: who is trusted by older ones is not to be kept by newer ones.
         let age = self.book.age();
         let client = self.tls.plain_client().ok_or_else(|| io::Error::other("no certificate"))?;

@@ -15,7 +15,6 @@ use tempfile::TempDir;
 use time::OffsetDateTime;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tonic::codegen::http::Uri;
 use tonic::transport::server::{Connected, TcpIncoming};
 
 use super::authority::CertificateAuthority;
@@ -74,10 +73,6 @@ async fn listening(
     (address, Box::pin(accepted))
 }
 
-fn uri(address: SocketAddr) -> Uri {
-    format!("http://{address}").parse().unwrap()
-}
-
 /// The next connection that is accepted; `None` if there is none in time.
 async fn next(
     accepted: &mut Pin<Box<dyn Stream<Item = std::io::Result<AcceptedStreams>> + Send>>,
@@ -92,8 +87,7 @@ async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
     let [one, two] = [1, 2].map(|node| trust(folder.path(), folder.path(), node));
     let book = one.book.clone();
     let (address, mut accepted) = listening(one).await;
-    let uri = uri(address);
-    let (dialled, met) = tokio::join!(two.dial(&uri), next(&mut accepted));
+    let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
     let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
     assert_eq!(met.connect_info().peer, Some(Certified(NodeId(2))));
     assert_eq!(dialled.connect_info().peer, Some(Certified(NodeId(1))));
@@ -110,7 +104,7 @@ async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
     // Nor does it get another connection, and a program that has just been started hears why.
     let again = trust(folder.path(), folder.path(), 2);
     let hears = async {
-        let mut dialled = again.dial(&uri).await.unwrap();
+        let mut dialled = again.dial(address).await.unwrap();
         let _refused = dialled.read(&mut read).await.unwrap_err();
         again.book.told().await
     };
@@ -137,11 +131,10 @@ fn removed(node: u64) -> Roster {
 async fn strangers_get_no_connection() {
     let folder = certificates(CLUSTER);
     let (address, mut accepted) = listening(trust(folder.path(), folder.path(), 1)).await;
-    let uri = uri(address);
     // Another authority's certificate, whose holder trusts ours.
     let other = certificates(CLUSTER);
     let forger = trust(other.path(), folder.path(), 2);
-    let (_dialled, met) = tokio::join!(forger.dial(&uri), next(&mut accepted));
+    let (_dialled, met) = tokio::join!(forger.dial(address), next(&mut accepted));
     assert!(met.is_none(), "a certificate of another authority");
     // Our authority has issued for another cluster, too.
     let mixed = TempDir::new().unwrap();
@@ -151,16 +144,15 @@ async fn strangers_get_no_connection() {
     let authority = CertificateAuthority::open(mixed.path(), |_| ClusterId(8)).unwrap();
     authority.issue(NodeId(2), &[], 1, OffsetDateTime::now_utc()).unwrap();
     let elsewhere = trust(mixed.path(), mixed.path(), 2);
-    let (_dialled, met) = tokio::join!(elsewhere.dial(&uri), next(&mut accepted));
+    let (_dialled, met) = tokio::join!(elsewhere.dial(address), next(&mut accepted));
     assert!(met.is_none(), "a certificate of another cluster");
     // The other way round: whoever dials meets a stranger.
     let (address, mut strangers) = listening(elsewhere).await;
     let two = trust(folder.path(), folder.path(), 2);
-    let uri = self::uri(address);
-    let (dialled, _met) = tokio::join!(two.dial(&uri), next(&mut strangers));
+    let (dialled, _met) = tokio::join!(two.dial(address), next(&mut strangers));
     assert!(dialled.is_err(), "it is asked for a name that its certificate does not have");
     // In clear.
-    let mut clear = TcpStream::connect(uri.authority().unwrap().as_str()).await.unwrap();
+    let mut clear = TcpStream::connect(address).await.unwrap();
     clear.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     assert!(next(&mut strangers).await.is_none());
 }
@@ -177,13 +169,12 @@ async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
     let old = ClusterKey::first([1; 32]);
     let one = kin(old, 1);
     let (address, mut accepted) = listening(one.clone()).await;
-    let uri = uri(address);
     let stranger = kin(ClusterKey::first([2; 32]), 2);
-    let (refused, met) = tokio::join!(stranger.dial(&uri), next(&mut accepted));
+    let (refused, met) = tokio::join!(stranger.dial(address), next(&mut accepted));
     assert_eq!(refused.unwrap_err().to_string(), holdline_raft::OTHER_KEY);
     assert!(met.is_none());
     let two = kin(old, 2);
-    let (dialled, met) = tokio::join!(two.dial(&uri), next(&mut accepted));
+    let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
     let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
     assert_eq!(met.connect_info().peer, Some(Certified(NodeId(2))));
     assert!(arrives(&mut dialled, &mut met).await);
@@ -192,15 +183,15 @@ async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
     ring.begin([3; 32]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
     assert!(arrives(&mut dialled, &mut met).await, "nothing ends before the old key is dropped");
-    let (again, _met) = tokio::join!(two.dial(&uri), next(&mut accepted));
+    let (again, _met) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_ok());
     ring.advance(&[]);
     one.renew(&ring, CLUSTER, NodeId(1)).unwrap();
     assert!(!arrives(&mut dialled, &mut met).await, "who came in by the old key is cut off");
-    let (again, met) = tokio::join!(two.dial(&uri), next(&mut accepted));
+    let (again, met) = tokio::join!(two.dial(address), next(&mut accepted));
     assert!(again.is_err() && met.is_none());
     let three = kin(*ring.spoken(), 3);
-    let (again, met) = tokio::join!(three.dial(&uri), next(&mut accepted));
+    let (again, met) = tokio::join!(three.dial(address), next(&mut accepted));
     assert!(again.is_ok() && met.is_some());
 }
 

@@ -8,7 +8,6 @@ use holdline_model::{
 };
 
 use super::{CALL, Cluster, admit, hop};
-use crate::Action;
 
 pub(super) fn dialog(tag: &str) -> Dialog {
     Dialog {

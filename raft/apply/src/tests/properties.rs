@@ -13,7 +13,6 @@ use proptest::prelude::*;
 
 use super::calls::{answer, attempt, end, fail};
 use super::{Cluster, admit, call_command, node_up};
-use crate::Action;
 
 fn change() -> impl Strategy<Value = CallChange> {
     prop_oneof![

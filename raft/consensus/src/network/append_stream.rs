@@ -8,6 +8,9 @@
 //! A follower that no majority waits for (see `spare`) is not sent entries one by one: after each
 //! append the stream rests for `spare_hold`, and takes what has come meanwhile together.
 //!
+//! A stream begins over HTTP/2: a new leader finds each follower's place by a dozen streams of one append, which are not
+//! worth a handshake. One that has lasted ends if its follower is near (see `near`), and the next is a direct call.
+//!
 //! A follower that could not be reached is left alone for a moment (`reconnect`), here: openraft waits only
 //! when it is asked for the first append, and that is asked for only over a connection.
 //!
@@ -15,6 +18,7 @@
 //! overtaken has none of its own.
 
 use std::pin::Pin;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -43,6 +47,9 @@ const COMMIT_HOLD: Duration = Duration::from_millis(10);
 /// A follower that was just sent more entries than this has some catching up to do: no rest for it.
 const REST_AFTER: usize = 256;
 
+/// Appends after which a stream is taken to last.
+const LASTS_AFTER: u64 = 32;
+
 /// How often a resting stream looks whether a prompt follower is late.
 const LOOK_EVERY: Duration = Duration::from_millis(8);
 
@@ -58,6 +65,9 @@ where
     Box::pin(async move {
         link.rest_after_failure().await;
         let opened = connect(link, input).await;
+        if opened.is_err() {
+            link.peers.near().remove(link.address);
+        }
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
         let (answers, unanswered) = opened?;
         let limit = link.peers.tuning().append_timeout;
@@ -76,10 +86,16 @@ where
         return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
     }
     let unanswered = UnansweredAppends::default();
-    let mut client = link.client();
-    let outgoing = outgoing(link, input, unanswered.clone());
+    let is_direct = link.has_moved.swap(false, Ordering::Relaxed);
+    let outgoing = outgoing(link, input, unanswered.clone(), is_direct);
+    let opening = async {
+        match is_direct {
+            true => link.peers.direct(link.address).appends(outgoing).await,
+            false => link.client().appends(outgoing).await,
+        }
+    };
     let limit = link.peers.tuning().append_timeout;
-    match timeout(limit, client.appends(outgoing)).await {
+    match timeout(limit, opening).await {
         Ok(Ok(answer)) => Ok((answer.into_inner(), unanswered)),
         Ok(Err(status)) => Err(failure(&status)),
         Err(_) => Err(late(link, limit)),
@@ -95,8 +111,8 @@ struct OutgoingAppends<S> {
     told: Option<LogId>,
     /// Ends when a newer one has to be sent.
     due: Option<Pin<Box<Sleep>>>,
-    /// Entries were sent on this stream, so that more may be expected.
-    had_entries: bool,
+    /// Appends with entries that were sent on this stream. After one, more may be expected.
+    with_entries: u64,
     ended: bool,
     /// Until when more entries are waited for, if the follower is spare then.
     rest_until: Option<Instant>,
@@ -114,31 +130,37 @@ fn outgoing<S>(
     link: &MemberNetwork,
     input: S,
     unanswered: UnansweredAppends,
+    is_direct: bool,
 ) -> impl Stream<Item = Append> + Send + 'static
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
-    let (peers, target) = (link.peers.clone(), link.target);
+    let (peers, target, address) = (link.peers.clone(), link.target, link.address);
     let hold = peers.tuning().spare_hold;
     let pace = AppendPace { followers: peers.followers().clone(), target, hold };
-    let start = OutgoingAppends::new(input);
-    stream::unfold(start, move |mut state| {
-        let (peers, pace, unanswered) = (peers.clone(), pace.clone(), unanswered.clone());
-        async move {
-            state.rest(&pace).await;
-            let request = state.next().await?;
-            let (now, count) = (clock::now(), request.entries.len());
-            unanswered.push(now, count > 0);
-            state.rest_until = (1..=REST_AFTER).contains(&count).then(|| now + pace.hold);
-            Some((peers.envelope(target, request), state))
+    let has_moved = Arc::clone(&link.has_moved);
+    // Boxed: it is moved with each append.
+    let start = Box::new((OutgoingAppends::new(input), peers, pace, unanswered, has_moved));
+    stream::unfold(start, move |mut all| async move {
+        let (state, peers, pace, unanswered, has_moved) = &mut *all;
+        if !is_direct && state.with_entries >= LASTS_AFTER && peers.near().contains(address) {
+            // openraft opens the next stream when all is answered.
+            has_moved.store(true, Ordering::Relaxed);
+            return None;
         }
+        state.rest(pace).await;
+        let request = state.next().await?;
+        let (now, count) = (clock::now(), request.entries.len());
+        unanswered.push(now, count > 0);
+        state.rest_until = (1..=REST_AFTER).contains(&count).then(|| now + pace.hold);
+        Some((peers.envelope(target, request), all))
     })
 }
 
 impl<S> OutgoingAppends<S> {
     const fn new(input: S) -> Self {
         let (held, told, due) = (None, None, None);
-        Self { input, held, told, due, had_entries: false, ended: false, rest_until: None }
+        Self { input, held, told, due, with_entries: 0, ended: false, rest_until: None }
     }
 
     /// Lets entries come together while nobody waits for this follower. What comes meanwhile is read
@@ -167,7 +189,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
         if request.leader_commit != self.told {
             (self.told, self.due) = (request.leader_commit, None);
         }
-        self.had_entries |= !request.entries.is_empty();
+        self.with_entries += u64::from(!request.entries.is_empty());
         Some(request)
     }
 
@@ -202,12 +224,15 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     /// Whether the follower may hear of this commit index later. Of an append with entries only if the last of them is
     /// not committed: when it is, openraft asks for another append.
     fn may_keep_commit(&mut self, request: &AppendRequest) -> bool {
-        let is_last = request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
-        if !self.had_entries || is_last || request.leader_commit == self.told {
+        let is_last =
+            request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
+        if self.with_entries == 0 || is_last || request.leader_commit == self.told {
             return false;
         }
         let due = self.due.get_or_insert_with(|| Box::pin(sleep(COMMIT_HOLD)));
-        tokio::time::Instant::now() < due.deadline()
+        // Entries tell it early, so that they seldom leave it to an append of its own.
+        let early = if request.entries.is_empty() { Duration::ZERO } else { COMMIT_HOLD / 2 };
+        tokio::time::Instant::now() + early < due.deadline()
     }
 }
 
@@ -218,15 +243,16 @@ fn incoming(
     limit: Duration,
 ) -> AppendOutcomes<'_> {
     let open = link.peers.followers().opened(link.target, &unanswered);
-    let start = Some((answers, unanswered, open));
+    let start = Some(Box::new((answers, unanswered, open)));
     Box::pin(stream::unfold(start, move |state| async move {
-        let (mut answers, unanswered, open) = state?;
-        let outcome = match answer(link, &mut answers, &unanswered, limit).await {
-            Ok(outcome) => Ok(outcome?),
-            Err(error) => Err(error),
-        };
+        let mut state = state?;
+        let (answers, unanswered, _open) = &mut *state;
+        let outcome = answer(link, answers, unanswered, limit).await.transpose()?;
+        if outcome.is_err() {
+            link.peers.near().remove(link.address);
+        }
         let goes_on = matches!(outcome, Ok(Ok(_)));
-        Some((outcome, goes_on.then_some((answers, unanswered, open))))
+        Some((outcome, goes_on.then_some(state)))
     }))
 }
 
@@ -347,7 +373,7 @@ mod tests {
             let sent = outgoing.next().await.unwrap();
             assert_eq!(sent.entries.len(), 1, "the one in between is dropped");
             told.push(commit(&sent));
-            tokio::time::advance(COMMIT_HOLD * 2 / 5).await;
+            tokio::time::advance(COMMIT_HOLD / 5).await;
         }
         assert_eq!(told, [1, 1, 1, 1, 5, 5, 5, 5, 9]);
     }

@@ -1,5 +1,6 @@
 //! How long after one write the next may begin.
 //!
+//! By default at once, unless writes pile up ([`spacing`]). Who would rather save processor time names an interval.
 //! Waiting pays when others come meanwhile: an entry costs the same whatever it carries. So the
 //! interval is the one that the options name, less the time in which two commands come: at many
 //! commands per second it is nearly the whole, at few it is nothing, and a lone call is set up as
@@ -8,7 +9,17 @@
 //! One who proposes again only when it has its reply waits for nobody but itself: how fast its commands
 //! come follows from how long they wait. It is known by coming always alone, and then not held up.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
+
+/// The interval while so many writes are in flight, of `most`. It grows with them: over a long round trip, or before a
+/// slow disk, they would otherwise all leave in a burst, and what comes next would wait for a whole commit.
+pub(super) fn spacing(in_flight: usize, most: NonZeroUsize) -> Duration {
+    if in_flight < OVERLAP {
+        return Duration::ZERO;
+    }
+    WIDEST.mul_f64(in_flight as f64 / most.get() as f64)
+}
 
 /// Follows how fast commands come, and says how long to wait.
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +54,12 @@ impl BatchInterval {
     }
 }
 
+/// Writes that are in flight without anybody waiting.
+const OVERLAP: usize = 2;
+
+/// The spacing when all are in flight.
+const WIDEST: Duration = Duration::from_millis(8);
+
 /// To wait for fewer commands than this is not worth it.
 const WORTH: u32 = 2;
 
@@ -75,6 +92,14 @@ mod tests {
             passed += after;
         }
         interval.length()
+    }
+
+    #[test]
+    fn nobody_waits_for_two_writes_and_far_leaders_do_not_use_up_all() {
+        let most = NonZeroUsize::new(64).unwrap();
+        assert_eq!([spacing(0, most), spacing(1, most)], [Duration::ZERO; 2]);
+        let covered: Duration = (0..64).map(|in_flight| spacing(in_flight, most)).sum();
+        assert!(covered > 224 * MS, "two round trips across an ocean: {covered:?}");
     }
 
     #[test]

@@ -13,7 +13,11 @@ use crate::types::CommandBatch;
 ///
 /// Not cancel-safe: the entry stays in the log, and may be committed, when the future is dropped.
 /// Whoever drops it does not know the outcome.
-pub(super) async fn write(raft: &RaftInstance, batch: CommandBatch, limit: Duration) -> CommitAttempt {
+pub(super) async fn write(
+    raft: &RaftInstance,
+    batch: CommandBatch,
+    limit: Duration,
+) -> CommitAttempt {
     let Ok(written) = timeout(limit, raft.client_write(batch)).await else {
         return CommitAttempt::Unknown;
     };

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::proposal::UnknownOutcome;
 use crate::proposal::commit::Decider;
-use crate::proposal::interval::BatchInterval;
+use crate::proposal::interval::{BatchInterval, spacing};
 use crate::proposal::queue::PendingProposal;
 
 /// See the module's page.
@@ -46,7 +46,7 @@ impl ProposalWriter {
         let mut writes = FuturesUnordered::new();
         let mut cancelled = pin!(cancel.cancelled());
         loop {
-            let (in_flight, may_begin) = (!writes.is_empty(), writes.len() < self.writes.get());
+            let (in_flight, may_begin) = (writes.len(), writes.len() < self.writes.get());
             tokio::select! {
                 biased;
                 () = &mut cancelled => break,
@@ -70,13 +70,13 @@ impl ProposalWriter {
     async fn batch(
         &mut self,
         waiting: &mut mpsc::Receiver<PendingProposal>,
-        in_flight: bool,
+        in_flight: usize,
     ) -> Option<Vec<PendingProposal>> {
         if self.next.is_none() {
             self.next = Some(waiting.recv().await?);
-            self.came_in_flight = in_flight;
+            self.came_in_flight = in_flight > 0;
         }
-        let free_at = self.began + self.interval.length();
+        let free_at = self.began + self.interval.length().max(spacing(in_flight, self.writes));
         if Instant::now() < free_at {
             tokio::time::sleep_until(free_at).await;
         }

@@ -17,6 +17,7 @@ use holdline_apply::{Action, LogPosition, apply};
 use holdline_codec as codec;
 use holdline_model::{Rejection, Reply, limits};
 use holdline_storage::{StateBatch, StateStore};
+use metrics::{Counter, Histogram};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -56,6 +57,9 @@ pub(crate) struct StateMachine {
     /// Whether to send what was applied: not what is applied again while the node starts, because
     /// the node reads the state after that, and nobody would empty the channel.
     live: Arc<AtomicBool>,
+    entries: Counter,
+    commands: Counter,
+    seconds: Histogram,
 }
 
 /// What is applied but not yet written.
@@ -79,7 +83,10 @@ impl StateMachine {
         applied: mpsc::Sender<AppliedEffect>,
         live: Arc<AtomicBool>,
     ) -> Self {
-        Self { state, snapshots, applied, live }
+        let entries = metrics::counter!("holdline_applied_entries_total");
+        let commands = metrics::counter!("holdline_applied_commands_total");
+        let seconds = metrics::histogram!("holdline_apply_seconds");
+        Self { state, snapshots, applied, live, entries, commands, seconds }
     }
 
     fn begin(&self, last: LogId) -> ApplyWork {
@@ -91,8 +98,8 @@ impl StateMachine {
     async fn finish(&self, work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
         work.batch.commit(&mark).map_err(io::Error::other)?;
-        metrics::counter!("holdline_applied_entries_total").increment(work.entries as u64);
-        metrics::counter!("holdline_applied_commands_total").increment(work.commands as u64);
+        self.entries.increment(work.entries as u64);
+        self.commands.increment(work.commands as u64);
         for (responder, replies) in work.replies {
             responder.send(replies);
         }
@@ -187,7 +194,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if let Some(rest) = work {
             self.finish(rest).await?;
         }
-        metrics::histogram!("holdline_apply_seconds").record(clock::now() - started);
+        self.seconds.record(clock::now() - started);
         Ok(())
     }
 

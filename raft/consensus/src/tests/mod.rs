@@ -10,6 +10,7 @@ mod cluster;
 mod latency;
 mod leases;
 mod members;
+mod near;
 mod overlap;
 mod placement;
 mod proposing;

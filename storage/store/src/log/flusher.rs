@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdline_model::GroupId;
+use metrics::{Counter, Histogram};
 
 use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
 use crate::log::job::{LogChange, LogJob};
@@ -37,6 +38,15 @@ pub(super) struct LogShared {
     synced: AtomicU64,
     /// Where that is noted beside the database.
     mark: Option<SyncMark>,
+    meters: LogMeters,
+}
+
+/// The metrics of each write: looking one up costs more than recording.
+struct LogMeters {
+    bytes: Counter,
+    seconds: Histogram,
+    entries: Histogram,
+    jobs: Histogram,
 }
 
 /// What the lock guards: the log as its users see it, and the queue.
@@ -151,7 +161,13 @@ impl LogShared {
         let inner = Mutex::new(inner);
         let SyncedWrites { store, count } = synced;
         let synced = AtomicU64::new(count);
-        Self { engine, group, options, inner, work, room, wake, store, synced, mark: None }
+        let meters = LogMeters {
+            bytes: metrics::counter!("holdline_log_written_bytes_total"),
+            seconds: metrics::histogram!("holdline_log_sync_seconds"),
+            entries: metrics::histogram!("holdline_log_batch_entries"),
+            jobs: metrics::histogram!("holdline_log_batch_jobs"),
+        };
+        Self { engine, group, options, inner, work, room, wake, store, synced, mark: None, meters }
     }
 
     /// Notes synced writes from now on.
@@ -271,7 +287,7 @@ impl LogShared {
         }
         let synced = jobs.iter().any(|job| job.change.needs_sync());
         let entries: usize = jobs.iter().map(|job| job.change.entries()).sum();
-        metrics::counter!("holdline_log_written_bytes_total").increment(batch.bytes() as u64);
+        self.meters.bytes.increment(batch.bytes() as u64);
         if !synced {
             return self.engine.write(batch, Durability::Buffered);
         }
@@ -287,9 +303,9 @@ impl LogShared {
         if let Some(mark) = &self.mark {
             mark.note(number);
         }
-        metrics::histogram!("holdline_log_sync_seconds").record(started.elapsed());
-        metrics::histogram!("holdline_log_batch_entries").record(count(entries));
-        metrics::histogram!("holdline_log_batch_jobs").record(count(jobs.len()));
+        self.meters.seconds.record(started.elapsed());
+        self.meters.entries.record(count(entries));
+        self.meters.jobs.record(count(jobs.len()));
         Ok(())
     }
 
