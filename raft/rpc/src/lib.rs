@@ -1,5 +1,5 @@
-//! What all gRPC between nodes has in common: how messages are encoded, how a channel connects, and what each call says
-//! of its sender: the cluster's token, the format that it speaks, and its certificate.
+//! What all gRPC between nodes has in common: how messages are encoded, how nodes connect, calls without HTTP/2,
+//! and what each call says of its sender: the cluster's token, the format that it speaks, and its certificate.
 //!
 //! Invariant: no message is looked at before its token was found right.
 #![warn(missing_docs)]

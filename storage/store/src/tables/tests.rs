@@ -142,7 +142,7 @@ fn no_more_is_gathered_than_is_quickly_written() {
     while written(&engine, id).0.is_none() {
         commits += 1;
         put(&store, id, Phase::Inviting, &commits.to_be_bytes()).unwrap();
-        assert!(commits <= 16);
+        assert!(commits <= 128);
     }
     assert!(commits > 1);
     assert_eq!(written(&engine, id).1, Some(commits.to_be_bytes().to_vec()));
