@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::configuration::{refused, say, write};
 
 const LIMIT: Duration = Duration::from_secs(100);
-const QUICK: &str = "[alarms]\nbegin_after_ms = 200\nend_after_ms = 200\n";
+const QUICK: &str = "[alarms]\nraise_after_ms = 200\nclear_after_ms = 200\n";
 const SECRET: &str = "c2VjcmV0IG9mIHRoZSB0ZXN0J3Mgd2ViaG9vaw==";
 
 async fn until<T>(what: &str, found: impl AsyncFn() -> Option<T>) -> T {
@@ -49,7 +49,7 @@ async fn start(cluster: &mut Cluster, receiver: &str) {
     let nobody = cluster.site().address(60, 5060);
     let more = format!(
         "[[trunk]]\nname = \"nobody\"\naddress = \"{nobody}\"\nsources = []\nprobe = true\n\
-         [probe]\ninterval_ms = 1000\ndoubt_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n\
+         [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n\
          {QUICK}[[alarms.receiver]]\nname = \"pager\"\n{receiver}\n"
     );
     cluster.bootstrap(&more).unwrap();
@@ -121,7 +121,7 @@ fn certify(cluster: &Cluster, key: &rcgen::KeyPair, days: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
-    let storage = vec![("warn_percent".into(), 1), ("protect_percent".into(), 100)];
+    let storage = vec![("warn_percent".into(), 1), ("reject_percent".into(), 100)];
     let protection =
         ["transactions_per_second", "transactions_burst"].map(|it| (it.into(), "10".into())).into();
     let options = ClusterOptions { storage, protection, ..ClusterOptions::default() };

@@ -126,8 +126,8 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_learner() {
-    let storage = vec![("scrub_every_s".to_owned(), 1), ("protect_percent".to_owned(), 100)];
-    let raft = vec![("snapshot_every".to_owned(), 60), ("snapshot_keep".to_owned(), 10)];
+    let storage = vec![("scrub_interval_s".to_owned(), 1), ("reject_percent".to_owned(), 100)];
+    let raft = vec![("snapshot_threshold".to_owned(), 60), ("trailing_logs".to_owned(), 10)];
     let options = ClusterOptions { storage, raft, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let over = stage.bring_up(60, 1).await.unwrap();
@@ -152,7 +152,7 @@ async fn a_bit_of_a_table_is_found_by_reading_all_and_the_node_comes_back_as_a_l
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bit_of_a_snapshot_is_found_and_another_one_is_built() {
-    let raft = vec![("snapshot_every".to_owned(), 60), ("snapshot_keep".to_owned(), 10)];
+    let raft = vec![("snapshot_threshold".to_owned(), 60), ("trailing_logs".to_owned(), 10)];
     let options = ClusterOptions { raft, ..ClusterOptions::default() };
     let mut stage = Stage::open(&options, 1).await.unwrap();
     let snapshots = stage.cluster.node(1).unwrap().data_dir.join("snapshots");

@@ -129,7 +129,7 @@ async fn when_all_clocks_leap_no_record_is_deleted() {
 
 /// The machine of a node that owns calls stands still for seconds, and its clocks do, too.
 async fn stand_still(leads: bool) {
-    let options = ClusterOptions { hand_back_after_ms: 4_000, ..ClusterOptions::default() };
+    let options = ClusterOptions { failback_delay_ms: 4_000, ..ClusterOptions::default() };
     let Some((mut stage, clocks)) = open(&options).await else { return };
     let leader = stage.cluster.leader().await.unwrap();
     let still = if leads { leader } else { leader % 3 + 1 };

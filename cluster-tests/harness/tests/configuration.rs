@@ -322,7 +322,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
         text.contains("[emergency]\nnumbers = [\"112\"]") && text.contains("\"forever\""),
         "{text}"
     );
-    let text = text.replace("[protection]", "[protection]\nshield = false")
+    let text = text.replace("[protection]", "[protection]\nsource_limit = false")
         + "[sip]\nmax_call_duration_ms = 1000\n[registrar]\nmin_expires_s = 900\n";
     write(cluster, "c.toml", &text);
     assert_ne!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
@@ -401,7 +401,7 @@ async fn a_cluster_of_format_5_gets_a_configuration_with_calls_up_when_no_node_i
         }
         cluster.kill(id).unwrap();
         let file = std::fs::read_to_string(&cluster.node(id).unwrap().config).unwrap();
-        write(cluster, &format!("node-{id}.toml"), &file.replace("format_at_most = 5", ""));
+        write(cluster, &format!("node-{id}.toml"), &file.replace("max_format = 5", ""));
         cluster.restart(id).unwrap();
         cluster.wait_home(LIMIT).await.unwrap();
     }

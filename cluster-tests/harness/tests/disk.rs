@@ -192,7 +192,7 @@ async fn a_node_starts_on_a_disk_that_filled_while_it_was_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no_node() {
-    let raft = vec![("snapshot_every".to_owned(), 20), ("snapshot_keep".to_owned(), 19)];
+    let raft = vec![("snapshot_threshold".to_owned(), 20), ("trailing_logs".to_owned(), 19)];
     // Less than snapshots leave for the log.
     let storage = vec![("reserve_bytes".to_owned(), RESERVE_BYTES / 2)];
     let options = ClusterOptions { raft, storage, ..options() };

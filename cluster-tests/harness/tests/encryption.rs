@@ -89,7 +89,7 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     let keys = keys(secrets.path());
     let (first, second) = (&keys[0], &keys[1]);
     let options = ClusterOptions {
-        raft: vec![("snapshot_every".into(), 40), ("snapshot_keep".into(), 10)],
+        raft: vec![("snapshot_threshold".into(), 40), ("trailing_logs".into(), 10)],
         more: encryption(&[first]),
         ..ClusterOptions::default()
     };

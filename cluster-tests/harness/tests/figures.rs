@@ -30,7 +30,7 @@ pub(super) async fn once(admin: &Admin, path: &str, is_met: impl Fn(&Value) -> b
 
 async fn cluster() -> Cluster {
     let site = Site::claim(3).unwrap();
-    let mut more = "[breaker]\nenabled = false\n".to_owned();
+    let mut more = "[circuit_breaker]\nenabled = false\n".to_owned();
     for (((name, _), (prefix, trunks, _)), host) in TRUNKS.into_iter().zip(CALLS).zip(61..) {
         let address = site.address(host, 5060);
         more += &format!("[[trunk]]\nname = '{name}'\naddress = '{address}'\n");

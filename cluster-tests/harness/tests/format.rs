@@ -32,7 +32,7 @@ fn options() -> ClusterOptions {
     ClusterOptions {
         nodes: 1,
         registrar: true,
-        raft: vec![("snapshot_every".into(), 60), ("snapshot_keep".into(), 10)],
+        raft: vec![("snapshot_threshold".into(), 60), ("trailing_logs".into(), 10)],
         ..ClusterOptions::default()
     }
 }
@@ -242,7 +242,7 @@ impl Before {
     fn apply(&self, cluster: &mut Cluster, id: u64, upgraded: bool) {
         let node = cluster.node(id).unwrap();
         let (before, after) = match self {
-            Self::Held => ("\nformat_at_most = 2\n", "\n# not held\n"),
+            Self::Held => ("\nmax_format = 2\n", "\n# not held\n"),
             Self::Program(path) => {
                 node.program = (!upgraded).then(|| path.clone());
                 // A key that it does not know.
@@ -306,7 +306,7 @@ async fn upgrade_and_back(before: Before) {
     before.apply(&mut stage.cluster, 2, false);
     stage.cluster.restart(2).unwrap();
     let why = match &before {
-        Before::Held => "and cluster.format_at_most is 2",
+        Before::Held => "and cluster.max_format is 2",
         Before::Program(_) => "but this version reads format",
     };
     wait_log(&stage.cluster, 2, &format!("has format {FORMAT}, {why}")).await;

@@ -75,7 +75,7 @@ fn put_records(data_dir: &Path) {
 
 /// Three nodes with many records, of a format that leaves them out of snapshots.
 async fn cluster() -> Cluster {
-    let raft = [("snapshot_every", 60), ("snapshot_keep", 10), ("snapshot_bytes_per_s", 4 << 20)];
+    let raft = [("snapshot_threshold", 60), ("trailing_logs", 10), ("snapshot_bytes_per_s", 4 << 20)];
     let raft = raft.map(|(key, value)| (key.to_owned(), value)).to_vec();
     let mut cluster =
         Cluster::start(&ClusterOptions { raft, ..ClusterOptions::default() }).await.unwrap();

@@ -111,7 +111,7 @@ async fn users_stay_registered_and_callable_when_a_node_dies() {
 /// comes to it meanwhile is not told that nobody is there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
-    let raft = vec![("spare_hold_ms".to_owned(), 90)];
+    let raft = vec![("non_quorum_delay_ms".to_owned(), 90)];
     let stage = open(&ClusterOptions { raft, ..options() }).await;
     let users: Vec<String> = (0..USERS).map(|n| format!("80{n:02}")).collect();
     // Who is called at a node's address is a user of that domain.
@@ -150,7 +150,7 @@ async fn who_has_just_registered_at_one_node_can_be_called_at_another() {
 /// password is not wrong because a node does not know it yet.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_has_just_been_added_can_register_at_every_node() {
-    let raft = vec![("spare_hold_ms".to_owned(), 90)];
+    let raft = vec![("non_quorum_delay_ms".to_owned(), 90)];
     let mut stage = Stage::open(&ClusterOptions { raft, ..options() }, 1).await.unwrap();
     let domain = stage.cluster.sip(1).ip().to_string();
     let callee = stage.cluster.site().phones();

@@ -187,7 +187,7 @@ async fn nobody_speaks_for_a_trunk() {
     let options = ClusterOptions {
         more: format!(
             "[[trunk]]\nname = \"probed\"\naddress = \"{carrier}\"\nprobe = true\n\
-             [probe]\ninterval_ms = 1000\ndoubt_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n"
+             [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n"
         ),
         ..ClusterOptions::default()
     };
@@ -253,7 +253,7 @@ async fn who_redirects_a_call_does_so_within_its_callers_limits() {
     assert!(said(0)[0].contains("661@") && said(0)[1].contains("redirected to 1900"), "{bills:#?}");
     assert!(said(1)[0].contains("1900") && said(1)[2].contains("ANSWERED"), "{bills:#?}");
     // The number is barred.
-    let cap = "[[cap]]\nname = \"premium\"\nmatch = { called = [\"1900\"] }\ncalls = 0\n";
+    let cap = "[[cap]]\nname = \"premium\"\nmatch = { callee = [\"1900\"] }\ncalls = 0\n";
     set_limits(&cluster, cap);
     cluster.settle().await.unwrap();
     redirected("2").await;

@@ -45,7 +45,7 @@ async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
     options.more = format!(
         "[[trunk]]\nname = \"mirror\"\naddress = \"{mirror}\"\nsources = []\nprobe = true\n\
          [[trunk]]\nname = \"nobody\"\naddress = \"{nobody}\"\nsources = []\nprobe = true\n\
-         [probe]\ninterval_ms = 1000\ndoubt_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n"
+         [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n"
     );
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
@@ -96,7 +96,7 @@ async fn a_breaker_opens_and_calls_are_spared_the_wait() {
              [[trunk_group]]\nname = \"out\"\npolicy = \"round_robin\"\n\
              members = [{{ trunk = \"nobody\" }}, {{ trunk = \"sipp-callee\" }}]\n\
              [[route]]\nprefix = \"8\"\ngroup = \"out\"\n\
-             [breaker]\nfailures = 2\nopen_ms = 60000\n"
+             [circuit_breaker]\nfailures = 2\nopen_ms = 60000\n"
         ),
         ..ClusterOptions::default()
     };

@@ -348,7 +348,7 @@ async fn a_web_page_is_no_trunk() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_device_that_comes_back_under_another_contact_is_found_by_its_call() {
     // One node, whichever, applies what the others have committed 90 ms late.
-    let raft = vec![("spare_hold_ms".to_owned(), 90)];
+    let raft = vec![("non_quorum_delay_ms".to_owned(), 90)];
     let options =
         ClusterOptions { registrar: true, web_sockets: true, raft, ..ClusterOptions::default() };
     let stage = Stage::open(&options, 1).await.unwrap();

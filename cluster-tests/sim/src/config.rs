@@ -14,7 +14,7 @@ pub struct Cluster {
     /// How many slots.
     pub slots: u16,
     /// A snapshot is built after so many entries.
-    pub snapshot_every: u64,
+    pub snapshot_threshold: u64,
     /// How long a node must be back before it gets its slots.
     pub hand_back_ms: u64,
 }
@@ -67,9 +67,9 @@ impl Cluster {
         writeln!(text, "]\nrpc = \"{}\"\ngossip = \"{}\"", rpc(node), gossip(node))?;
         let seeds: Vec<_> = (0..self.nodes).map(|node| gossip(node).to_string()).collect();
         writeln!(text, "seeds = {seeds:?}\nslots = {}", self.slots)?;
-        writeln!(text, "hand_back_after_ms = {}", self.hand_back_ms)?;
-        let (every, keep) = (self.snapshot_every, self.snapshot_every / 4);
-        writeln!(text, "raft = {{ snapshot_every = {every}, snapshot_keep = {keep} }}")?;
+        writeln!(text, "failback_delay_ms = {}", self.hand_back_ms)?;
+        let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
+        writeln!(text, "raft = {{ snapshot_threshold = {every}, trailing_logs = {keep} }}")?;
         writeln!(text, "[sip]\naddresses = [\"{}\"]\nfloating = \"bind\"\nshards = 2", door(node))?;
         writeln!(text, "no_answer_timeout_ms = 4000\nmax_call_duration_ms = 15000")?;
         for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {

@@ -109,7 +109,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     let cluster = Cluster {
         nodes,
         slots: random.pick(&[8, 16, 64]).unwrap_or(16),
-        snapshot_every: random.pick(&[120, 400, 200_000]).unwrap_or(400),
+        snapshot_threshold: random.pick(&[120, 400, 200_000]).unwrap_or(400),
         hand_back_ms: random.between(300, 2_000),
     };
     // A quarter of the runs has clocks that are a few per cent apart: within the margin of leases.

@@ -101,7 +101,7 @@ fn tuning(engine: EngineChoice) -> RaftTuning {
     match engine {
         EngineChoice::Disk => RaftTuning::default(),
         EngineChoice::Prompt | EngineChoice::Memory => {
-            RaftTuning { spare_hold: Duration::ZERO, ..RaftTuning::default() }
+            RaftTuning { non_quorum_delay: Duration::ZERO, ..RaftTuning::default() }
         }
     }
 }

@@ -46,8 +46,8 @@ async fn configure(admin: &Admin, at: SocketAddr) -> anyhow::Result<()> {
     let config = admin.document("/v1/config").await?;
     let text = format!(
         "{}\n[[trunk]]\nname = \"nobody\"\naddress = \"127.0.0.1:9\"\nsources = []\nprobe = true\n\
-         [probe]\ninterval_ms = 1000\ndoubt_interval_ms = 200\ntimeout_ms = 500\n\
-         [alarms]\nbegin_after_ms = 400\nend_after_ms = 400\n\
+         [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\n\
+         [alarms]\nraise_after_ms = 400\nclear_after_ms = 400\n\
          [[alarms.receiver]]\nname = \"pager\"\nurl = \"http://{at}/\"\n",
         config["text"].as_str().unwrap_or_default()
     );

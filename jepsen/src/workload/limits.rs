@@ -29,7 +29,7 @@ const TIMES: u64 = 4;
 /// If the cluster does not take the limits.
 pub fn limit(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
     let text = format!(
-        "[[class]]\nname = \"limited\"\nmatch = {{ called = [\"{PREFIX}\"] }}\n\
+        "[[class]]\nname = \"limited\"\nmatch = {{ callee = [\"{PREFIX}\"] }}\n\
          assured = \"{RATE}/s\"\nburst = {BURST}\n"
     );
     let file = cluster.folder().join("limits.toml");

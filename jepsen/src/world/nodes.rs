@@ -300,7 +300,7 @@ impl World {
 fn options(needs: &[Needs], caller_over: SipTransport) -> ClusterOptions {
     let short = needs.contains(&Needs::ShortCalls);
     ClusterOptions {
-        raft: vec![("snapshot_every".into(), 400), ("snapshot_keep".into(), 50)],
+        raft: vec![("snapshot_threshold".into(), 400), ("trailing_logs".into(), 50)],
         caller_over,
         max_call_duration_ms: short.then_some(SHORT_CALLS_MS),
         ..ClusterOptions::shipped()

@@ -154,7 +154,7 @@ fn slots(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
             HealthStatus::Yellow,
             "slots_away",
             format!("{away} slots are not at their home although it is up"),
-            "they are handed back when it has been up for cluster.hand_back_after_ms",
+            "they are handed back when it has been up for cluster.failback_delay_ms",
         ));
     }
 }

@@ -152,7 +152,7 @@ impl Problem {
             }
             ClusterApiError::OldFormat { .. } => NotAvailable::problem(
                 detail,
-                "upgrade all nodes, or remove cluster.format_at_most (docs/upgrade.md)",
+                "upgrade all nodes, or remove cluster.max_format (docs/upgrade.md)",
             ),
             ClusterApiError::Config(_) => FaultyConfig::problem(
                 detail,

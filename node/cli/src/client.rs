@@ -302,7 +302,7 @@ fn first_answer<'a, T>(
 
 fn advice(tried: &[String]) -> &'static str {
     if tried.iter().any(|why| why.contains("not valid for name")) {
-        "ask by a name that the certificate has, or add this one to the node's admin.names"
+        "ask by a name that the certificate has, or add this one to the node's admin.tls_names"
     } else if tried.iter().any(|why| why.contains("invalid peer certificate")) {
         "name the authority with --ca-file: admin-ca.pem of a node's data folder, which changes with the cluster's key"
     } else {

@@ -71,6 +71,7 @@ pub(super) struct RawAdmin {
     listen: Option<Spanned<SocketAddr>>,
     token: Option<Spanned<String>>,
     token_file: Option<Spanned<PathBuf>>,
+    #[serde(rename = "tls_names")]
     names: Option<Spanned<Vec<CertifiedHost>>>,
     tls: Option<RawAdminTls>,
     #[serde(default)]
@@ -145,7 +146,7 @@ impl RawAdmin {
         }
         if let (Some(names), Some(_)) = (&self.names, &self.tls) {
             check.fault(
-                "admin.names",
+                "admin.tls_names",
                 names.span(),
                 ConfigFault::Exclusive { first: "names", second: "tls" },
             );

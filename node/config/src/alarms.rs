@@ -72,8 +72,8 @@ pub enum ReceiverFormat {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawAlarms {
-    begin_after_ms: Option<Spanned<u64>>,
-    end_after_ms: Option<Spanned<u64>>,
+    raise_after_ms: Option<Spanned<u64>>,
+    clear_after_ms: Option<Spanned<u64>>,
     #[serde(default)]
     receiver: Vec<RawReceiver>,
 }
@@ -104,8 +104,8 @@ impl RawAlarms {
     pub(super) fn build(self, check: &mut ConfigChecker<'_>) -> AlarmsConfig {
         let mut config = AlarmsConfig::default();
         for (key, raw, time) in [
-            ("alarms.begin_after_ms", self.begin_after_ms, &mut config.begin_after),
-            ("alarms.end_after_ms", self.end_after_ms, &mut config.end_after),
+            ("alarms.raise_after_ms", self.raise_after_ms, &mut config.begin_after),
+            ("alarms.clear_after_ms", self.clear_after_ms, &mut config.end_after),
         ] {
             if let Some(raw) = raw {
                 *time = Duration::from_millis(check.range(key, &raw, 200..3_600_001));

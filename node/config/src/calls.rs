@@ -23,7 +23,7 @@ pub(super) struct RawCalls {
     pub(super) target_timeout_ms: Option<Spanned<u64>>,
     pub(super) max_call_duration_ms: Option<Spanned<u64>>,
     pub(super) failover_statuses: Option<Vec<u16>>,
-    pub(super) large_over_tcp: Option<bool>,
+    pub(super) tcp_for_large_requests: Option<bool>,
     pub(super) recovery_calls_per_second: Option<Spanned<u64>>,
     pub(super) session_timer: Option<RawSessionTimer>,
 }
@@ -40,7 +40,7 @@ pub(super) struct RawSessionTimer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RawMode {
-    Pass,
+    Relay,
     Insert,
     Off,
 }
@@ -48,7 +48,7 @@ enum RawMode {
 impl RawSessionTimer {
     fn build(&self, check: &mut ConfigChecker<'_>, calls: &mut CallOptions) {
         calls.session_timer = match self.mode {
-            RawMode::Pass => SessionTimer::Pass,
+            RawMode::Relay => SessionTimer::Pass,
             RawMode::Insert => SessionTimer::Insert,
             RawMode::Off => SessionTimer::Off,
         };
@@ -71,7 +71,7 @@ impl RawCalls {
     ) -> CallOptions {
         let mut calls = CallOptions::default();
         calls.timers = self.timers(check, calls.timers);
-        calls.large_over_tcp = self.large_over_tcp.unwrap_or(calls.large_over_tcp);
+        calls.large_over_tcp = self.tcp_for_large_requests.unwrap_or(calls.large_over_tcp);
         if let Some(raw) = &self.max_user_message_bytes {
             let most = u64::try_from(holdline_model::limits::MAX_MESSAGE_BYTES).unwrap_or(u64::MAX);
             let found = check.range("sip.max_user_message_bytes", raw, 1_300..most + 1);

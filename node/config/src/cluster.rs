@@ -102,7 +102,8 @@ pub(super) struct RawCluster {
     seeds: Option<Vec<SocketAddr>>,
     rpc: Option<Spanned<SocketAddr>>,
     gossip: Option<Spanned<SocketAddr>>,
-    hand_back_after_ms: Option<Spanned<u64>>,
+    failback_delay_ms: Option<Spanned<u64>>,
+    #[serde(rename = "max_format")]
     format_at_most: Option<Spanned<u64>>,
     raft: Option<Spanned<RaftTuning>>,
     tls: Option<RawClusterTls>,
@@ -179,8 +180,8 @@ impl RawCluster {
         }
         let hand_back_after = duration(
             check,
-            "cluster.hand_back_after_ms",
-            self.hand_back_after_ms.as_ref(),
+            "cluster.failback_delay_ms",
+            self.failback_delay_ms.as_ref(),
             HAND_BACK,
         );
         let format_at_most = format_at_most(check, self.format_at_most.as_ref());
@@ -190,7 +191,7 @@ impl RawCluster {
             check.name("cluster.leader_pops", pop);
         }
         // Only one of the two can say where the leader should be.
-        raft.follow_calls &= leader_pops.is_empty();
+        raft.leader_affinity &= leader_pops.is_empty();
         let leader_pops =
             leader_pops.iter().map(|pop| Name::from(pop.get_ref().as_str())).collect();
         let tls = self.tls.map(|raw| TlsFiles {
@@ -248,7 +249,7 @@ impl RawCluster {
 fn format_at_most(check: &mut ConfigChecker<'_>, raw: Option<&Spanned<u64>>) -> Format {
     let Some(raw) = raw else { return Format::NEWEST };
     let range = u64::from(Format::OLDEST.0)..u64::from(Format::NEWEST.0) + 1;
-    let found = check.range("cluster.format_at_most", raw, range);
+    let found = check.range("cluster.max_format", raw, range);
     u8::try_from(found).map_or(Format::NEWEST, Format)
 }
 

@@ -32,8 +32,11 @@ pub(super) struct RawDns {
     max_ttl_ms: Option<Spanned<u64>>,
     min_negative_ttl_ms: Option<Spanned<u64>>,
     max_negative_ttl_ms: Option<Spanned<u64>>,
+    #[serde(rename = "serve_stale_ms")]
     stale_ms: Option<Spanned<u64>>,
+    #[serde(rename = "retry_interval_ms")]
     retry_ms: Option<Spanned<u64>>,
+    #[serde(rename = "cache_size")]
     max_names: Option<Spanned<u64>>,
 }
 

@@ -45,6 +45,7 @@ pub(super) enum RawFloating {
 #[serde(deny_unknown_fields)]
 pub(super) struct RawNetlink {
     interface: Spanned<String>,
+    #[serde(rename = "prefix_length")]
     prefix: Option<Spanned<u64>>,
 }
 
@@ -72,11 +73,11 @@ impl RawNetlink {
         let name = self.interface.get_ref();
         if name.is_empty() || name.len() > INTERFACE_BYTES || name.contains(['/', ' ']) {
             let fault = ConfigFault::NotAnInterface { found: name.clone() };
-            check.fault("sip.floating.netlink.interface", self.interface.span(), fault);
+            check.fault("sip.virtual_ip.netlink.interface", self.interface.span(), fault);
         }
         let prefix = self
             .prefix
-            .map(|raw| check.range("sip.floating.netlink.prefix", &raw, 1..129))
+            .map(|raw| check.range("sip.virtual_ip.netlink.prefix", &raw, 1..129))
             .and_then(|bits| u8::try_from(bits).ok());
         FloatingConfig::Netlink { interface: self.interface.into_inner(), prefix }
     }
@@ -87,11 +88,11 @@ impl RawCommand {
         let program = self.program.get_ref();
         if !program.starts_with('/') {
             let fault = ConfigFault::NotAbsolute { found: program.clone() };
-            check.fault("sip.floating.command.program", self.program.span(), fault);
+            check.fault("sip.virtual_ip.command.program", self.program.span(), fault);
         }
         let timeout = self.timeout_ms.as_ref();
         let timeout =
-            cluster::duration(check, "sip.floating.command.timeout_ms", timeout, COMMAND_TIMEOUT);
+            cluster::duration(check, "sip.virtual_ip.command.timeout_ms", timeout, COMMAND_TIMEOUT);
         FloatingConfig::Command { program: self.program.into_inner(), args: self.args, timeout }
     }
 }

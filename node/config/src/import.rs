@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(shared_part(&path).unwrap(), expected);
         assert!(is_of_node(&text) && !is_of_node(shared));
         let more = "t1_ms = 400\nmax_calls = 7\n[registrar]\ndomains = [\"a.example\"]\nmax_branches = 2\n\
-            [protection]\nshield = false\n";
+            [protection]\nsource_limit = false\n";
         std::fs::write(&path, text + more).unwrap();
         let (read, _) = SharedConfig::from_toml(&shared_part(&path).unwrap(), &path).unwrap();
         assert_eq!(

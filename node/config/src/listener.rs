@@ -30,6 +30,7 @@ pub(super) struct RawTls {
     certificate: PathBuf,
     key: PathBuf,
     ca: Option<PathBuf>,
+    #[serde(rename = "verify_client")]
     clients: Option<Spanned<String>>,
 }
 
@@ -38,7 +39,7 @@ pub(super) struct RawTls {
 pub(super) struct RawConnections {
     max: Option<Spanned<u64>>,
     max_per_source: Option<Spanned<u64>>,
-    stranger_timeout_ms: Option<Spanned<u64>>,
+    unauthenticated_timeout_ms: Option<Spanned<u64>>,
     web_origins: Option<Vec<String>>,
     idle_timeout_ms: Option<Spanned<u64>>,
     connect_timeout_ms: Option<Spanned<u64>>,
@@ -111,8 +112,8 @@ fn clash(one: Listener, other: Listener) -> bool {
 impl RawTls {
     pub(super) fn build(self, check: &mut ConfigChecker<'_>) -> TlsFiles {
         let clients = match self.clients.as_ref().map(|raw| (raw.get_ref().as_str(), raw.span())) {
-            None | Some(("ignored", _)) => ClientCertificates::Ignored,
-            Some(("asked", _)) => ClientCertificates::Asked,
+            None | Some(("off", _)) => ClientCertificates::Ignored,
+            Some(("optional", _)) => ClientCertificates::Asked,
             Some(("required", _)) => ClientCertificates::Required,
             Some((found, span)) => {
                 let fault = ConfigFault::NotAClientRule { found: found.to_owned() };
@@ -142,8 +143,8 @@ impl RawConnections {
         let mut time = |key, raw: &Option<Spanned<u64>>, default: Duration| {
             cluster::duration(check, key, raw.as_ref(), default)
         };
-        let key = "sip.connections.stranger_timeout_ms";
-        let stranger_timeout = time(key, &self.stranger_timeout_ms, default.stranger_timeout);
+        let key = "sip.connections.unauthenticated_timeout_ms";
+        let stranger_timeout = time(key, &self.unauthenticated_timeout_ms, default.stranger_timeout);
         let key = "sip.connections.idle_timeout_ms";
         let idle_timeout = time(key, &self.idle_timeout_ms, default.idle_timeout);
         let key = "sip.connections.connect_timeout_ms";

@@ -47,6 +47,7 @@ struct RawConfig {
     #[serde(default)]
     probe: RawProbe,
     #[serde(default)]
+    #[serde(rename = "circuit_breaker")]
     breaker: RawBreaker,
     #[serde(default)]
     route: Vec<Spanned<RawRoute>>,

@@ -30,6 +30,7 @@ pub struct ProtectionConfig {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawProtection {
+    #[serde(rename = "source_limit")]
     shield: Option<bool>,
     packets_per_second: Option<Spanned<u64>>,
     packets_burst: Option<Spanned<u64>>,
@@ -38,11 +39,11 @@ pub(super) struct RawProtection {
     auth_failures_per_minute: Option<Spanned<u64>>,
     auth_failures_burst: Option<Spanned<u64>>,
     exempt_packets_per_second: Option<Spanned<u64>>,
-    emergencies_per_second: Option<Spanned<u64>>,
-    emergencies_in_all: Option<Spanned<u64>>,
+    emergency_cps_per_source: Option<Spanned<u64>>,
+    emergency_cps_total: Option<Spanned<u64>>,
     max_sources: Option<Spanned<u64>>,
     ban_after: Option<Spanned<u64>>,
-    ban_ms: Option<Spanned<u64>>,
+    ban_duration_ms: Option<Spanned<u64>>,
     allow: Option<Vec<Spanned<String>>>,
     overload: Option<bool>,
     overload_queue_ms: Option<Spanned<u64>>,
@@ -54,19 +55,19 @@ pub(super) struct RawProtection {
 impl RawProtection {
     pub(super) fn build(self, check: &mut ConfigChecker<'_>) -> ProtectionConfig {
         let shield = self.shield_options(check);
-        let ban_ms = number(check, "ban_ms", self.ban_ms.as_ref(), BAN_MS, 1_000..MAX_BAN_MS + 1);
+        let ban_duration_ms = number(check, "ban_duration_ms", self.ban_duration_ms.as_ref(), BAN_MS, 1_000..MAX_BAN_MS + 1);
         let overload = self.overload_options(check);
         let retry = self.overload_retry_after_ms.as_ref();
         let retry_ms = number(check, "overload_retry_after_ms", retry, RETRY_MS, 1_000..600_001);
-        let given = self.emergencies_per_second.as_ref();
-        let each = number(check, "emergencies_per_second", given, 10, RATE);
-        let given = self.emergencies_in_all.as_ref();
-        let all = number(check, "emergencies_in_all", given, each * 10, RATE);
-        contradiction(check, given, all, each, "emergencies_per_second");
+        let given = self.emergency_cps_per_source.as_ref();
+        let each = number(check, "emergency_cps_per_source", given, 10, RATE);
+        let given = self.emergency_cps_total.as_ref();
+        let all = number(check, "emergency_cps_total", given, each * 10, RATE);
+        contradiction(check, given, all, each, "emergency_cps_per_source");
         ProtectionConfig {
             emergencies: (rate(each, each * 3), rate(all, all * 3)),
             shield: self.shield.unwrap_or(true).then_some(shield),
-            ban_for: Duration::from_millis(ban_ms),
+            ban_for: Duration::from_millis(ban_duration_ms),
             allow: self.allowed(check),
             overload: self.overload.unwrap_or(true).then_some(overload),
             retry_after_s: u32::try_from(retry_ms / 1000).unwrap_or(u32::MAX),

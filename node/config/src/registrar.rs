@@ -25,7 +25,7 @@ pub(super) struct RawRegistrar {
     max_bindings_per_user: Option<Spanned<u64>>,
     max_bindings: Option<Spanned<u64>>,
     when_full: Option<WhenFull>,
-    nonce_life_ms: Option<Spanned<u64>>,
+    nonce_lifetime_ms: Option<Spanned<u64>>,
     max_nonces: Option<Spanned<u64>>,
     max_branches: Option<Spanned<u64>>,
 }
@@ -37,6 +37,7 @@ enum WhenFull {
     /// It replaces the user's oldest one.
     ReplaceOldest,
     /// It is refused.
+    #[serde(rename = "reject")]
     Refuse,
 }
 
@@ -91,9 +92,9 @@ impl RawRegistrar {
             bounds.total = check.range("registrar.max_bindings", raw, range);
         }
         bounds.replace_oldest = self.when_full != Some(WhenFull::Refuse);
-        let life = self.nonce_life_ms.as_ref();
+        let life = self.nonce_lifetime_ms.as_ref();
         options.nonce_life =
-            cluster::duration(check, "registrar.nonce_life_ms", life, options.nonce_life);
+            cluster::duration(check, "registrar.nonce_lifetime_ms", life, options.nonce_life);
         if let Some(raw) = &self.max_nonces {
             let found = check.range("registrar.max_nonces", raw, 1..MAX_NONCES + 1);
             let found = usize::try_from(found).ok().and_then(NonZeroUsize::new);

@@ -186,7 +186,7 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "# ours\n[[trunk]]\nname = \"a\"\ncredentials = { username = \"u\", password = \"p'1\" }\n\
-        [[trunk]]\nname = \"b\"\n[trunk.peer]\npassword = 'p2' # theirs\n";
+        [[trunk]]\nname = \"b\"\n[trunk.peer_credentials]\npassword = 'p2' # theirs\n";
 
     fn restore(text: &str) -> Result<String, String> {
         restore_secrets(text, TEXT, Path::new("c.toml")).map_err(|error| error.to_string())
@@ -209,7 +209,7 @@ mod tests {
     fn what_was_not_there_cannot_stay() {
         let renamed = hide_secrets(TEXT).replace("name = \"b\"", "name = \"c\"");
         let error = restore(&renamed).unwrap_err();
-        assert!(error.contains("c.toml:8:12: trunk \"c\".peer.password: "), "{error}");
+        assert!(error.contains("c.toml:8:12: trunk \"c\".peer_credentials.password: "), "{error}");
         assert!(error.contains("\"address\" is missing"), "and all else: {error}");
     }
 

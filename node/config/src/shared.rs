@@ -82,6 +82,7 @@ pub(super) struct RawShared {
     #[serde(default)]
     pub(super) probe: RawProbe,
     #[serde(default)]
+    #[serde(rename = "circuit_breaker")]
     pub(super) breaker: RawBreaker,
     #[serde(default)]
     pub(super) tenant: Vec<RawTenant>,
@@ -271,7 +272,7 @@ mod tests {
 
     #[test]
     fn it_reads_alike_on_nodes_that_listen_for_other_things() {
-        let tls = "transport = \"tls\"\nauth = [\"certificate\"]\ntls_name = \"a.example\"\n";
+        let tls = "transport = \"tls\"\nauth = [\"certificate\"]\ntls_server_name = \"a.example\"\n";
         let (shared, warnings) =
             read(&format!("{TRUNK}{tls}[[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n")).unwrap();
         assert_eq!((shared.trunks.len(), shared.routes.len()), (1, 1));

@@ -48,20 +48,20 @@ pub(super) struct RawSip {
     #[serde(default)]
     connections: RawConnections,
     #[serde(default)]
-    floating: RawFloating,
+    virtual_ip: RawFloating,
     shards: Option<Spanned<u64>>,
     t1_ms: Option<Spanned<u64>>,
     t2_ms: Option<Spanned<u64>>,
     t4_ms: Option<Spanned<u64>>,
     max_calls: Option<Spanned<u64>>,
     max_calls_per_user: Option<Spanned<u64>>,
-    max_call_mib: Option<Spanned<u64>>,
+    max_call_memory_mib: Option<Spanned<u64>>,
     max_user_message_bytes: Option<Spanned<u64>>,
     no_answer_timeout_ms: Option<Spanned<u64>>,
     target_timeout_ms: Option<Spanned<u64>>,
     max_call_duration_ms: Option<Spanned<u64>>,
     failover_statuses: Option<Vec<u16>>,
-    large_over_tcp: Option<bool>,
+    tcp_for_large_requests: Option<bool>,
     recovery_calls_per_second: Option<Spanned<u64>>,
     session_timer: Option<RawSessionTimer>,
 }
@@ -78,7 +78,7 @@ impl RawSip {
             target_timeout_ms: self.target_timeout_ms.take(),
             max_call_duration_ms: self.max_call_duration_ms.take(),
             failover_statuses: self.failover_statuses.take(),
-            large_over_tcp: self.large_over_tcp.take(),
+            tcp_for_large_requests: self.tcp_for_large_requests.take(),
             recovery_calls_per_second: self.recovery_calls_per_second.take(),
             session_timer: self.session_timer.take(),
         }
@@ -116,7 +116,7 @@ impl RawSip {
         });
         let max_calls = max_calls.unwrap_or_else(|| CallOptions::default().max_calls);
         let tls = self.tls.map(|tls| tls.build(check));
-        let floating = self.floating.build(check);
+        let floating = self.virtual_ip.build(check);
         SipConfig { addresses, listeners, tls, connections, floating, shards, max_calls, room }
     }
 
@@ -127,7 +127,7 @@ impl RawSip {
             NonZeroUsize::new(usize::try_from(found).ok()?.saturating_mul(unit))
         };
         let calls = size("sip.max_calls_per_user", &self.max_calls_per_user, 1, MAX_CALLS);
-        let bytes = size("sip.max_call_mib", &self.max_call_mib, 1 << 20, MAX_CALL_MIB);
+        let bytes = size("sip.max_call_memory_mib", &self.max_call_memory_mib, 1 << 20, MAX_CALL_MIB);
         room.user_calls = calls.unwrap_or(room.user_calls);
         room.bytes = bytes.unwrap_or(room.bytes);
         // So that the calls that one may have fit in, whatever their size.

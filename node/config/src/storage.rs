@@ -37,7 +37,7 @@ pub struct Watermarks {
     /// From here on it warns, in percent.
     pub warn_percent: u64,
     /// From here on it admits no calls, in percent; 100: never.
-    pub protect_percent: u64,
+    pub reject_percent: u64,
     /// Bytes that are kept for calls that are up.
     pub reserve_bytes: u64,
 }
@@ -46,9 +46,9 @@ pub struct Watermarks {
 #[serde(deny_unknown_fields)]
 pub(super) struct RawStorage {
     warn_percent: Option<Spanned<u64>>,
-    protect_percent: Option<Spanned<u64>>,
+    reject_percent: Option<Spanned<u64>>,
     reserve_bytes: Option<Spanned<u64>>,
-    scrub_every_s: Option<Spanned<u64>>,
+    scrub_interval_s: Option<Spanned<u64>>,
     min_free_bytes: Option<Spanned<u64>>,
     trace_bytes: Option<Spanned<u64>>,
     encryption: Option<Spanned<RawEncryption>>,
@@ -73,16 +73,16 @@ impl RawStorage {
         };
         let watermarks = Watermarks {
             warn_percent: percent(check, "storage.warn_percent", self.warn_percent, 80),
-            protect_percent: percent(check, "storage.protect_percent", self.protect_percent, 90),
+            reject_percent: percent(check, "storage.reject_percent", self.reject_percent, 90),
             reserve_bytes: self.reserve_bytes.map_or(RESERVE_BYTES, |raw| {
                 check.range("storage.reserve_bytes", &raw, 0..MAX_FREE_BYTES + 1)
             }),
         };
         let rocksdb = self.rocksdb.unwrap_or_default();
-        let scrub_every_s = self.scrub_every_s.map_or(SCRUB_EVERY_S, |raw| {
-            check.range("storage.scrub_every_s", &raw, 0..MAX_SCRUB_EVERY_S + 1)
+        let scrub_interval_s = self.scrub_interval_s.map_or(SCRUB_EVERY_S, |raw| {
+            check.range("storage.scrub_interval_s", &raw, 0..MAX_SCRUB_EVERY_S + 1)
         });
-        let scrub_every = (scrub_every_s > 0).then_some(Duration::from_secs(scrub_every_s));
+        let scrub_every = (scrub_interval_s > 0).then_some(Duration::from_secs(scrub_interval_s));
         let trace_bytes = self.trace_bytes.map_or(TRACE_BYTES, |raw| match raw.get_ref() {
             0 => 0,
             _ => check.range("storage.trace_bytes", &raw, 1 << 20..MAX_FREE_BYTES + 1),

@@ -22,9 +22,11 @@ pub(super) struct RawTrace {
     trunks: Vec<Name>,
     numbers: Vec<Spanned<String>>,
     failures_only: bool,
+    #[serde(rename = "sample_one_in")]
     one_in: Option<NonZeroU64>,
     bodies: bool,
     credentials: bool,
+    #[serde(rename = "retention")]
     keep: Option<Spanned<String>>,
     hep: Vec<RawCollector>,
 }

@@ -64,14 +64,16 @@ pub(super) struct RawTrunk {
     sources: Option<Vec<Spanned<String>>>,
     #[serde(default)]
     probe: bool,
-    tls_name: Option<Spanned<String>>,
+    tls_server_name: Option<Spanned<String>>,
     tls_certificate: Option<Spanned<PathBuf>>,
     tls_key: Option<Spanned<PathBuf>>,
     auth: Option<Spanned<Vec<RawProof>>>,
     credentials: Option<Spanned<RawCredentials>>,
+    #[serde(rename = "peer_credentials")]
     peer: Option<Spanned<RawPeer>>,
     #[serde(default)]
     redirect: RawRedirect,
+    #[serde(rename = "dialog_keepalive")]
     alive: Option<RawAlive>,
     trusted: Option<bool>,
     #[serde(default)]
@@ -144,7 +146,7 @@ impl RawTrunk {
             TrunkAddress::Name(_) => None,
         };
         let (ca, clients) = tls.map(|files| (files.ca.clone(), files.clients)).unwrap_or_default();
-        let tls = trunk_tls::build(check, self.tls_name, self.tls_certificate, self.tls_key, ca);
+        let tls = trunk_tls::build(check, self.tls_server_name, self.tls_certificate, self.tls_key, ca);
         let raw = RawPolicy {
             auth: self.auth,
             credentials: self.credentials,

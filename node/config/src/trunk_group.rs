@@ -52,6 +52,7 @@ enum RawGroupPolicy {
 enum RawHashOver {
     CallId,
     Source,
+    #[serde(rename = "callee")]
     User,
 }
 
@@ -60,6 +61,7 @@ enum RawHashOver {
 enum RawWhenDown {
     #[default]
     Try,
+    #[serde(rename = "reject")]
     Refuse,
 }
 

@@ -1,4 +1,4 @@
-//! `[probe]` and `[breaker]`: how trunks are watched, the same for all of them.
+//! `[probe]` and `[circuit_breaker]`: how trunks are watched, the same for all of them.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::locate::ConfigChecker;
 #[serde(deny_unknown_fields)]
 pub(super) struct RawProbe {
     interval_ms: Option<Spanned<u64>>,
-    doubt_interval_ms: Option<Spanned<u64>>,
+    suspect_interval_ms: Option<Spanned<u64>>,
     timeout_ms: Option<Spanned<u64>>,
     down_after: Option<Spanned<u64>>,
     up_after: Option<Spanned<u64>>,
@@ -30,6 +30,7 @@ pub(super) struct RawBreaker {
     failures: Option<Spanned<u64>>,
     open_ms: Option<Spanned<u64>>,
     open_max_ms: Option<Spanned<u64>>,
+    #[serde(rename = "half_open_calls")]
     trials: Option<Spanned<u64>>,
     statuses: Option<Vec<Spanned<u64>>>,
 }
@@ -51,13 +52,13 @@ impl RawProbe {
     fn build(self, check: &mut ConfigChecker<'_>) -> ProbeOptions {
         let default = ProbeOptions::default();
         let interval = self.interval_ms.as_ref();
-        let doubt = self.doubt_interval_ms.as_ref();
+        let doubt = self.suspect_interval_ms.as_ref();
         let timeout = self.timeout_ms.as_ref();
         let options = ProbeOptions {
             interval: cluster::duration(check, "probe.interval_ms", interval, default.interval),
             doubt_interval: cluster::duration(
                 check,
-                "probe.doubt_interval_ms",
+                "probe.suspect_interval_ms",
                 doubt,
                 default.doubt_interval,
             ),
@@ -75,7 +76,7 @@ impl RawProbe {
             let span = doubt.or(interval).map(Spanned::span).unwrap_or_default();
             let (doubt, usual) = (options.doubt_interval, options.interval);
             check.fault(
-                "probe.doubt_interval_ms",
+                "probe.suspect_interval_ms",
                 span,
                 ConfigFault::DoubtInterval { doubt, usual },
             );

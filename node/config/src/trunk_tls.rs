@@ -30,7 +30,7 @@ pub(super) fn build(
         && LocateRequest::name(name.get_ref(), None).is_err()
     {
         let found = name.get_ref().clone();
-        check.fault("trunk.tls_name", name.span(), ConfigFault::NotAPeer { found });
+        check.fault("trunk.tls_server_name", name.span(), ConfigFault::NotAPeer { found });
     }
     let identity = match (certificate, key) {
         (Some(certificate), Some(key)) => Some(TlsFiles {

@@ -223,7 +223,7 @@ impl RaftParts {
         };
         let routes = server.routes(door, &options.token, spoken(&handle.shared.reader));
         look_around(&handle, &leadership, &tasks, &cancel);
-        follow_calls(tuning, &handle, (proposed, origins), &tasks, &cancel);
+        leader_affinity(tuning, &handle, (proposed, origins), &tasks, &cancel);
         let at_door = AtDoor { handle: handle.clone(), log, lease, leadership, dismiss };
         at_door.start(options, is_empty, &tasks, cancel);
         (handle, routes)
@@ -231,27 +231,27 @@ impl RaftParts {
 }
 
 /// Has leadership follow the calls, if it is to.
-fn follow_calls(
+fn leader_affinity(
     tuning: &RaftTuning,
     handle: &RaftHandle,
     (proposed, origins): (ProposalCount, ProposalOrigins),
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) {
-    if tuning.follow_calls {
+    if tuning.leader_affinity {
         let far = HandoverRule {
-            above: tuning.follow_calls_above,
-            after: tuning.follow_calls_after,
+            above: tuning.leader_affinity_min_rtt,
+            after: tuning.leader_affinity_delay,
             told_every: tuning.lease_renew,
         };
         let (handle, cancel) = (handle.clone(), cancel.clone());
-        tasks.spawn(placement::follow_calls(handle, proposed, origins, far, cancel));
+        tasks.spawn(placement::leader_affinity(handle, proposed, origins, far, cancel));
     }
 }
 
 fn failure_detector(tuning: &RaftTuning, longest: MaxLease) -> FailureDetector {
-    let RaftTuning { lease, lease_margin: margin, deaf_after, .. } = *tuning;
-    FailureDetector::new(LeaseTimes { lease, margin, deaf_after }, longest)
+    let RaftTuning { lease, lease_margin: margin, lease_request_timeout, .. } = *tuning;
+    FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, longest)
 }
 
 /// Starts the tasks that measure how far the others are and how fresh what is known here is, and fetch what is missing.

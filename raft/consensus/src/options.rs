@@ -135,8 +135,8 @@ pub struct RaftTuning {
     #[serde(rename = "lease_margin_ms", with = "millis")]
     pub lease_margin: Duration,
     /// A node that answers probes but whose lease requests do not arrive is dead after this.
-    #[serde(rename = "deaf_after_ms", with = "millis")]
-    pub deaf_after: Duration,
+    #[serde(rename = "lease_request_timeout_ms", with = "millis")]
+    pub lease_request_timeout: Duration,
     /// How long a proposal of unknown outcome is sent again before it is reported as undecided.
     #[serde(rename = "propose_timeout_ms", with = "millis")]
     pub propose_timeout: Duration,
@@ -154,9 +154,9 @@ pub struct RaftTuning {
     /// Messages with applied actions that may wait for the node; then apply waits.
     pub actions_queue: NonZeroUsize,
     /// A snapshot is built after so many entries.
-    pub snapshot_every: u64,
+    pub snapshot_threshold: u64,
     /// Entries kept in the log although a snapshot holds them, for followers that lag a little.
-    pub snapshot_keep: u64,
+    pub trailing_logs: u64,
     /// How long sending and installing a snapshot may take.
     #[serde(rename = "snapshot_timeout_ms", with = "millis")]
     pub snapshot_timeout: Duration,
@@ -174,18 +174,18 @@ pub struct RaftTuning {
     pub append_timeout: Duration,
     /// For how long entries for a follower that no majority waits for are collected before they are
     /// sent to it together; zero sends them at once.
-    #[serde(rename = "spare_hold_ms", with = "millis")]
-    pub spare_hold: Duration,
+    #[serde(rename = "non_quorum_delay_ms", with = "millis")]
+    pub non_quorum_delay: Duration,
     /// Whether leadership is handed to a node that most commands come from, for a while, and that
     /// is far away: calls set up there then wait for one round trip per commit, not for two.
-    pub follow_calls: bool,
+    pub leader_affinity: bool,
     /// What counts as far for that, as a round trip. Between nearer nodes it would gain nothing,
     /// and the death of a node that owns the calls and leads takes longest to get over.
-    #[serde(rename = "follow_calls_above_ms", with = "millis")]
-    pub follow_calls_above: Duration,
+    #[serde(rename = "leader_affinity_min_rtt_ms", with = "millis")]
+    pub leader_affinity_min_rtt: Duration,
     /// For how long a node must have proposed most. A leader leads three times as long at least.
-    #[serde(rename = "follow_calls_after_ms", with = "millis")]
-    pub follow_calls_after: Duration,
+    #[serde(rename = "leader_affinity_delay_ms", with = "millis")]
+    pub leader_affinity_delay: Duration,
     /// How long connecting to a node may take.
     #[serde(rename = "connect_timeout_ms", with = "millis")]
     pub connect_timeout: Duration,
@@ -210,25 +210,25 @@ impl Default for RaftTuning {
             lease: Duration::from_millis(300),
             lease_renew: Duration::from_millis(90),
             lease_margin: Duration::from_millis(50),
-            deaf_after: Duration::from_secs(2),
+            lease_request_timeout: Duration::from_secs(2),
             propose_timeout: Duration::from_secs(5),
             propose_queue: NonZeroUsize::MIN.saturating_add(65_535),
             propose_writes: NonZeroUsize::MIN.saturating_add(63),
             propose_interval: Duration::ZERO,
             propose_remote: NonZeroUsize::MIN.saturating_add(255),
             actions_queue: NonZeroUsize::MIN.saturating_add(1_023),
-            snapshot_every: 200_000,
-            snapshot_keep: 50_000,
+            snapshot_threshold: 200_000,
+            trailing_logs: 50_000,
             snapshot_timeout: Duration::from_secs(120),
             snapshot_chunk_bytes: NonZeroUsize::MIN.saturating_add((256 << 10) - 1),
             snapshot_bytes_per_s: NonZeroU64::MIN.saturating_add((12 << 20) - 1),
             append_entries: NonZeroUsize::MIN.saturating_add(1_023),
             append_bytes: NonZeroUsize::MIN.saturating_add((4 << 20) - 1),
             append_timeout: Duration::from_secs(1),
-            spare_hold: Duration::from_millis(20),
-            follow_calls: true,
-            follow_calls_above: Duration::from_millis(5),
-            follow_calls_after: Duration::from_secs(10),
+            non_quorum_delay: Duration::from_millis(20),
+            leader_affinity: true,
+            leader_affinity_min_rtt: Duration::from_millis(5),
+            leader_affinity_delay: Duration::from_secs(10),
             connect_timeout: Duration::from_millis(200),
             keepalive_interval: Duration::from_secs(1),
             keepalive_timeout: Duration::from_secs(1),
@@ -263,11 +263,11 @@ pub enum OptionsError {
         longer: Duration,
     },
     /// The log would be emptied as often as it is kept.
-    #[error("snapshot_keep is {keep}, which must be less than snapshot_every, which is {every}")]
+    #[error("trailing_logs is {keep}, which must be less than snapshot_threshold, which is {every}")]
     KeepsMoreThanItBuilds {
-        /// `snapshot_keep`.
+        /// `trailing_logs`.
         keep: u64,
-        /// `snapshot_every`.
+        /// `snapshot_threshold`.
         every: u64,
     },
     /// An append would be larger than a message may be.
@@ -329,7 +329,7 @@ impl RaftTuning {
             lease: scale(self.lease),
             lease_renew: scale(self.lease_renew),
             lease_margin: scale(self.lease_margin),
-            deaf_after: scale(self.deaf_after),
+            lease_request_timeout: scale(self.lease_request_timeout),
             connect_timeout: self.connect_timeout.max(round_trip * 4),
             ..self.clone()
         }
@@ -362,22 +362,22 @@ impl RaftTuning {
             (
                 "lease_ms and lease_margin_ms",
                 self.lease + self.lease_margin,
-                "deaf_after_ms",
-                self.deaf_after,
+                "lease_request_timeout_ms",
+                self.lease_request_timeout,
             ),
             ("zero", Duration::ZERO, "heartbeat_ms", self.heartbeat),
-            ("zero", Duration::ZERO, "follow_calls_after_ms", self.follow_calls_after),
+            ("zero", Duration::ZERO, "leader_affinity_delay_ms", self.leader_affinity_delay),
             ("zero", Duration::ZERO, "lease_renew_ms", self.lease_renew),
             ("zero", Duration::ZERO, "lease_margin_ms", self.lease_margin),
             ("election_max_ms", self.election_max, "propose_timeout_ms", self.propose_timeout),
-            ("spare_hold_ms", self.spare_hold, "election_min_ms", self.election_min),
+            ("non_quorum_delay_ms", self.non_quorum_delay, "election_min_ms", self.election_min),
         ];
         for (shorter_name, shorter, longer_name, longer) in ordered {
             if shorter >= longer {
                 return Err(OptionsError::TooLong { shorter_name, shorter, longer_name, longer });
             }
         }
-        let (keep, every) = (self.snapshot_keep, self.snapshot_every);
+        let (keep, every) = (self.trailing_logs, self.snapshot_threshold);
         if keep >= every {
             return Err(OptionsError::KeepsMoreThanItBuilds { keep, every });
         }
@@ -419,11 +419,11 @@ impl RaftTuning {
             // to before it takes part (`join`).
             allow_log_reversion: Some(true),
             install_snapshot_timeout: millis::whole(self.snapshot_timeout),
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),
-            max_in_snapshot_log_to_keep: self.snapshot_keep,
-            purge_batch_size: self.snapshot_keep.clamp(1, PURGE_BATCH),
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_threshold),
+            max_in_snapshot_log_to_keep: self.trailing_logs,
+            purge_batch_size: self.trailing_logs.clamp(1, PURGE_BATCH),
             // A follower gets a snapshot only if the log does not reach back far enough any more.
-            replication_lag_threshold: self.snapshot_every.saturating_mul(2),
+            replication_lag_threshold: self.snapshot_threshold.saturating_mul(2),
             max_payload_entries: u64::try_from(self.append_entries.get()).unwrap_or(u64::MAX),
             ..Config::default()
         };
@@ -487,9 +487,9 @@ mod tests {
             "election_max_ms is 200ms, which must be less than lease_ms, which is 150ms"
         );
         let minute = Duration::from_secs(60);
-        let tuning = RaftTuning { lease: minute, deaf_after: minute * 2, ..RaftTuning::default() };
+        let tuning = RaftTuning { lease: minute, lease_request_timeout: minute * 2, ..RaftTuning::default() };
         assert!(tuning.validate().unwrap_err().to_string().contains("other nodes believe"));
-        let tuning = RaftTuning { snapshot_keep: 300_000, ..RaftTuning::default() };
+        let tuning = RaftTuning { trailing_logs: 300_000, ..RaftTuning::default() };
         let expected = OptionsError::KeepsMoreThanItBuilds { keep: 300_000, every: 200_000 };
         assert_eq!(tuning.validate(), Err(expected));
         let append_bytes = NonZeroUsize::new(64 << 20).unwrap();

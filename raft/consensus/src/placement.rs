@@ -6,7 +6,7 @@
 //! commands it has proposed and how far away the leader is, and a leader that sees another node
 //! propose most of them, for a while, and from far, hands over.
 //!
-//! It is not done between near nodes (`follow_calls_above_ms`): there a round trip is nothing, and a
+//! It is not done between near nodes (`leader_affinity_min_rtt_ms`): there a round trip is nothing, and a
 //! node that both owns the calls and leads is the one whose death takes longest to get over.
 //!
 //! Invariant: this decides nothing about safety. Leadership moves by openraft's own transfer, and
@@ -115,7 +115,7 @@ impl LeaderPlacement {
 }
 
 /// Hands leadership to where the commands come from, until `cancel` is called.
-pub(crate) async fn follow_calls(
+pub(crate) async fn leader_affinity(
     handle: RaftHandle,
     proposed: ProposalCount,
     origins: ProposalOrigins,

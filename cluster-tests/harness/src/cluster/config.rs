@@ -47,7 +47,7 @@ pub struct ClusterOptions {
     /// How long a target may be silent, in milliseconds; `None`: the default.
     pub target_timeout_ms: Option<u64>,
     /// How long a node must be back before it gets its slots, in milliseconds.
-    pub hand_back_after_ms: u64,
+    pub failback_delay_ms: u64,
     /// What is logged.
     pub log_level: String,
     /// Calls that a node may have up; `None`: the default.
@@ -129,7 +129,7 @@ impl Joiner {
         text: &mut String,
         site: &Site,
         id: u64,
-        hand_back_after_ms: u64,
+        failback_delay_ms: u64,
     ) -> std::fmt::Result {
         if let Some(id) = self.id {
             writeln!(text, "id = {id}")?;
@@ -147,7 +147,7 @@ impl Joiner {
         }
         writeln!(text, "rpc = \"{}\"", site.node(id, RPC_PORT))?;
         writeln!(text, "gossip = \"{}\"", site.node(id, GOSSIP_PORT))?;
-        writeln!(text, "hand_back_after_ms = {hand_back_after_ms}\n")
+        writeln!(text, "failback_delay_ms = {failback_delay_ms}\n")
     }
 }
 
@@ -183,7 +183,7 @@ impl Default for ClusterOptions {
             no_answer_timeout_ms: None,
             max_call_duration_ms: None,
             target_timeout_ms: None,
-            hand_back_after_ms: 500,
+            failback_delay_ms: 500,
             log_level: "info".into(),
             max_calls: None,
             round_trip_ms: Some(60),
@@ -259,7 +259,7 @@ impl ClusterOptions {
                 writeln!(text, "id = {id}")?;
                 self.write_cluster(text, site, id)?;
             }
-            Some(joiner) => joiner.write(text, site, id, self.hand_back_after_ms)?,
+            Some(joiner) => joiner.write(text, site, id, self.failback_delay_ms)?,
         }
         self.write_tuning(text)?;
         self.write_node_tls(text, id, data_dir)?;
@@ -272,7 +272,7 @@ impl ClusterOptions {
             writeln!(text, "addresses = [\"{}\"]", site.node(id, SIP_PORT))?;
         }
         if self.interface.is_none() {
-            writeln!(text, "floating = \"bind\"")?;
+            writeln!(text, "virtual_ip = \"bind\"")?;
         }
         for (key, value) in [
             ("no_answer_timeout_ms", self.no_answer_timeout_ms),
@@ -286,7 +286,7 @@ impl ClusterOptions {
         }
         self.write_listeners(text, site, id, data_dir)?;
         if let Some(interface) = &self.interface {
-            writeln!(text, "\n[sip.floating.netlink]\ninterface = \"{interface}\"")?;
+            writeln!(text, "\n[sip.virtual_ip.netlink]\ninterface = \"{interface}\"")?;
         }
         if self.registrar {
             let nodes = (1..=u64::from(self.nodes)).map(|node| site.node(node, SIP_PORT).ip());
@@ -327,7 +327,7 @@ impl ClusterOptions {
         // A test machine's disk may be small; what is tested here is not the disk.
         writeln!(text, "[storage]\nmin_free_bytes = 1048576")?;
         if self.storage.is_empty() {
-            writeln!(text, "protect_percent = 100\nreserve_bytes = 0\n")?;
+            writeln!(text, "reject_percent = 100\nreserve_bytes = 0\n")?;
         }
         for (key, value) in &self.storage {
             writeln!(text, "{key} = {value}")?;
@@ -347,7 +347,7 @@ impl ClusterOptions {
             if name == "caller"
                 && let Some(domain) = &self.caller_certificate
             {
-                writeln!(text, "auth = [\"certificate\"]\ntls_name = \"{domain}\"")?;
+                writeln!(text, "auth = [\"certificate\"]\ntls_server_name = \"{domain}\"")?;
             }
             writeln!(text, "transport = \"{}\"\n", over.param())?;
         }
@@ -374,9 +374,9 @@ impl ClusterOptions {
         }
         writeln!(text, "seeds = [{}]", seeds.join(", "))?;
         if let Some(format) = self.format_at_most {
-            writeln!(text, "format_at_most = {format}")?;
+            writeln!(text, "max_format = {format}")?;
         }
-        writeln!(text, "hand_back_after_ms = {}\n", self.hand_back_after_ms)
+        writeln!(text, "failback_delay_ms = {}\n", self.failback_delay_ms)
     }
 
     /// Site and part of a first member, if it has others than the defaults.
@@ -429,7 +429,7 @@ impl ClusterOptions {
             writeln!(text, "\n[sip.tls]\ncertificate = \"{certificate}\"\nkey = \"{key}\"")?;
             writeln!(text, "ca = \"{ca}\"")?;
             if self.caller_certificate.is_some() {
-                writeln!(text, "clients = \"required\"")?;
+                writeln!(text, "verify_client = \"required\"")?;
             }
         }
         for over in [SipTransport::Tcp, SipTransport::Tls] {

@@ -36,7 +36,7 @@ impl Pager {
     pub fn config(mark: u64) -> String {
         format!(
             "[[trunk]]\nname = \"lost-{mark}\"\naddress = \"lost.invalid\"\nsources = []\n\
-             [alarms]\nbegin_after_ms = 200\nend_after_ms = 200\n\
+             [alarms]\nraise_after_ms = 200\nclear_after_ms = 200\n\
              [[alarms.receiver]]\nname = \"pager\"\nurl = \"http://pager.invalid\"\n"
         )
     }

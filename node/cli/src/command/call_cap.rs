@@ -53,7 +53,7 @@ fn set(target: &ClusterTarget, args: &CapSetArgs, output: &mut Console) -> Resul
             "tenant": args.tenant,
             "trunk": args.trunk,
             "trunk_out": args.trunk_out,
-            "called": args.called,
+            "callee": args.called,
         },
     });
     let answer =

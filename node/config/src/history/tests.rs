@@ -196,7 +196,7 @@ trunks = ["carier-a", "carrier-b"] # "carier-a"; did you mean "carrier-a"?
 prefix = "+33"
 trunks = "carrier-a" # "carrier-a", expected a list
 [protektion] # did you mean "protection"?
-ban_ms = 5 # 5 is out of range; give a value from 1000 to
+ban_duration_ms = 5 # 5 is out of range; give a value from 1000 to
 [sip]
 t1_ms = -1 # `-1`, expected a whole number
 large_over_tcp = nope # [sip] large_over_tcp

@@ -420,7 +420,7 @@ fn faults_of_trunk_groups_are_named() {
             "trunk_group.members: \"carrier-a\" stands twice",
         ),
         (
-            format!("name = \"out\"\nhash_over = \"user\"\n{a}"),
+            format!("name = \"out\"\nhash_over = \"callee\"\n{a}"),
             "trunk_group.hash_over: the policy is not \"hash\"; set policy = \"hash\"",
         ),
         (format!("name = \"out\"\npolicy = \"random\"\n{a}"), "unknown variant `random`"),
@@ -446,12 +446,12 @@ fn a_route_leads_to_trunks_or_to_a_group() {
 fn times_of_probes_and_breakers_are_held_against_each_other() {
     let probe = message("[admin]", "[probe]\ninterval_ms = 1000\n[admin]");
     assert!(probe.contains("2s is longer than probe.interval_ms, which is 1s"), "{probe}");
-    let breaker = message("[admin]", "[breaker]\nopen_ms = 400000\n[admin]");
+    let breaker = message("[admin]", "[circuit_breaker]\nopen_ms = 400000\n[admin]");
     assert!(
         breaker.contains("400s is longer than breaker.open_max_ms, which is 300s"),
         "{breaker}"
     );
-    let config = load(&VALID.replace("[admin]", "[breaker]\nfailures = 2\n[admin]")).unwrap();
+    let config = load(&VALID.replace("[admin]", "[circuit_breaker]\nfailures = 2\n[admin]")).unwrap();
     assert_eq!(config.shared.trunk_health.breaker.failures.get(), 2);
     assert_eq!(config.shared.trunk_health.breaker.trial_timeout, Duration::from_secs(35));
 }
@@ -545,9 +545,9 @@ fn with_policy(keys: &str) -> Result<Config, ConfigError> {
 fn a_trunk_says_how_it_is_dealt_with() {
     let config = with_policy(
         "auth = [\"source\", \"digest\"]\n\
-         peer = { username = \"carrier\", password = \"p\" }\n\
+         peer_credentials = { username = \"carrier\", password = \"p\" }\n\
          credentials = { username = \"us\", ha1_md5 = \"000102030405060708090a0b0c0d0e0f\" }\n\
-         redirect = \"follow\"\nalive = { interval_s = 90 }",
+         redirect = \"follow\"\ndialog_keepalive = { interval_s = 90 }",
     );
     let policy = config.unwrap().shared.trunks[0].policy.clone();
     assert!(policy.proof.by_source && policy.proof.by_digest.is_some());
@@ -558,7 +558,7 @@ fn a_trunk_says_how_it_is_dealt_with() {
     let alive = policy.alive.unwrap();
     assert_eq!((alive.interval, alive.failures.get()), (Duration::from_secs(90), 3));
     let asks = |keys| with_policy(keys).unwrap().shared.trunks[0].policy.alive.is_some();
-    assert_eq!((asks(""), asks("alive = { interval_s = 0 }")), (true, false));
+    assert_eq!((asks(""), asks("dialog_keepalive = { interval_s = 0 }")), (true, false));
 }
 
 #[test]
@@ -571,7 +571,7 @@ fn contradictions_in_how_a_trunk_is_dealt_with_are_named() {
             "trunk.auth: auth asks for nothing: anybody could call; write [\"source\"], ",
         ),
         (
-            "peer = { username = \"u\", password = \"p\" }",
+            "peer_credentials = { username = \"u\", password = \"p\" }",
             "trunk.peer: auth does not ask for \"digest\"; ",
         ),
         ("credentials = { username = \"u\" }", "trunk.credentials: "),
@@ -585,7 +585,7 @@ fn contradictions_in_how_a_trunk_is_dealt_with_are_named() {
             "trunk.credentials: ",
         ),
         ("redirect = \"ask\"", "unknown variant `ask`"),
-        ("alive = { interval_s = 1 }", "trunk.alive.interval_s: "),
+        ("dialog_keepalive = { interval_s = 1 }", "trunk.alive.interval_s: "),
         (
             "auth = [\"certificate\"]",
             "trunk.auth: auth asks for \"certificate\", and [sip.tls] asks no client for one; set clients",

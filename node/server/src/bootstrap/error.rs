@@ -44,7 +44,7 @@ pub enum NodeError {
     },
     /// The cluster has gone on in a newer format than it was to have.
     #[error(
-        "the store in {} has format {has}, and cluster.format_at_most is {at_most}: the cluster has been raised and cannot go back; remove format_at_most, or restore a backup of before with the program of before",
+        "the store in {} has format {has}, and cluster.max_format is {at_most}: the cluster has been raised and cannot go back; remove max_format, or restore a backup of before with the program of before",
         path.display()
     )]
     Format {

@@ -96,7 +96,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
             for ip in addresses.iter().filter(|ip| UdpSocket::bind((**ip, 0)).is_err()) {
                 say(
                     format!("{ip} cannot be bound here: its calls go unheard when its node dies"),
-                    "have addresses moved, by [sip.floating.netlink] or [sip.floating.command]",
+                    "have addresses moved, by [sip.virtual_ip.netlink] or [sip.virtual_ip.command]",
                 );
             }
         }
@@ -104,7 +104,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
             if nix::net::if_::if_nametoindex(interface.as_str()).is_err() {
                 say(
                     format!("there is no interface {interface} to put addresses on"),
-                    "name one of `ip link` in sip.floating.netlink.interface",
+                    "name one of `ip link` in sip.virtual_ip.netlink.interface",
                 );
             }
             let needed = CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;

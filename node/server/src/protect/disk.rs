@@ -128,10 +128,10 @@ fn judge(before: DiskFill, room: DiskRoom, has_reserve: bool, marks: &Watermarks
         }
         DiskFill::Enough | DiskFill::Warn | DiskFill::Protect => room.free_bytes <= least,
     };
-    let protects = marks.protect_percent < 100;
+    let protects = marks.reject_percent < 100;
     if protects && is_last {
         DiskFill::Last
-    } else if protects && from(DiskFill::Protect, marks.protect_percent) {
+    } else if protects && from(DiskFill::Protect, marks.reject_percent) {
         DiskFill::Protect
     } else if from(DiskFill::Warn, marks.warn_percent) {
         DiskFill::Warn
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
 
     const MARKS: Watermarks =
-        Watermarks { warn_percent: 80, protect_percent: 90, reserve_bytes: 1_000 };
+        Watermarks { warn_percent: 80, reject_percent: 90, reserve_bytes: 1_000 };
 
     fn judged(before: DiskFill, used_percent: u64) -> DiskFill {
         let used_bytes = used_percent * 1_000;
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_hundred_percent_never_protects() {
-        let marks = Watermarks { protect_percent: 100, ..MARKS };
+        let marks = Watermarks { reject_percent: 100, ..MARKS };
         let full = DiskRoom { used_bytes: 100_000, free_bytes: 0 };
         assert_eq!(judge(DiskFill::Enough, full, true, &marks), DiskFill::Warn);
     }
@@ -245,7 +245,7 @@ mod tests {
         };
         let data = holdline_storage::DataDir::open(folder.path(), &identity).unwrap();
         let space = data.space();
-        let marks = Watermarks { warn_percent: 100, protect_percent: 99, reserve_bytes: 4096 };
+        let marks = Watermarks { warn_percent: 100, reject_percent: 99, reserve_bytes: 4096 };
         let guard = DiskGuard { space: space.clone(), marks };
         let (fill, _) = guard.look(DiskFill::Enough).unwrap();
         assert_eq!((fill, space.has_reserve()), (DiskFill::Enough, true));

@@ -24,7 +24,7 @@ pub struct LeaseTimes {
     /// What is waited beyond that, for clocks that run at different rates.
     pub margin: Duration,
     /// A node that is silent for so long is dead even if it answers probes: it cannot hold a lease.
-    pub deaf_after: Duration,
+    pub lease_request_timeout: Duration,
 }
 
 impl Liveness {
@@ -76,7 +76,7 @@ impl LeaseTimes {
     /// What was committed so long ago a node must have applied to get a lease.
     #[must_use]
     pub fn applies_within(&self) -> Duration {
-        self.deaf_after / 2
+        self.lease_request_timeout / 2
     }
 
     /// A node cannot hold a lease after being silent for so long.
@@ -116,7 +116,7 @@ pub fn verdict(
     let timely = contact.probe.filter(|probe| probe.sent >= since + rules.suspect_after());
     match timely.map(|probe| probe.outcome) {
         Some(ProbeOutcome::Failed) => Liveness::Dead,
-        Some(ProbeOutcome::Answered) if silent >= rules.deaf_after => Liveness::Dead,
+        Some(ProbeOutcome::Answered) if silent >= rules.lease_request_timeout => Liveness::Dead,
         Some(ProbeOutcome::Answered | ProbeOutcome::Waiting) | None => Liveness::Suspect,
     }
 }

@@ -6,7 +6,7 @@
 //! without entries, for which openraft asks as soon as the index moves, is held back.
 //!
 //! A follower that no majority waits for (see `spare`) is not sent entries one by one: after each
-//! append the stream rests for `spare_hold`, and takes what has come meanwhile together.
+//! append the stream rests for `non_quorum_delay`, and takes what has come meanwhile together.
 //!
 //! A stream begins over HTTP/2: a new leader finds each follower's place by a dozen streams of one append, which are not
 //! worth a handshake. One that has lasted ends if its follower is near (see `near`), and the next is a direct call.
@@ -136,7 +136,7 @@ where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
     let (peers, target, address) = (link.peers.clone(), link.target, link.address);
-    let hold = peers.tuning().spare_hold;
+    let hold = peers.tuning().non_quorum_delay;
     let pace = AppendPace { followers: peers.followers().clone(), target, hold };
     let has_moved = Arc::clone(&link.has_moved);
     // Boxed: it is moved with each append.

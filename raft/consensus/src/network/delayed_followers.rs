@@ -2,7 +2,7 @@
 //!
 //! An entry is committed when a majority has it on disk: the leader and, of two followers, the
 //! quicker one. Those whom a majority does not need (one of two, two of four, and learners) are
-//! *spare*: they are sent entries in lots, `spare_hold` apart, so that a lot costs them one append,
+//! *spare*: they are sent entries in lots, `non_quorum_delay` apart, so that a lot costs them one append,
 //! one sync and one batch of apply, and not as many as it has entries. The others are *prompt*.
 //!
 //! Who is prompt changes as followers do: one whose stream ends is replaced at once; while one is
@@ -11,7 +11,7 @@
 //! proposes far more is prompt: it is awake for each entry anyway, and the other can sleep.
 //!
 //! Invariant: this decides only when an append is sent, never what is in it nor who counts. A spare
-//! follower is behind by `spare_hold` at most, by less than the shortest election time-out.
+//! follower is behind by `non_quorum_delay` at most, by less than the shortest election time-out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -365,7 +365,7 @@ pub(super) fn patient() -> RaftTuning {
         lease: tuning.lease * factor,
         lease_renew: tuning.lease_renew * factor,
         lease_margin: tuning.lease_margin * factor,
-        deaf_after: tuning.deaf_after * factor,
+        lease_request_timeout: tuning.lease_request_timeout * factor,
         propose_timeout: PATIENCE,
         ..tuning
     }

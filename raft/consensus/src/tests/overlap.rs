@@ -80,7 +80,7 @@ fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> 
 fn rules() -> LeaseTimes {
     let tuning = RaftTuning::default();
     let (lease, margin) = (tuning.lease, tuning.lease_margin);
-    LeaseTimes { lease, margin, deaf_after: tuning.deaf_after }
+    LeaseTimes { lease, margin, lease_request_timeout: tuning.lease_request_timeout }
 }
 
 /// What a leader that heard of leases of `old_lease` adds to the moment of its election.

@@ -7,8 +7,8 @@ use super::cluster::{Cluster, Kind, eventually, patient};
 use crate::{RaftTuning, clock};
 
 fn tuning(above: Duration) -> RaftTuning {
-    let (follow_calls_after, lease_renew) = (Duration::from_millis(400), Duration::from_millis(20));
-    RaftTuning { follow_calls_above: above, follow_calls_after, lease_renew, ..patient() }
+    let (leader_affinity_delay, lease_renew) = (Duration::from_millis(400), Duration::from_millis(20));
+    RaftTuning { leader_affinity_min_rtt: above, leader_affinity_delay, lease_renew, ..patient() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

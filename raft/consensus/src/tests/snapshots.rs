@@ -11,8 +11,8 @@ use crate::{AppliedEffect, RaftTuning, cdr_gaps};
 
 async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
     let tuning = RaftTuning {
-        snapshot_every: 50,
-        snapshot_keep: 5,
+        snapshot_threshold: 50,
+        trailing_logs: 5,
         snapshot_chunk_bytes: std::num::NonZeroUsize::new(1_000).unwrap(),
         ..patient()
     };
@@ -66,8 +66,8 @@ fn records(cluster: &Cluster, node: NodeId) -> Result<Vec<Cdr>, CdrReadError> {
 /// records meanwhile, and goes on with that after a kill.
 async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
     let tuning = RaftTuning {
-        snapshot_every: 50,
-        snapshot_keep: 5,
+        snapshot_threshold: 50,
+        trailing_logs: 5,
         snapshot_chunk_bytes: NonZeroUsize::new(1_000).unwrap(),
         snapshot_bytes_per_s: NonZeroU64::new(60_000).unwrap(),
         ..patient()

@@ -165,6 +165,7 @@ pub struct Match {
     /// What the caller's number begins with.
     pub caller: Vec<Name>,
     /// What the dialled number begins with.
+    #[serde(rename = "callee")]
     pub called: Vec<Name>,
 }
 
@@ -187,6 +188,7 @@ pub enum Borrow {
 pub enum LimitAction {
     /// It is refused.
     #[default]
+    #[serde(rename = "reject")]
     Drop,
     /// It is held until its class has tokens for it, if that is not too long.
     Delay,
@@ -211,6 +213,7 @@ pub enum Dimension {
     /// The caller's number.
     Caller,
     /// The dialled number.
+    #[serde(rename = "callee")]
     Called,
 }
 
@@ -225,7 +228,7 @@ impl Dimension {
             Self::TrunkOut => "trunk_out",
             Self::Source => "source",
             Self::Caller => "caller",
-            Self::Called => "called",
+            Self::Called => "callee",
         }
     }
 }

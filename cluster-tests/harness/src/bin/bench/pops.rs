@@ -28,7 +28,7 @@ const TIMES_MS: [(&str, u64); 8] = [
     ("lease_ms", 300),
     ("lease_renew_ms", 60),
     ("lease_margin_ms", 50),
-    ("deaf_after_ms", 2000),
+    ("lease_request_timeout_ms", 2000),
 ];
 const HEARTBEAT_MS: u64 = 30;
 

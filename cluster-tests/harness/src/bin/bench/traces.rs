@@ -41,7 +41,7 @@ pub(crate) async fn measure(
         ("on", ""),
         ("on, collector hangs", collector.as_str()),
     ];
-    let storage = [("trace_bytes", RING_BYTES), ("warn_percent", 100), ("protect_percent", 100)];
+    let storage = [("trace_bytes", RING_BYTES), ("warn_percent", 100), ("reject_percent", 100)];
     let storage = storage.map(|(key, value)| (key.to_owned(), value)).to_vec();
     let options = ClusterOptions { storage, overload: false, ..options.clone() };
     let mut all = Vec::new();

@@ -99,7 +99,7 @@ impl SweptCluster {
 
 /// The first deaths and delay that are not survived.
 fn sweep(bug: Option<KnownBug>) -> Option<([usize; 2], usize)> {
-    let config = config(&format!("[alarms]\nbegin_after_ms = 1000\nend_after_ms = 1000\n{HOOK}"));
+    let config = config(&format!("[alarms]\nraise_after_ms = 1000\nclear_after_ms = 1000\n{HOOK}"));
     let cluster = || {
         let leader = SteadyLeader { config: config.clone(), ..SteadyLeader::default() };
         SweptCluster { leader, bug, ..SweptCluster::default() }
