@@ -1,15 +1,16 @@
-# Holdline: what there is to do. Packages that are missing are installed (as root or by sudo).
+# Holdline's build targets. Missing Debian packages are installed automatically (as root or with sudo).
 #
-# make demo    three nodes on loopback, calls up, owners killed, losses counted
-# make test    the tests (SIPp and real processes included)
-# make dev     a cluster of three nodes that stays up until Ctrl-C
-# make verify  format, lints, tests, docs, purity, file lengths; only reads
-# make fix     writes what can be fixed
+# make demo         Start three nodes, kill call owners in every phase of a call, and count lost calls
+# make dev          Run a local three-node cluster until Ctrl-C
+# make test         Run the tests and the repository checks
+# make verify       Run make test, rustfmt, Clippy, rustdoc and cargo-deny, without changing files
+# make fix          Apply rustfmt and Clippy's fixes
+# make reference    Regenerate docs/reference from the code
 # make bench   what a call costs, beside Kamailio; rates, memory, takeover, PoPs (ARGS='--help')
 # make bench-store  the replicated store by itself: proposals per second, beside the disk (ARGS='--help')
 # make bench-micro  single steps beside the stored baseline (ARGS=--accept stores a new one; FILTER=call)
-# make build-times  how long the demo and the tests take in a new clone, without and with caches (ARGS=demo)
-# make chaos   the long version: simulated clusters, faults of all kinds at random, the demo with new seeds (MINUTES=20)
+# make build-times  Measure the build times of a new clone, without and with caches (ARGS=demo)
+# make chaos        Run the long tests: interoperability, simulation and random faults (MINUTES=20)
 
 CARGO ?= cargo
 ARGS ?=
@@ -18,7 +19,7 @@ MINUTES ?= 20
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 
-.PHONY: help setup setup-test build demo dev test verify fix bench bench-micro bench-store build-times chaos
+.PHONY: help setup setup-test build demo dev test verify fix reference bench bench-micro bench-store build-times chaos
 
 help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
@@ -26,18 +27,18 @@ help:
 setup:
 	@.ci/setup
 	@.ci/rocksdb
-	@.ci/crates take
+	@.ci/crates restore
 
 setup-test:
 	@.ci/setup test
 	@.ci/rocksdb
-	@.ci/crates take
+	@.ci/crates restore
 
-# The node and who calls it; nothing else is needed to see it work.
+# Builds only what the demo needs: the binary and the call generator.
 build: setup
-	@[ -e $(TARGET)/debug/demo ] || echo "Holdline and 370 crates are compiled (as a rule 4 to 9 minutes on two cores)"
+	@[ -e $(TARGET)/debug/demo ] || echo "Compiling Holdline and its dependencies (typically 4 to 9 minutes on two cores)"
 	@$(CARGO) build --locked -p holdline -p holdline-cluster-tests --bin holdline --bin demo
-	@.ci/crates keep
+	@.ci/crates save
 
 demo: build
 	@$(TARGET)/debug/demo $(ARGS)
@@ -46,11 +47,14 @@ dev: build
 	@$(TARGET)/debug/holdline dev $(ARGS)
 
 test: setup-test
-	@echo "The tests are compiled (as a rule 8 to 16 minutes on two cores, one or two if little has changed)"
+	@echo "Compiling the tests (typically 8 to 16 minutes on two cores, or one to two after a small change)"
 	@$(CARGO) build --profile test --locked --workspace --bins --tests
-	@.ci/crates keep
+	@.ci/crates save
 	@.ci/tests
 	@.ci/purity
+	@.ci/vocabulary
+	@.ci/docs
+	@.ci/selftest
 
 verify: setup-test
 	@$(CARGO) fmt --all --check
@@ -63,6 +67,9 @@ verify: setup-test
 fix:
 	@$(CARGO) fmt --all
 	@$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+
+reference: setup
+	@HOLDLINE_UPDATE_DOCS=1 $(CARGO) test --locked --workspace --lib --quiet reference
 
 # Measured is what would be run: the release profile.
 bench: setup-test

@@ -1,4 +1,4 @@
-# The same that every other CI runs: a fresh Debian or Ubuntu machine with Rust needs no more.
+# .ci/run needs only a Debian or Ubuntu machine with Rust.
 name: ci
 on: [push, pull_request]
 permissions:
