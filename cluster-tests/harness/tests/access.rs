@@ -43,8 +43,8 @@ fn audit_log(cluster: &Cluster) -> Vec<Value> {
 async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     // Node 3 has a certificate of its own.
-    root(&cluster, "certs init --cluster own --dir own");
-    root(&cluster, &format!("certs issue 3 --dir own --host {}", cluster.sip(3).ip()));
+    root(&cluster, "ca init --cluster own --dir own");
+    root(&cluster, &format!("ca issue 3 --dir own --host {}", cluster.sip(3).ip()));
     let config = cluster.node(3).unwrap().config.clone();
     let own = "\n[admin.tls]\ncertificate = \"own/node-3.pem\"\nkey = \"own/node-3.key\"\n";
     fs::write(&config, fs::read_to_string(&config).unwrap() + own).unwrap();

@@ -85,7 +85,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     assert!(say(&cluster, "alarm list").contains("by root: ticket-7"));
     say(&cluster, "trunk disable nobody");
     assert_eq!(ended(&cluster, "trunk_down", "nobody").await["id"], id);
-    assert!(say(&cluster, "alarm list --ended").contains("it answers no OPTIONS"));
+    assert!(say(&cluster, "alarm history").contains("it answers no OPTIONS"));
     let admin = cluster.any_admin().unwrap();
     let ledger = until("nothing is owed", async || sink.ledger(&admin).await).await;
     assert_eq!(ledger.faults(), [""; 0]);

@@ -263,7 +263,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
         assert!(output.status.code() == Some(6) && told.contains(words), "{output:?}");
     }
     said(&holdline(&stage.cluster, &["cdr", "export", "--sink", "has-seen-nothing"]));
-    let none = ["cdr", "export", "--after", &seen[0], "--account", "nobody"];
+    let none = ["cdr", "export", "--after", &seen[0], "--tenant", "nobody"];
     let output = holdline(&stage.cluster, &none);
     assert_eq!((output.status.code(), output.stdout.len()), (Some(6), 0), "told without a record");
     for (after, is_told) in [(&seen[0], true), (&new[0], false)] {

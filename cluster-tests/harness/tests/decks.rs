@@ -114,7 +114,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     assert_eq!((&first["trunk_out"], &first["config_version"]), (&"b".into(), &6.into()));
     assert_eq!(call(&cluster, 2, "7721").await.unwrap()["trunk_out"], "a");
     assert_eq!(call(&cluster, 3, "7729").await, None, "blocked at one, unknown to the other");
-    let tested = run(&cluster, "route test --to 7711 --trunk caller");
+    let tested = run(&cluster, "route test 7711 --trunk caller");
     assert!(tested.contains("deck \"a\" has +771 at 0.0200 EUR a minute"), "{tested}");
 
     // Several chunks, and dearer.

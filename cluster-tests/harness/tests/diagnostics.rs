@@ -45,7 +45,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     assert_eq!(run(&cluster, "trunk disable b").0, 0);
 
     // No route leads to this number.
-    let (code, said) = run(&cluster, "selftest --to +44777123");
+    let (code, said) = run(&cluster, "selftest --callee +44777123");
     let count = |parts: [&str; 2]| {
         said.lines().filter(|it| parts.iter().all(|part| it.contains(part))).count()
     };
@@ -60,7 +60,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     println!("{}", says(&cluster, why, &["INVITE", "404"]).await);
     let cdrs = cluster.admin(1).document("/v1/cdrs?account=selftest").await.unwrap();
     assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
-    assert!(run(&cluster, "selftest --to 9999").1.contains("may be an emergency number"));
+    assert!(run(&cluster, "selftest --callee 9999").1.contains("may be an emergency number"));
     let place = async |via| {
         cluster.admin(via).put("/v1/nodes/3/test-calls/twice", &json!({})).await.unwrap()
     };

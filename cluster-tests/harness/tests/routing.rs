@@ -51,7 +51,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     let file = cluster.folder().join("cluster.toml");
     std::fs::write(&file, &text).unwrap();
     says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
-    let test = "route test --from +4930555 --to 90033123 --trunk office";
+    let test = "route test 90033123 --caller +4930555 --trunk office";
     let steps = [
         "callee 90033123 → +33123",
         "route \"ours\"",
@@ -82,8 +82,8 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     says(&cluster, "barring add france prefixes=+33 --dry-run", &["a → refused (403): 1"]).await;
     says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
-    says(&cluster, &format!("route test --record {}", of(0, "id")), &today).await;
-    says(&cluster, &format!("route test --record {}", of(1, "call")), &["refused with 603"]).await;
-    says(&cluster, "route test --record 99999999.0", &["there is no record"]).await;
+    says(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
+    says(&cluster, &format!("route test --cdr {}", of(1, "call")), &["refused with 603"]).await;
+    says(&cluster, "route test --cdr 99999999.0", &["there is no record"]).await;
     cluster.pass().unwrap();
 }

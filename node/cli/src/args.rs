@@ -1,10 +1,14 @@
-//! The command line's grammar.
+//! The command-line grammar. Doc comments in this module become the text of `--help`, the man pages
+//! and `docs/reference/cli.md`.
 
 pub(super) mod access;
 pub(super) mod alarm;
 mod cdr;
+mod common;
 mod config;
 mod deck;
+pub(super) mod examples;
+mod help;
 mod route;
 pub(super) mod trace;
 mod user;
@@ -18,16 +22,18 @@ pub(super) use cdr::{
     CdrArgs, CdrExportArgs, CdrListArgs, ExportFormat, KeyArgs, RetentionCommand, SinkCommand,
     SnapshotCommand,
 };
+pub(super) use common::{PageArgs, PeriodArgs};
 pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ThingArgs, ThingCommand};
 pub(super) use deck::{DeckFileArgs, LookupArgs, RateDeckCommand};
+pub(super) use help::command;
 pub(super) use user::{PasswordArgs, RegistrationCommand, UserAddArgs, UserCommand};
 
 use super::credentials::{self, TokenFile};
 use super::repeat::WaitArgs;
 
-/// A clustered SIP switch: kill any node at any moment, no call is lost.
+/// A clustered SIP switch that keeps calls up when a node fails.
 #[derive(Debug, Parser)]
-#[command(name = "holdline", version, after_help = EXIT_CODES)]
+#[command(name = "holdline", version)]
 pub(super) struct Args {
     #[command(subcommand)]
     pub(super) command: CliCommand,
@@ -35,221 +41,244 @@ pub(super) struct Args {
     pub(super) target: ClusterTarget,
 }
 
-/// Which cluster is asked, and how it is shown.
+/// Global options: the cluster to connect to, the credentials, and the output format.
 #[derive(Clone, Debug, ClapArgs)]
+#[command(next_help_heading = "Global options")]
 pub(super) struct ClusterTarget {
-    /// Admin URLs of nodes, separated by commas; the first that answers is asked. Without: the current context, else the nodes on this host
+    /// Admin API URLs, comma-separated and tried in order. Defaults to the current context, or else
+    /// to the nodes running on this host
     #[arg(long, env = "HOLDLINE_URL", value_delimiter = ',', global = true)]
     pub(super) url: Vec<String>,
-    /// A file with the admin API's token, else in HOLDLINE_TOKEN; on a node's own host it is found without
+    /// File that contains the API token. Alternatively, set HOLDLINE_TOKEN. Not needed on a node's
+    /// own host
     #[arg(long, value_name = "FILE", env = "HOLDLINE_TOKEN_FILE", value_parser = credentials::read, global = true)]
     pub(super) token_file: Option<TokenFile>,
-    /// Refused: everybody on the host would see it in the process list
+    /// Always rejected, because other users could read the token in the process list
     #[arg(long, hide = true, value_parser = credentials::refuse, global = true)]
     token: Option<String>,
     #[command(flatten)]
     pub(super) trust: access::TrustArgs,
-    /// Take what the node knows that answers, however old it is: for clusters without a majority
+    /// Allow stale reads from the node's local state. Use this when the cluster has no quorum
     #[arg(long, global = true)]
     pub(super) stale: bool,
-    /// Do not ask before something goes for good; without a terminal nobody is asked
+    /// Skip confirmation of destructive actions. Implied when there is no terminal
     #[arg(short, long, global = true)]
     pub(super) yes: bool,
-    /// Show the result again and again, until Ctrl-C (--watch=10s)
-    #[arg(long, value_name = "EVERY", value_parser = crate::human::seconds, global = true)]
+    /// Repeat a read-only command until Ctrl-C, every 2s or at the given interval
+    #[arg(long, value_name = "DURATION", value_parser = crate::human::seconds, global = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2s")]
     pub(super) watch: Option<u64>,
-    /// How results are shown
-    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table, global = true)]
+    /// Output format
+    #[arg(short, long, value_name = "FORMAT", global = true)]
+    #[arg(value_enum, default_value_t = OutputFormat::Table)]
     pub(super) output: OutputFormat,
 }
 
-/// How results are shown.
+/// The output format of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum OutputFormat {
-    /// For people
+    /// Tables and text
     Table,
-    /// As the API answers
+    /// The API's JSON response
     Json,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CliCommand {
-    /// Run a node, or drain and undrain one
-    Node(NodeArgs),
-    /// Run a development cluster on loopback until Ctrl-C
-    Dev(DevArgs),
-    /// Check, show and change configurations: of a node, and of the whole cluster
-    Config {
-        #[command(subcommand)]
-        command: ConfigCommand,
-    },
-    /// Try, add, change and remove routes of the cluster's configuration
-    Route {
-        #[command(subcommand)]
-        command: RouteCommand,
-    },
-    /// Add, change and remove trunk groups of the cluster's configuration
-    Group {
-        #[command(subcommand)]
-        command: SectionCommand,
-    },
-    /// Read carriers' rate decks, put them in force, and look up prices
-    Deck {
-        #[command(subcommand)]
-        command: RateDeckCommand,
-    },
-    /// Add, change and remove tenants of the cluster's configuration
-    Tenant {
-        #[command(subcommand)]
-        command: SectionCommand,
-    },
-    /// Bar called numbers and block callers
-    Barring {
-        #[command(subcommand)]
-        command: SectionCommand,
-    },
-    /// Add, change and remove the domains whose users register here
-    Domain {
-        #[command(subcommand)]
-        command: SectionCommand,
-    },
-    /// Show how the cluster is; --wait waits until it is green
+    /// Show cluster health
+    ///
+    /// Exits with code 5 if the cluster is red. With --wait, first waits until it is green.
     Status(WaitArgs),
-    /// Ask each node what is wrong with it, its host and the cluster
+    /// Show a live dashboard of nodes, CPS, trunks and failures
+    Monitor,
+    /// List, acknowledge and silence alarms
+    #[command(subcommand)]
+    Alarm(alarm::AlarmArgs),
+    /// Check every node and its host for common problems
+    ///
+    /// Exits with code 5 if a problem is found.
     Doctor,
-    /// Place a call through every node and trunk group
+    /// Place test calls through every node and trunk group
+    ///
+    /// Without --callee, only loopback calls are placed. Exits with code 5 if a call fails.
     Selftest(crate::command::selftest::SelftestArgs),
-    /// Write one file for whoever is to help, without personal data
-    SupportBundle {
-        #[arg(default_value = "holdline-support.json")]
-        file: PathBuf,
-    },
-    /// Print what completes these commands in a shell: source <(holdline completion bash)
-    Completion { shell: clap_complete::Shell },
-    /// Write the man pages into a folder, such as /usr/local/share/man/man1
-    Man { folder: PathBuf },
-    /// List, add, promote, demote, remove and replace members
-    Member {
-        #[command(subcommand)]
-        command: MemberCommand,
-    },
-    /// List the sites (PoPs), and how far they are from each other
-    Pop {
-        #[command(subcommand)]
-        command: PopCommand,
-    },
-    /// Make certificates for connections between nodes
-    Certs {
-        #[command(subcommand)]
-        command: CertsCommand,
-    },
-    /// The cluster's key, and keys of sealed data folders
-    Key {
-        #[command(subcommand)]
-        command: KeyCommand,
-    },
-    /// Have another node lead
-    Leader {
-        #[command(subcommand)]
-        command: LeaderCommand,
-    },
-    /// List, show, hang up and cap calls
+    /// List, inspect, trace and hang up calls
     Call {
         #[command(subcommand)]
         command: CallArgs,
     },
-    /// List, show, replace, reset and try limits
-    Limit {
+    /// List, export and purge call detail records (CDRs)
+    Cdr {
         #[command(subcommand)]
-        command: LimitCommand,
+        command: CdrArgs,
     },
-    /// List, show, disable and enable trunks
+    /// Show call statistics: ASR, NER, ACD, PDD and failure codes
+    ///
+    /// The time options select calls by their start time. The default period is the last hour.
+    Stats(Box<crate::command::stats::StatsArgs>),
+    /// Show the busiest sources, tenants, callers or destinations
+    Top(TopArgs),
+    /// Validate, show, change and roll back the configuration
+    Config {
+        #[command(subcommand)]
+        command: ConfigCommand,
+    },
+    /// Manage trunks and show their state
     Trunk {
         #[command(subcommand)]
         command: TrunkCommand,
     },
-    /// List what listens for calls
+    /// Manage trunk groups
+    Group {
+        #[command(subcommand)]
+        command: SectionCommand,
+    },
+    /// Manage and test routes
+    Route {
+        #[command(subcommand)]
+        command: RouteCommand,
+    },
+    /// Manage carrier rate decks for least-cost routing (LCR)
+    Deck {
+        #[command(subcommand)]
+        command: RateDeckCommand,
+    },
+    /// Manage tenants
+    Tenant {
+        #[command(subcommand)]
+        command: SectionCommand,
+    },
+    /// Manage the SIP domains in which users register
+    Domain {
+        #[command(subcommand)]
+        command: SectionCommand,
+    },
+    /// Manage the users of local SIP domains
+    User {
+        #[command(subcommand)]
+        command: UserCommand,
+    },
+    /// List and remove SIP registrations
+    Registration {
+        #[command(subcommand)]
+        command: RegistrationCommand,
+    },
+    /// Manage rate limits and concurrent call limits
+    Limit {
+        #[command(subcommand)]
+        command: LimitCommand,
+    },
+    /// Manage barring rules, which block called or calling numbers
+    Barring {
+        #[command(subcommand)]
+        command: SectionCommand,
+    },
+    /// Manage bans of source addresses
+    Ban {
+        #[command(subcommand)]
+        command: BanCommand,
+    },
+    /// Show a node's overload control, per-source rate limiter and ban count
+    Protection,
+    /// Run a development cluster on loopback addresses until Ctrl-C
+    Dev(DevArgs),
+    /// Run, drain or undrain a node
+    Node(NodeArgs),
+    /// Manage cluster membership
+    Member {
+        #[command(subcommand)]
+        command: MemberCommand,
+    },
+    /// Transfer Raft leadership
+    Leader {
+        #[command(subcommand)]
+        command: LeaderCommand,
+    },
+    /// Show points of presence (PoPs) and the latency between them
+    Pop {
+        #[command(subcommand)]
+        command: PopCommand,
+    },
+    /// Show SIP listeners
     Listener {
         #[command(subcommand)]
-        command: ListCommand,
+        command: ListenerCommand,
     },
-    /// List a node's certificates
+    /// Show a node's SIP TLS certificates
     Certificate {
         #[command(subcommand)]
-        command: ListCommand,
-    },
-    /// List and export call detail records
-    Cdr {
-        #[command(subcommand)]
-        command: CdrArgs,
+        command: CertificateCommand,
     },
     /// Save, inspect and restore backups
     Snapshot {
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// List, add and remove bans of source addresses
-    Ban {
+    /// Manage storage encryption keys and rotate the cluster key
+    Key {
         #[command(subcommand)]
-        command: BanCommand,
+        command: KeyCommand,
     },
-    /// List, acknowledge and silence alarms
-    #[command(subcommand)]
-    Alarm(alarm::AlarmArgs),
+    /// Manage a certificate authority for TLS between nodes
+    Ca {
+        #[command(subcommand)]
+        command: CaCommand,
+    },
     #[command(flatten)]
     Access(access::AccessArgs),
-    /// Show figures of calls: ASR, NER, ACD, PDD and more
-    Stats(Box<crate::command::stats::StatsArgs>),
-    /// Watch nodes, calls per second, trunks and failures on one screen
-    Monitor,
-    /// Show who comes most often
-    Top(TopArgs),
-    /// Show a node's overload control, shield and bans
-    Protection,
-    /// Add, list, show, remove and import users of local domains
-    User {
-        #[command(subcommand)]
-        command: UserCommand,
+    /// Write a diagnostic report that contains no personal data
+    SupportBundle {
+        /// File to write
+        #[arg(default_value = "holdline-support.json")]
+        file: PathBuf,
     },
-    /// List, show and end the registrations of users
-    Registration {
-        #[command(subcommand)]
-        command: RegistrationCommand,
+    /// Print a shell completion script
+    Completion {
+        /// Shell to print the script for
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages to a directory
+    Man {
+        /// Directory to write to
+        dir: PathBuf,
     },
 }
 
 #[derive(Debug, ClapArgs)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct NodeArgs {
-    /// The node's configuration file
+    /// Node configuration file
     #[arg(long, value_name = "FILE", required = true)]
     pub(super) config: Option<PathBuf>,
-    /// Join the cluster of this node, host:port; cluster.members in the file does not count then
-    #[arg(long, value_name = "SEED")]
+    /// Join an existing cluster through the node at this RPC address. Overrides cluster.members
+    #[arg(long, value_name = "ADDRESS")]
     pub(super) join: Option<String>,
     /// The first configuration of a new cluster, for all nodes (docs/configuration.md)
     #[arg(long, value_name = "FILE")]
     pub(super) bootstrap: Option<PathBuf>,
-    /// End when the process that started this one ends
+    /// Exit when the parent process exits
     #[arg(long, hide = true)]
-    pub(super) end_with_parent: bool,
+    pub(super) exit_with_parent: bool,
     #[command(subcommand)]
     pub(super) command: Option<NodeCommand>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum NodeCommand {
-    /// Move a node's slots and calls to others; nothing is dropped
+    /// Move a node's slots and calls to other nodes without dropping calls
+    ///
+    /// With --wait, waits until the node owns no slots and can be stopped.
     Drain {
-        /// The node's number
+        /// Node ID
         id: u64,
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Let a drained node own slots and calls again
+    /// Return a drained node to service
+    ///
+    /// With --wait, waits until the node owns its slots again.
     Undrain {
-        /// The node's number
+        /// Node ID
         id: u64,
         #[command(flatten)]
         wait: WaitArgs,
@@ -258,80 +287,86 @@ pub(super) enum NodeCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum MemberCommand {
-    /// List members: who votes, and to whom calls may fail over
+    /// List members with their roles, state and replication lag
     List,
-    /// Give a number to a node that will join from an address
+    /// Reserve a node ID for a node that will join the cluster
     Add {
-        /// Where other nodes will reach it (its cluster.rpc)
+        /// RPC address of the new node (its cluster.rpc)
+        #[arg(value_name = "ADDRESS")]
         rpc: SocketAddr,
-        /// Its site
-        #[arg(long, default_value = "default")]
+        /// PoP of the new node
+        #[arg(long, value_name = "NAME", default_value = "default")]
         pop: String,
-        /// It votes, and owns no calls
+        /// Add a witness, which votes but owns no calls
         #[arg(long)]
         witness: bool,
     },
-    /// Give a learner a vote
+    /// Promote a learner to voter
     Promote {
-        /// The node's number
+        /// Node ID
         id: u64,
     },
-    /// Take a voter's vote; its slots move first, and it stays as a learner
+    /// Move a voter's slots to other nodes and demote it to learner
     Demote {
-        /// The node's number
+        /// Node ID
         id: u64,
     },
-    /// Remove a node for good; its slots move first, its number is never used again
+    /// Remove a node permanently
+    ///
+    /// Its slots move to other nodes first. Its ID is never reused.
     Remove {
-        /// The node's number
+        /// Node ID
         id: u64,
-        /// Who gets its home slots and SIP addresses
+        /// Node that inherits its preferred slots and SIP addresses
         #[arg(long, value_name = "ID")]
-        heir: Option<u64>,
+        successor: Option<u64>,
     },
-    /// Put a new member in an old one's place: its vote, home slots and SIP addresses
+    /// Replace a member, transferring its vote, preferred slots and SIP addresses
     Replace {
-        /// Who goes
+        /// ID of the node to remove
         old: u64,
-        /// Who comes: a member that has caught up
+        /// ID of its replacement, which must have joined and caught up
         new: u64,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PopCommand {
-    /// List them, with the round trips between nodes
+    /// List PoPs and the round-trip times between nodes
     List,
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum CertsCommand {
-    /// Make the cluster's authority in an empty folder; its key belongs to the operator, not on a node
+pub(super) enum CaCommand {
+    /// Create the cluster's certificate authority (CA)
+    ///
+    /// Keep the CA key in a safe place. Do not copy it to the nodes.
     Init {
-        /// The cluster's name, as in cluster.name
-        #[arg(long)]
+        /// Cluster name, as in cluster.name
+        #[arg(long, value_name = "NAME")]
         cluster: String,
-        /// The folder
+        /// Directory in which to create the CA
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
     },
-    /// Issue a certificate and a key for a node
+    /// Issue a certificate and private key for a node
     Issue {
-        /// The node's number
+        /// Node ID
         id: u64,
-        /// Host names and addresses of its admin port, so that it does for `[admin.tls]`, too
+        /// Host names and IP addresses of the node's admin API, comma-separated. Lets the
+        /// certificate be used for admin.tls as well
         #[arg(long, value_delimiter = ',')]
         host: Vec<String>,
-        /// Days until it ends
-        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+        /// Validity period in days
+        #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,
-        /// The folder of the authority
+        /// CA directory
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
     },
-    /// List what was issued
+    /// List the issued certificates
     List {
-        /// The folder of the authority
+        /// CA directory
         #[arg(long, value_name = "DIR", default_value = "certs")]
         dir: PathBuf,
     },
@@ -339,63 +374,63 @@ pub(super) enum CertsCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// Make a file with a new key
-    New {
-        /// The file, which must not be there
+    /// Create a file with a new storage encryption key
+    Generate {
+        /// Key file to create. It must not exist
         file: PathBuf,
     },
-    /// Put a new key in front of those that a file holds; or exchange the cluster's key while calls go on
+    /// Add a new active key to a key file, or rotate the cluster key
     Rotate {
-        /// The file
+        /// Storage encryption key file. Its older keys are kept for decryption
         #[arg(required_unless_present = "cluster", conflicts_with = "cluster")]
         file: Option<PathBuf>,
-        /// The key that nodes know each other by, at all nodes
+        /// Rotate the key with which nodes authenticate each other. Calls are not interrupted
         #[arg(long)]
         cluster: bool,
     },
-    /// Take all but the first key out of a file
+    /// Move all but the active key from a key file to FILE.old
     Prune {
-        /// The file
+        /// Storage encryption key file
         file: PathBuf,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum LeaderCommand {
-    /// Hand leadership to a node, or to the one that is furthest along
+    /// Transfer leadership to another voter
     Transfer {
-        /// The node's number
+        /// Node ID of the new leader. Defaults to the most up-to-date voter
         id: Option<u64>,
     },
 }
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(super) struct DevArgs {
-    /// Where configurations, logs and data go; by default a new temporary folder
+    /// Directory for configuration, logs and data. Defaults to a temporary directory
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,
-    /// How many nodes
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
+    /// Number of nodes
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub(super) nodes: u8,
-    /// Where calls go, in order; several are tried in turn
-    #[arg(long, value_name = "ADDR", num_args = 1.., default_value = "127.0.0.1:5070")]
-    pub(super) callee: Vec<SocketAddr>,
+    /// SIP addresses to route calls to, tried in order
+    #[arg(long, value_name = "ADDRESS", num_args = 1.., default_value = "127.0.0.1:5070")]
+    pub(super) carrier: Vec<SocketAddr>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum CallArgs {
-    /// List calls
+    /// List calls, by default the active ones
     List(CallListArgs),
-    /// Show one call
+    /// Show a call's legs, route and owners
     Show {
-        /// Its id
+        /// Call ID, as shown by `call list`
         id: String,
     },
-    /// Draw the ladder of a call from all nodes, and say why it failed
+    /// Show a call's SIP ladder diagram and explain why it failed
     Trace(trace::TraceArgs),
-    /// Hang up both sides of a call
+    /// Hang up both legs of a call
     Hangup {
-        /// Its id
+        /// Call ID, as shown by `call list`
         id: String,
     },
     /// List, set and remove caps on calls that are up
@@ -452,24 +487,20 @@ pub(super) struct CapSetArgs {
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(super) struct CallListArgs {
-    /// up, inviting, answered, confirmed, finished or any
+    /// Only calls in this state: up, inviting, answered, confirmed, finished or any
     #[arg(long)]
     pub(super) state: Option<String>,
     /// Only calls from or to this trunk
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     pub(super) trunk: Option<String>,
-    /// Only this tenant's calls
-    #[arg(long)]
+    /// Only calls of this tenant
+    #[arg(long, value_name = "NAME")]
     pub(super) tenant: Option<String>,
-    /// Only calls from or to this number; +4930* for all that begin so
-    #[arg(long)]
+    /// Only calls from or to this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
     pub(super) number: Option<String>,
-    /// Calls at most, 1 to 1000
-    #[arg(long)]
-    pub(super) limit: Option<usize>,
-    /// Go on where the last list ended
-    #[arg(long)]
-    pub(super) cursor: Option<String>,
+    #[command(flatten)]
+    pub(super) page: PageArgs,
 }
 
 #[derive(Debug, Subcommand)]
@@ -486,54 +517,63 @@ pub(super) enum LimitCommand {
         #[arg(long)]
         version: Option<u64>,
     },
-    /// Fill the buckets of a class and those beneath it, of a set, or all
+    /// Refill token buckets
     Reset {
-        /// The class or set
+        /// Class (including its children) or per-key limit to refill. Defaults to all
         class: Option<String>,
     },
-    /// Try a file's limits on a pattern of requests or on call detail records, without a cluster
+    /// Simulate limits against a traffic pattern or exported CDRs, without a cluster
     Simulate(SimulateArgs),
 }
 
 #[derive(Clone, Debug, ClapArgs)]
-#[command(group(ArgGroup::new("what").required(true).args(["pattern", "pattern_file", "cdrs"])))]
+#[command(group(ArgGroup::new("traffic").required(true).args(["pattern", "pattern_file", "cdrs"])))]
 pub(super) struct SimulateArgs {
-    /// The limits, TOML or (with .json at the end) JSON
+    /// Limits file in TOML, or in JSON if its name ends in .json
     pub(super) file: PathBuf,
-    /// Requests at given rates: 'tenant=acme rate=100/s for=60s, tenant=trial rate=5/s for=60s'
+    /// Traffic flows, comma-separated, such as 'tenant=acme rate=100/s for=60s'
     #[arg(long, value_name = "FLOWS")]
     pub(super) pattern: Option<String>,
-    /// The same as a TOML file, with a [[flow]] each
+    /// Traffic flows as a TOML file, with one `[[flow]]` table per flow
     #[arg(long, value_name = "FILE")]
     pub(super) pattern_file: Option<PathBuf>,
-    /// Calls as they came: a file that `holdline cdr export` wrote, CSV or JSON lines
+    /// Replay the calls in a file written by `cdr export` (CSV or JSON Lines)
     #[arg(long, value_name = "FILE")]
     pub(super) cdrs: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum ListCommand {
-    /// List them
+pub(super) enum ListenerCommand {
+    /// List SIP listeners and the node that currently owns each
+    List,
+}
+
+#[derive(Debug, Subcommand)]
+pub(super) enum CertificateCommand {
+    /// List the SIP TLS certificates of the responding node and their expiry
     List,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum TrunkCommand {
-    /// List trunks and whether calls are sent to them
+    /// List trunks with their state: up, down, recovering or disabled
     List,
-    /// Show one trunk
+    /// Show a trunk's state, resolved addresses and configuration
     Show {
-        /// Its name
+        /// Trunk name
         name: String,
     },
-    /// Keep calls from a trunk, on all nodes and over restarts; calls that are up stay up
+    /// Stop routing calls to a trunk
+    ///
+    /// Active calls are not affected. The trunk stays disabled on all nodes, also after a restart,
+    /// until it is enabled.
     Disable {
-        /// Its name
+        /// Trunk name
         name: String,
     },
-    /// Send calls to a disabled trunk again
+    /// Resume routing calls to a disabled trunk
     Enable {
-        /// Its name
+        /// Trunk name
         name: String,
     },
     #[command(flatten)]
@@ -542,7 +582,7 @@ pub(super) enum TrunkCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RouteCommand {
-    /// Say where a call would go, and why; none is placed
+    /// Show how a call would be routed, without placing it
     Test(Box<route::RouteTestArgs>),
     #[command(flatten)]
     Change(SectionCommand),
@@ -550,39 +590,38 @@ pub(super) enum RouteCommand {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BanCommand {
-    /// List all bans in force
+    /// List active bans
     List,
-    /// Turn a source away, at all nodes; configured peers are never banned
+    /// Ban a source address on all nodes
+    ///
+    /// Configured peers are never banned.
     Add {
-        /// An address or a block: 192.0.2.7, 192.0.2.0/24
-        block: String,
-        /// For how long, in seconds
-        #[arg(long, default_value_t = 3600)]
-        for_s: u64,
-        /// Calls that are up and emergency calls, too
+        /// IP address or CIDR prefix, such as 192.0.2.0/24
+        cidr: String,
+        /// Duration of the ban
+        #[arg(long = "for", value_name = "DURATION", default_value = "1h")]
+        #[arg(value_parser = crate::human::seconds)]
+        duration_s: u64,
+        /// Also block messages of active calls, and emergency calls
         #[arg(long)]
         all: bool,
     },
-    /// Lift a ban, at all nodes
+    /// Lift a ban on all nodes
     Remove {
-        /// As it is listed
-        block: String,
+        /// IP address or CIDR prefix, as shown by `ban list`
+        cidr: String,
     },
 }
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(super) struct TopArgs {
-    /// sources, tenants, callers or destinations
+    /// Dimension to rank: sources, tenants, callers or destinations
     #[arg(default_value = "sources")]
     pub(super) dimension: String,
-    /// How many, 1 to 100
-    #[arg(long, default_value_t = 20)]
+    /// Maximum number of rows, 1 to 100
+    #[arg(long, value_name = "N", default_value_t = 20)]
     pub(super) limit: usize,
-    /// Of the node that answers alone, not of the cluster
+    /// Count only the traffic of the responding node
     #[arg(long)]
-    pub(super) here: bool,
+    pub(super) local: bool,
 }
-
-const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 command line or configuration wrong, \
-                          3 no node reachable, 4 not found, 5 status is red, \
-                          6 call detail records were missed, 7 --wait is over";

@@ -22,7 +22,7 @@ use plan::DevPlan;
 
 pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> {
     let (dir, temporary) = folder(args.dir.as_deref())?;
-    let plan = DevPlan::new(dir, args.nodes, args.callee.clone(), key)?;
+    let plan = DevPlan::new(dir, args.nodes, args.carrier.clone(), key)?;
     plan.check_ports()?;
     if plan.bootstrap_path().exists() {
         output.line(&format!(

@@ -1,5 +1,9 @@
 //! Times and durations for people.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use holdline_model::Millis;
+
 /// A time of the API, to the second: `2026-11-23 00:00:00`.
 pub(super) fn time(text: &str) -> String {
     let seconds = text.get(..19).unwrap_or(text);
@@ -30,6 +34,20 @@ pub(super) fn long(seconds: u64) -> String {
 /// Reads `90d`, `36h`, `30m` or `10s` as seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     holdline_admin::view::time::seconds(text).ok_or_else(|| "write 10s, 30m, 36h or 90d".to_owned())
+}
+
+/// Parses a date (midnight UTC), an RFC 3339 timestamp, or Unix time in milliseconds.
+pub(super) fn instant(text: &str) -> Result<Millis, &'static str> {
+    let parse = holdline_admin::view::time::parse;
+    parse(text)
+        .or_else(|| parse(&format!("{text}T00:00:00Z")))
+        .ok_or("expected a date or time, such as 2026-12-01 or 2026-12-01T08:00:00Z")
+}
+
+/// Returns the current time on this host.
+#[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]
+pub(super) fn now() -> Millis {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
 }
 
 /// The part of a SIP URI that people look for: the user, or else the host.

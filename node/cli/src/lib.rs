@@ -1,19 +1,9 @@
-//! The command line: one binary runs a node, a development cluster, and asks a cluster.
+//! The `holdline` command line. One binary runs a node, runs a development cluster, and acts as a
+//! client of the admin API.
 //!
-//! What it asks, it asks over the admin API; `-o json` prints the API's answers as they are. Each row of a
-//! table is one line. Results go to standard output through [`output`] alone, all else to standard
-//! error.
-//!
-//! | exit code | meaning |
-//! |---|---|
-//! | 0 | done; `status`: green or yellow |
-//! | 1 | it failed; standard error says what, why and what to do |
-//! | 2 | the command line or a configuration file is wrong |
-//! | 3 | no node could be reached |
-//! | 4 | what was asked for does not exist |
-//! | 5 | `status`: red; `doctor`, `selftest` or `stats compare` has found something |
-//! | 6 | `cdr list`, `cdr export`: records after the one that was named are gone; standard error says which |
-//! | 7 | `--wait`: the time is over |
+//! Results go to standard output, always through [`output`]; everything else goes to standard
+//! error. Each table row is one line, and `-o json` prints the API's response unchanged.
+//! `docs/reference/cli.md` lists all commands and exit codes.
 
 mod args;
 mod client;
@@ -33,7 +23,7 @@ mod tests;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, FromArgMatches as _};
+use clap::FromArgMatches as _;
 use rustix::fs::Mode;
 
 use args::{Args, ClusterTarget};
@@ -46,7 +36,7 @@ use output::Console;
 /// Runs the command line of this process, and says how it ended.
 #[must_use]
 pub fn main(runner: &dyn NodeRunner) -> ExitCode {
-    let line = Args::command().try_get_matches();
+    let line = args::command().try_get_matches();
     let (args, line) = match line.and_then(|line| Ok((Args::from_arg_matches(&line)?, line))) {
         Ok(both) => both,
         Err(error) => {
@@ -299,3 +289,15 @@ const NOT_FOUND: u8 = 4;
 const RED: u8 = 5;
 const MISSED: u8 = 6;
 const WAITED: u8 = 7;
+
+/// The exit codes, as listed in `--help` and in the reference.
+const EXIT_CODES: [(u8, &str); 8] = [
+    (0, "Success. For `status`, the cluster is green or yellow"),
+    (FAILED, "The command failed; see standard error"),
+    (USAGE, "The command line or an input file is invalid"),
+    (UNREACHABLE, "No node is reachable"),
+    (NOT_FOUND, "The requested resource does not exist"),
+    (RED, "`status` is red, or `doctor`, `selftest` or `stats compare` found a problem"),
+    (MISSED, "CDRs after the cursor were purged, or lost in a restore"),
+    (WAITED, "`--wait` timed out"),
+];

@@ -45,10 +45,10 @@ pub(super) fn run(
     path: &Path,
     join: Option<&str>,
     bootstrap: Option<&Path>,
-    end_with_parent: bool,
+    exit_with_parent: bool,
     runner: &dyn NodeRunner,
 ) -> Result<(), CliError> {
-    if end_with_parent {
+    if exit_with_parent {
         let term = Some(rustix::process::Signal::TERM);
         rustix::process::set_parent_process_death_signal(term)
             .map_err(|error| RunError::Runtime(error.into()))?;

@@ -12,8 +12,8 @@ use crate::{CliError, ClientError};
 /// How long a command waits for its effect.
 #[derive(Clone, Copy, Debug, ClapArgs)]
 pub(crate) struct WaitArgs {
-    /// End only when that is so, or with exit code 7 after this time (--wait=10m)
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    /// Wait for completion, for 2m or the given time. Exits with code 7 on timeout
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
     wait: Option<u64>,
 }

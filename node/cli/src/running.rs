@@ -96,7 +96,7 @@ mod tests {
                 "/usr/local/bin/holdline node --config /etc/holdline/node.toml ",
                 Some("/etc/holdline/node.toml"),
             ),
-            ("./holdline -y node --end-with-parent --config=n1.toml ", Some("n1.toml")),
+            ("./holdline -y node --exit-with-parent --config=n1.toml ", Some("n1.toml")),
             ("holdline node drain 3 ", None),
             ("vim node --config ", None),
             ("node", None),

@@ -4,6 +4,8 @@ mod audit;
 mod console;
 mod deck;
 mod docs;
+mod grammar;
+mod reference;
 mod repeat;
 mod stats;
 mod status;
@@ -287,7 +289,7 @@ fn failures_name_cause_and_next_step_and_have_their_exit_codes() {
     assert_eq!(code, UNREACHABLE);
     assert!(text.starts_with("no node can be reached: http://127.0.0.1:9: "), "{text}");
     assert!(text.ends_with("(--url or HOLDLINE_URL)?"), "{text}");
-    let (code, text) = holdline(&["config", "check", "/nonexistent/node.toml"]).error();
+    let (code, text) = holdline(&["config", "validate", "/nonexistent/node.toml"]).error();
     assert_eq!(code, USAGE);
     assert!(text.contains("cannot be read"), "{text}");
 }
@@ -317,7 +319,7 @@ fn cdrs_are_exported_from_the_nodes_that_answer() {
     let csv = ["--format", "csv", "-o", "json"];
     assert_eq!(ids(&export(&csv)), ["id", "4700.0", "4701.0", "4702.0"]);
     assert_eq!(ids(&export(&[&csv[..], &["--after", "4700.0"]].concat())), ["4701.0", "4702.0"]);
-    assert_eq!(ids(&export(&[&csv[..], &["--account", "acme"]].concat())), ["id", "4702.0"]);
+    assert_eq!(ids(&export(&[&csv[..], &["--tenant", "acme"]].concat())), ["id", "4702.0"]);
     let wrong = ["cdr", "export", "--after", "x", "--url", &served.url];
     let (code, text) = holdline(&wrong).error();
     assert_eq!(code, FAILED);
@@ -428,7 +430,7 @@ fn a_configuration_is_checked_and_the_example_is_printed() {
     let text = example.replace("key_file = \"/etc/holdline/cluster.key\"", key);
     std::fs::write(&file, text).unwrap();
     let path = file.to_str().unwrap();
-    let ran = holdline(&["config", "check", path, "-o", "json"]);
+    let ran = holdline(&["config", "validate", path, "-o", "json"]);
     let expected =
         format!("{path}: good: node 1 of 3 in cluster \"example\", 0 trunks, 0 routes\n");
     assert_eq!(ran.out, expected);

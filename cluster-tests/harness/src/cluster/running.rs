@@ -503,10 +503,10 @@ fn write_secret(path: &Path, text: &str) -> io::Result<()> {
     file.write_all(text.as_bytes())
 }
 
-/// Runs `holdline certs`.
+/// Runs `holdline ca`.
 fn certs(program: &Path, arguments: &[&str], dir: &Path) -> io::Result<()> {
     let mut command = std::process::Command::new(program);
-    let output = command.arg("certs").args(arguments).arg("--dir").arg(dir).output()?;
+    let output = command.arg("ca").args(arguments).arg("--dir").arg(dir).output()?;
     if output.status.success() {
         return Ok(());
     }

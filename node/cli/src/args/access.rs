@@ -1,4 +1,4 @@
-//! The grammar of `holdline login`, `context`, `token` and `audit`.
+//! Arguments of `holdline login`, `context`, `token` and `audit`.
 
 use std::path::PathBuf;
 
@@ -6,46 +6,51 @@ use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use holdline_model::access::{AccessRole, AuditKind};
 
 use super::cdr::seconds;
+use super::{PageArgs, PeriodArgs};
 
-/// How the cluster is known, and who asks it.
+/// Global options that select a context and configure TLS.
 #[derive(Clone, Debug, ClapArgs)]
 pub(crate) struct TrustArgs {
-    /// A cluster of holdline login, in the place of the current one
+    /// Use this context instead of the current one
     #[arg(long, value_name = "NAME", env = "HOLDLINE_CONTEXT", global = true)]
     pub(crate) context: Option<String>,
-    /// Whom to trust for HTTPS, in PEM: admin-ca.pem of a node's data folder, say. Without: the web's authorities
+    /// CA certificate (PEM) to trust for HTTPS, such as admin-ca.pem from a node's data directory.
+    /// Defaults to the public web CAs
     #[arg(long, value_name = "FILE", env = "HOLDLINE_CA_FILE", global = true)]
     pub(crate) ca_file: Option<PathBuf>,
-    /// A client certificate in PEM, shown in the place of a token
+    /// Client certificate (PEM) to authenticate with instead of a token
     #[arg(long, value_name = "FILE", env = "HOLDLINE_CLIENT_CERT", global = true)]
     pub(crate) client_cert: Option<PathBuf>,
-    /// Its key, unless that is in the same file
+    /// Private key of the client certificate, if it is in a separate file
     #[arg(long, value_name = "FILE", env = "HOLDLINE_CLIENT_KEY", global = true)]
     pub(crate) client_key: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AccessArgs {
-    /// Try --url with a token (asked for, or from standard input) or a certificate, and keep them as the current context
+    /// Log in to a cluster and save the connection as the current context
+    ///
+    /// Name the cluster with --url. The token is read from a prompt or from standard input, unless
+    /// --token-file or --client-cert is given.
     Login {
-        /// What the context is called
+        /// Context name
         #[arg(default_value = "default")]
         name: String,
     },
-    /// Forget a context; its token stays good until it is revoked
+    /// Delete a context. Its token stays valid until it is revoked
     Logout {
-        /// Which; without: the current one
+        /// Context name. Defaults to the current context
         name: Option<String>,
     },
-    /// List the clusters that you are logged in to, and choose one
+    /// List saved cluster connections (contexts) and switch between them
     #[command(subcommand)]
     Context(ContextCommand),
-    /// Show as whom the cluster knows you
+    /// Show the name, role and tenant that you are authenticated as
     Whoami,
-    /// Create, list, renew and revoke tokens of the admin API
+    /// Manage API tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    /// List, export and verify who did what
+    /// List, export and verify the audit log
     #[command(subcommand)]
     Audit(AuditCommand),
 }
@@ -54,92 +59,87 @@ pub(crate) enum AccessArgs {
 pub(crate) enum ContextCommand {
     /// List contexts
     List,
-    /// Make one the current context
+    /// Switch to another context
     Use {
-        /// Which
+        /// Context name
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a token and print its secret, this once
+    /// Create a token and print its secret, which cannot be retrieved later
     Create {
-        /// Of the person or program that will use it
+        /// Token name, typically the person or application that will use it
         name: String,
-        /// What it may do (docs/access.md)
+        /// Role, which determines the token's permissions
         #[arg(long, value_parser = AccessRole::ALL.map(AccessRole::as_str))]
         role: String,
-        /// For this tenant only
-        #[arg(long)]
+        /// Restrict the token to this tenant
+        #[arg(long, value_name = "NAME")]
         tenant: Option<String>,
-        /// For how long: 90d, 36h, 30m, or forever
-        #[arg(long, default_value = "90d", value_parser = seconds)]
+        /// Lifetime, such as 90d or 36h, or `forever`
+        #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = seconds)]
         ttl: u64,
-        /// Its holder shows this client certificate (PEM), and gets no secret
+        /// Authenticate with this client certificate (PEM) instead of a secret
         #[arg(long, value_name = "FILE")]
         certificate: Option<PathBuf>,
     },
     /// List tokens
     List,
-    /// Give a token a new end
+    /// Set a new expiry time for a token
     Renew {
-        /// Its name
+        /// Token name
         name: String,
-        /// For how long from now: 90d, 36h, 30m, or forever
-        #[arg(long, default_value = "90d", value_parser = seconds)]
+        /// Lifetime from now, such as 90d or 36h, or `forever`
+        #[arg(long, value_name = "DURATION", default_value = "90d", value_parser = seconds)]
         ttl: u64,
-        /// Print a new secret; the old one is refused at once
+        /// Also replace the secret. The old secret stops working immediately
         #[arg(long)]
         rotate: bool,
     },
-    /// Withdraw a token, at all nodes
-    #[command(alias = "withdraw", alias = "remove")]
+    /// Revoke a token on all nodes
     Revoke {
-        /// Its name
+        /// Token name
         name: String,
     },
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// List entries, the newest first
+    /// List audit entries, newest first
     List {
         #[command(flatten)]
         filter: AuditFilter,
-        /// Entries at most
-        #[arg(long, default_value_t = 50)]
-        limit: usize,
-        /// Go on where the last page ended
-        #[arg(long)]
-        cursor: Option<String>,
+        #[command(flatten)]
+        page: PageArgs,
     },
-    /// Write entries as lines, the oldest first
+    /// Export audit entries, oldest first, one per line
     Export(AuditExportArgs),
-    /// Check the hash chains: of each node's copy, or of an export
+    /// Verify the hash chains of the audit log on each node, or in an export
     Verify {
-        /// An export in JSON lines; no node is asked
+        /// Verify this JSON Lines export instead of the cluster
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// A hash that you noted earlier, and that has to be there still
+        /// Fail unless an entry has this previously recorded hash. Can be repeated
         #[arg(long, value_name = "HASH")]
         expect: Vec<String>,
     },
-    /// Show or set what is kept
+    /// Show or set the retention of the audit log
     #[command(subcommand)]
     Retention(AuditRetentionCommand),
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditRetentionCommand {
-    /// Show how long entries are kept, and how much room they take
+    /// Show the retention period and the size of the audit log
     Show,
-    /// Set it, in the whole cluster
+    /// Set the retention period and size limit for the whole cluster
     Set {
-        /// 400d, say; at least 1d
-        #[arg(value_parser = seconds, required_unless_present = "max_mib")]
+        /// Retention period, such as 400d. At least 1d
+        #[arg(value_name = "DURATION", value_parser = seconds, required_unless_present = "max_mib")]
         keep: Option<u64>,
-        /// Room for each kind of entry; beyond it the oldest go
+        /// Size limit in MiB for each kind of entry. The oldest entries are evicted first
         #[arg(long, value_name = "MIB")]
         max_mib: Option<u64>,
     },
@@ -149,57 +149,44 @@ pub(crate) enum AuditRetentionCommand {
 pub(crate) struct AuditExportArgs {
     #[command(flatten)]
     pub(crate) filter: AuditFilter,
-    /// How an entry is written
+    /// Export format
     #[arg(long, value_enum, default_value_t = AuditFormat::Jsonl)]
     pub(crate) format: AuditFormat,
-    /// Only entries after this one: the seq of the last that you have
-    #[arg(long, value_name = "SEQ", default_value_t = 0)]
+    /// Resume after the entry with this sequence number
+    #[arg(long, value_name = "ID", default_value_t = 0)]
     pub(crate) after: u64,
-    /// Go on as entries come, also when nodes fail
-    #[arg(long)]
+    /// Keep exporting new entries until Ctrl-C, failing over between nodes
+    #[arg(short, long)]
     pub(crate) follow: bool,
-    /// Send them to a syslog server: udp://HOST:514 or tcp://HOST:601
+    /// Send the entries to a syslog server: udp://HOST:514 or tcp://HOST:601
     #[arg(long, value_name = "URL", conflicts_with = "format")]
     pub(crate) syslog: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum AuditFormat {
-    /// A JSON object a line
+    /// One JSON object per line
     Jsonl,
-    /// RFC 5424
+    /// Syslog messages (RFC 5424)
     Syslog,
 }
 
 #[derive(Debug, Default, ClapArgs)]
 pub(crate) struct AuditFilter {
-    /// Only this kind
+    /// Only entries of this kind
     #[arg(long, value_parser = AuditKind::ALL.map(AuditKind::as_str))]
     kind: Option<String>,
-    /// Only what the token of this name did
+    /// Only actions of the token with this name
     #[arg(long, value_name = "NAME")]
     actor: Option<String>,
-    /// Only what happened then or later (RFC 3339, or milliseconds since 1970)
-    #[arg(long)]
-    from: Option<String>,
-    /// Only what happened before
-    #[arg(long)]
-    to: Option<String>,
+    #[command(flatten)]
+    period: PeriodArgs,
 }
 
 impl AuditFilter {
-    pub(crate) fn query(
-        &self,
-        limit: usize,
-        cursor: Option<String>,
-    ) -> Vec<(&'static str, Option<String>)> {
-        vec![
-            ("kind", self.kind.clone()),
-            ("actor", self.actor.clone()),
-            ("from", self.from.clone()),
-            ("to", self.to.clone()),
-            ("limit", Some(limit.to_string())),
-            ("cursor", cursor),
-        ]
+    /// Returns the filters as API query parameters.
+    pub(crate) fn query(&self) -> Vec<(&'static str, Option<String>)> {
+        let fields = [("kind", self.kind.clone()), ("actor", self.actor.clone())];
+        [fields, self.period.query()].concat()
     }
 }

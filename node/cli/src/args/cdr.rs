@@ -1,33 +1,41 @@
-//! The grammar of `holdline cdr` and `holdline snapshot`.
+//! Arguments of `holdline cdr` and `holdline snapshot`.
 
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
+use holdline_model::Millis;
+
+use super::{PageArgs, PeriodArgs};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CdrArgs {
-    /// List call detail records, in the order of the log
+    /// List CDRs, oldest first
+    ///
+    /// The time options select calls by their end time.
     List(CdrListArgs),
-    /// Write all call detail records as lines, in the order of the log
+    /// Export CDRs in commit order, one per line
+    ///
+    /// The time options select calls by their end time. Exits with code 6 if records were purged or
+    /// lost before they could be exported.
     Export(CdrExportArgs),
-    /// Show or set how long they are kept
+    /// Show or set the retention period of CDRs
     Retention {
         #[command(subcommand)]
         command: RetentionCommand,
     },
-    /// Purge the oldest now, as far as every sink has come
+    /// Delete old CDRs that every sink has consumed
     Purge {
-        /// Of calls that ended before (RFC 3339, or milliseconds since 1970)
-        #[arg(long)]
-        before: String,
-        /// Also what sinks have not come to yet: they never get it
+        /// Delete the CDRs of calls that ended before this time
+        #[arg(long, value_name = "TIME", value_parser = crate::human::instant)]
+        before: Millis,
+        /// Also delete CDRs that a sink has not consumed yet
         #[arg(long)]
         force: bool,
-        /// Only say how many would go
+        /// Count the CDRs without deleting them
         #[arg(long)]
         dry_run: bool,
     },
-    /// Show, move and remove cursors of consumers
+    /// Manage sinks: the cursors of CDR consumers, such as a billing system
     Sink {
         #[command(subcommand)]
         command: SinkCommand,
@@ -36,50 +44,57 @@ pub(crate) enum CdrArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SnapshotCommand {
-    /// Save the cluster's state as one sealed file, while calls go on
+    /// Save an encrypted backup of the running cluster
     Save {
-        /// The file, or - for standard output
+        /// Backup file to create, or - for standard output
         file: PathBuf,
         #[command(flatten)]
         key: KeyArgs,
     },
-    /// Show what a file holds and check it; with the key whole, without as far as that goes
+    /// Show a backup's metadata and verify it
+    ///
+    /// Without the key, only the checksums are verified.
     Inspect {
-        /// The file
+        /// Backup file
         file: PathBuf,
         #[command(flatten)]
         key: KeyArgs,
     },
-    /// Make the data folder of a node from a file; run it for each node of the new cluster
+    /// Create a node's data directory from a backup
+    ///
+    /// Run this for every node of the new cluster before starting any of them.
     Restore {
-        /// The file
+        /// Backup file
         file: PathBuf,
-        /// The node's configuration file
+        /// Node configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
         #[command(flatten)]
         key: KeyArgs,
-        /// The key of the cluster that was saved, if the new one has another: it opens the passwords of trunks
+        /// Cluster key of the backed-up cluster, if the new cluster has a different key. Needed to
+        /// decrypt trunk passwords
         #[arg(long, value_name = "FILE")]
         old_cluster_key_file: Option<PathBuf>,
-        /// That key is lost: trunks get passwords that nobody knows, until you set theirs
+        /// Restore without the old cluster key. Trunk passwords must then be set again
         #[arg(long, conflicts_with = "old_cluster_key_file")]
         without_secrets: bool,
-        /// Generation of new CDR ids, the same for all members. Needed if the cluster was restored since this backup
-        /// was saved: one more than that restore printed [default: the backup's + 1]
-        // The index of records holds 48 bits of an id.
-        #[arg(long, value_parser = clap::value_parser!(u16).range(1..=280))]
+        /// Generation of new CDR IDs, the same on every node. Defaults to the backup's generation
+        /// plus 1. If the cluster has been restored since the backup was saved, use the generation
+        /// printed by that restore plus 1
+        // The upper bound keeps CDR IDs within the 48 bits that the CDR index stores.
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=280))]
         generation: Option<u16>,
     },
 }
 
-/// The key of a backup.
+/// The source of the backup encryption key.
 #[derive(Clone, ClapArgs)]
 pub(crate) struct KeyArgs {
-    /// A file with the key: 32 bytes, hexadecimal or base64
+    /// File that contains the backup key: 32 bytes in hex or base64. Alternatively, set
+    /// HOLDLINE_BACKUP_KEY
     #[arg(long, value_name = "FILE")]
     pub(crate) key_file: Option<PathBuf>,
-    /// The key itself, from the environment only
+    /// The backup key, read from the environment
     #[arg(long = "backup-key", env = "HOLDLINE_BACKUP_KEY", hide = true, hide_env_values = true)]
     pub(crate) key: Option<String>,
 }
@@ -92,7 +107,7 @@ impl std::fmt::Debug for KeyArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Show how long call detail records are kept, and what holds them back
+    /// Show the retention period, and which sink delays purging
     Show,
     /// Set how long they are kept, in the whole cluster
     Set {
@@ -107,91 +122,88 @@ pub(crate) enum RetentionCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SinkCommand {
-    /// Show how far a consumer has come
+    /// Show a sink's cursor
     Show {
-        /// Its name
+        /// Sink name
         name: String,
     },
-    /// Say that a consumer has dealt with a record and all before it
+    /// Move a sink's cursor, marking a CDR and all earlier ones as consumed
     Commit {
-        /// Its name
+        /// Sink name
         name: String,
-        /// The record's id
+        /// ID of the last consumed CDR
         id: String,
     },
-    /// Keep nothing for a consumer any more
+    /// Remove a sink, so that it no longer delays the purging of CDRs
     Remove {
-        /// Its name
+        /// Sink name
         name: String,
     },
 }
 
-/// Reads `90d`, `36h`, `30m` or `forever` as seconds.
+/// Parses a duration of at least one minute into seconds. `forever` is 0.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
     if text == "forever" {
         return Ok(0);
     }
     let found = crate::human::seconds(text).ok().filter(|seconds| *seconds >= 60);
-    found.ok_or_else(|| "write 90d, 36h, 30m (at least 1m) or forever".to_owned())
+    found.ok_or_else(|| "expected a duration of at least 1m, such as 36h or 90d, or \"forever\"".to_owned())
 }
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(crate) struct CdrExportArgs {
-    /// How a record is written
+    /// Export format
     #[arg(long, value_enum, default_value_t = ExportFormat::Jsonl)]
     pub(crate) format: ExportFormat,
-    /// Only records after this one: the id of the last line that you have
+    /// Resume after the CDR with this ID
     #[arg(long, value_name = "ID")]
     pub(crate) after: Option<String>,
-    /// Go on after this sink's cursor, and move it when lines are written
+    /// Resume at this sink's cursor, and advance the cursor as CDRs are written
     #[arg(long, value_name = "NAME", conflicts_with = "after")]
     pub(crate) sink: Option<String>,
-    /// Wait for more at the end, until Ctrl-C
-    #[arg(long)]
+    /// Keep exporting new CDRs until Ctrl-C
+    #[arg(short, long)]
     pub(crate) follow: bool,
     #[command(flatten)]
     pub(crate) filter: CdrFilterArgs,
 }
 
-/// Which call detail records.
+/// Filters shared by `cdr list` and `cdr export`.
 #[derive(Clone, Debug, ClapArgs)]
 pub(crate) struct CdrFilterArgs {
-    /// Only calls that ended then or later (RFC 3339, or milliseconds since 1970)
-    #[arg(long)]
-    pub(crate) from: Option<String>,
-    /// Only calls that ended before
-    #[arg(long)]
-    pub(crate) to: Option<String>,
-    /// Only this tenant's calls
-    #[arg(long)]
-    pub(crate) account: Option<String>,
-    /// Only calls from this number; with a * at the end from all that begin so
-    #[arg(long)]
+    #[command(flatten)]
+    period: PeriodArgs,
+    /// Only calls of this tenant
+    #[arg(long, value_name = "NAME")]
+    pub(crate) tenant: Option<String>,
+    /// Only calls from this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
     pub(crate) caller: Option<String>,
-    /// Only calls to this number; with a * at the end to all that begin so
-    #[arg(long)]
+    /// Only calls to this number. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER")]
     pub(crate) callee: Option<String>,
 }
 
 impl CdrFilterArgs {
-    /// The same for the API.
+    /// Returns the filters as API query parameters.
     pub(crate) fn query(&self) -> [(&'static str, Option<String>); 5] {
+        let [from, to] = self.period.query();
         [
-            ("from", self.from.clone()),
-            ("to", self.to.clone()),
-            ("account", self.account.clone()),
+            from,
+            to,
+            ("account", self.tenant.clone()),
             ("caller", self.caller.clone()),
             ("callee", self.callee.clone()),
         ]
     }
 }
 
-/// How a call detail record is written.
+/// The file format of a CDR export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ExportFormat {
-    /// A JSON object a line
+    /// One JSON object per line
     Jsonl,
-    /// CSV; with a line of column names first, unless --after is given
+    /// CSV, with a header line unless the export is resumed
     Csv,
 }
 
@@ -208,19 +220,15 @@ impl ExportFormat {
 pub(crate) struct CdrListArgs {
     #[command(flatten)]
     pub(crate) filter: CdrFilterArgs,
-    /// Only the call with this Call-ID, on either side
+    /// Only the call with this SIP Call-ID on either leg
     #[arg(long)]
     pub(crate) call_id: Option<String>,
-    /// Begin with the newest
+    /// List the newest first
     #[arg(long)]
     pub(crate) reverse: bool,
-    /// Only calls from or to this number, the newest first; +4930* for all that begin so
-    #[arg(long, conflicts_with_all = ["caller", "callee"])]
+    /// Only calls from or to this number, newest first. A trailing * matches a prefix
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = ["caller", "callee"])]
     pub(crate) number: Option<String>,
-    /// Records at most, 1 to 1000
-    #[arg(long)]
-    pub(crate) limit: Option<usize>,
-    /// Go on where the last list ended
-    #[arg(long)]
-    pub(crate) cursor: Option<String>,
+    #[command(flatten)]
+    pub(crate) page: PageArgs,
 }

@@ -1,4 +1,4 @@
-//! The grammar of `holdline config`.
+//! Arguments of `holdline config` and of the commands that edit one resource.
 
 use std::path::PathBuf;
 
@@ -8,53 +8,58 @@ use super::cdr::seconds;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Check a file, of a node or of the cluster; exit code 2 if it is refused
-    #[command(alias = "check")]
+    /// Validate a node or cluster configuration file
+    ///
+    /// Needs no cluster. Exits with code 2 if the file is invalid.
     Validate {
-        /// The file
+        /// Node or cluster configuration file
         file: PathBuf,
     },
-    /// Print a commented example of a node's file
+    /// Print a commented example of a node configuration file
     Example {
-        /// Of the cluster's configuration instead
+        /// Print an example of the cluster configuration instead
         #[arg(long)]
         cluster: bool,
     },
-    /// Print the cluster's configuration; passwords are not shown, and stay when it is applied again
+    /// Print the cluster configuration
+    ///
+    /// Passwords are redacted. Applying the output again leaves them unchanged.
     Show {
-        /// An older version
+        /// Print this version instead of the active one
         #[arg(long, value_name = "N")]
         version: Option<u64>,
     },
-    /// Say what a file would change, and change nothing
+    /// Show what applying a file would change
     Plan {
-        /// The file, or - for standard input
+        /// Cluster configuration file, or - for standard input
         file: PathBuf,
     },
-    /// Put a file in force, on all nodes with the next call
+    /// Apply a file as the new cluster configuration
+    ///
+    /// The change takes effect on all nodes, starting with the next call.
     Apply {
-        /// The file, or - for standard input
+        /// Cluster configuration file, or - for standard input
         file: PathBuf,
         #[command(flatten)]
         how: ApplyArgs,
     },
-    /// Change the configuration in an editor ($VISUAL, $EDITOR)
+    /// Edit the cluster configuration in $VISUAL or $EDITOR
     Edit {
         #[command(flatten)]
         how: ApplyArgs,
     },
-    /// Keep a version that was applied with --confirm
+    /// Confirm a version that was applied with --confirm, cancelling its rollback
     Confirm,
-    /// List the versions, and what each has changed
+    /// List configuration versions and their changes
     History,
-    /// Say what has changed between two versions
+    /// Show the changes between two versions
     Diff {
-        /// The older one
+        /// Older version
         from: u64,
-        /// The newer one; without it the one in force
+        /// Newer version. Defaults to the active version
         to: Option<u64>,
     },
-    /// Put an older version in force again, as a new one
+    /// Restore an earlier version by applying it as a new version
     Rollback {
         /// Which; without it the one before. 0: each node goes by its own file again
         version: Option<u64>,
@@ -68,22 +73,22 @@ pub(crate) enum ConfigCommand {
     },
 }
 
-/// How a version is put in force.
+/// Options shared by all commands that change the cluster configuration.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub(crate) struct ApplyArgs {
-    /// Only if this is the version in force
+    /// Fail unless this is the active configuration version
     #[arg(long, value_name = "N")]
     pub(crate) if_version: Option<u64>,
-    /// Why, for the history
-    #[arg(long, default_value = "")]
+    /// Comment to record in the configuration history
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) comment: String,
-    /// Take it back by itself unless `holdline config confirm` is run within this time (30s, 5m, 1h)
-    #[arg(long, value_name = "TIME", value_parser = confirm_time)]
+    /// Roll back automatically unless `config confirm` is run within this time, such as 5m
+    #[arg(long, value_name = "DURATION", value_parser = confirm_time)]
     pub(crate) confirm: Option<u64>,
-    /// Say what would change, and change nothing
+    /// Show the changes without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Although it cuts you off, or removes call detail records
+    /// Apply the change even if it locks you out or deletes CDRs
     #[arg(long)]
     pub(crate) force: bool,
 }
@@ -91,33 +96,33 @@ pub(crate) struct ApplyArgs {
 fn confirm_time(text: &str) -> Result<u64, String> {
     let time = seconds(text).ok().or_else(|| text.strip_suffix('s')?.parse().ok());
     time.filter(|time| (1..=86_400).contains(time))
-        .ok_or_else(|| "write 30s, 5m or 1h, a day at most".to_owned())
+        .ok_or_else(|| "expected a duration from 1s to 1d, such as 30s or 5m".to_owned())
 }
 
-/// The things of one kind in the cluster's configuration.
+/// Subcommands for one section of the cluster configuration.
 #[derive(Debug, Subcommand)]
 pub(crate) enum SectionCommand {
-    /// List them
+    /// List resources
     List,
-    /// Show the keys of one
+    /// Show the settings of a resource
     Show {
-        /// Its name; of a route without one the prefix, any for every number
+        /// Name of the resource
         name: String,
     },
     #[command(flatten)]
     Change(ThingCommand),
 }
 
-/// Changes of one of them.
+/// Subcommands that change one resource.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ThingCommand {
-    /// Add one to the cluster's configuration
+    /// Add a resource
     Add(ThingArgs),
-    /// Change some of its keys; KEY= gives one its default back
+    /// Change the settings of a resource. KEY= with no value restores the default
     Set(ThingArgs),
-    /// Remove one that nothing leads to
+    /// Remove a resource, unless other configuration refers to it
     Remove {
-        /// Its name; of a route without one the prefix, any for every number
+        /// Name of the resource
         name: String,
         #[command(flatten)]
         how: ApplyArgs,
@@ -126,10 +131,10 @@ pub(crate) enum ThingCommand {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ThingArgs {
-    /// Its name; of a route without one the prefix, any for every number
+    /// Name of the resource
     pub(crate) name: String,
-    /// As in `config example --cluster`: address=192.0.2.30:5060, trunks=a,b; a secret from a file or from standard
-    /// input: credentials.password=@FILE, @-
+    /// Settings. Separate list items with commas. To read a secret from a file use KEY=@FILE, or
+    /// KEY=@- for standard input
     #[arg(value_name = "KEY=VALUE")]
     pub(crate) keys: Vec<String>,
     #[command(flatten)]

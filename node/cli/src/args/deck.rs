@@ -1,46 +1,50 @@
-//! The grammar of `holdline deck`.
+//! Arguments of `holdline deck`.
 
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Subcommand};
-use holdline_admin::view::time;
 use holdline_deck::{
     Column, Currency, DateOrder, DeckLayout, DialPrefix, Headings, Price, ZoneOffset,
 };
 use holdline_model::Millis;
 
 use super::config::ApplyArgs;
+use crate::human;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RateDeckCommand {
-    /// Say how a carrier's CSV is read, without a cluster; exit code 2 if it is refused
-    Check {
-        /// The file, or - for standard input
+    /// Validate a carrier's CSV file and show how its columns are interpreted
+    ///
+    /// Needs no cluster. Exits with code 2 if the file is invalid.
+    Validate {
+        /// CSV file, or - for standard input
         file: PathBuf,
         #[command(flatten)]
         layout: LayoutArgs,
     },
-    /// Say how it is read and what it would change, and change nothing
+    /// Show field importing a CSV file would change
     Plan(DeckFileArgs),
-    /// Put it in force as a whole; the options of its layout are remembered for the next file
+    /// Import a CSV file, atomically replacing the deck's rates
+    ///
+    /// The layout options are saved and reused for the deck's next import.
     Apply {
         #[command(flatten)]
         deck: DeckFileArgs,
         #[command(flatten)]
         how: ApplyArgs,
     },
-    /// List the decks
+    /// List rate decks
     List,
-    /// Show one, with what is remembered of its files
+    /// Show a rate deck and its saved layout options
     Show {
-        /// The deck
+        /// Deck name
         name: String,
     },
-    /// Say what a call costs by each deck
+    /// Look up the price of a call in each deck
     Lookup(LookupArgs),
-    /// Remove one: its trunks are tried for every number again
+    /// Remove a rate deck. Its trunks become eligible for every number again
     Remove {
-        /// The deck
+        /// Deck name
         name: String,
         #[command(flatten)]
         how: ApplyArgs,
@@ -49,14 +53,15 @@ pub(crate) enum RateDeckCommand {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct DeckFileArgs {
-    /// The deck
+    /// Deck name
     pub(crate) name: String,
-    /// The carrier's CSV, or - for standard input
+    /// CSV file, or - for standard input
     pub(crate) file: PathBuf,
-    /// Whose calls it prices; at first the trunk of its name
+    /// Trunks that the deck prices, comma-separated. A new deck defaults to the trunk of the same
+    /// name
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) trunk: Vec<String>,
-    /// What one unit of its currency is worth in that of the decks that it is compared with
+    /// Value of one unit of the deck's currency in the currency of the decks it is compared with
     #[arg(long, value_name = "RATE")]
     pub(crate) exchange_rate: Option<Price>,
     #[command(flatten)]
@@ -65,22 +70,22 @@ pub(crate) struct DeckFileArgs {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct LookupArgs {
-    /// The called number, with its country code
+    /// Called number, including the country code
     #[arg(value_parser = number)]
     pub(crate) number: DialPrefix,
-    /// The calling number, for the jurisdiction
+    /// Calling number, which determines the jurisdiction
     #[arg(long, value_name = "NUMBER", value_parser = number)]
-    pub(crate) from: Option<DialPrefix>,
-    /// When the call begins (2027-01-01, 2027-01-01T12:00:00Z); else now
-    #[arg(long, value_name = "TIME", value_parser = moment)]
+    pub(crate) caller: Option<DialPrefix>,
+    /// Start time of the call. Defaults to now
+    #[arg(long, value_name = "TIME", value_parser = human::instant)]
     pub(crate) at: Option<Millis>,
-    /// How long it is
-    #[arg(long, default_value_t = 60)]
+    /// Duration of the call
+    #[arg(long = "duration", value_name = "DURATION", default_value = "1m", value_parser = seconds)]
     pub(crate) seconds: u32,
-    /// Only by this deck
+    /// Only this deck
     #[arg(long, value_name = "NAME")]
     pub(crate) deck: Option<String>,
-    /// By a carrier's CSV, without a cluster
+    /// Look up the price in this CSV file, without a cluster
     #[arg(long, conflicts_with = "deck")]
     pub(crate) file: Option<PathBuf>,
     #[command(flatten)]
@@ -90,19 +95,20 @@ pub(crate) struct LookupArgs {
 #[derive(Debug, ClapArgs)]
 #[group(requires = "file")]
 pub(crate) struct LayoutArgs {
-    /// Name a column of the file: rate=Premium, or rate=4; prefix may be given several times
-    #[arg(long, value_name = "WHAT=HEADING", value_parser = column)]
+    /// Map a field to a column by heading or position, such as rate=Premium or rate=4. Can be
+    /// repeated; several prefix columns are concatenated
+    #[arg(long, value_name = "FIELD=COLUMN", value_parser = column)]
     column: Vec<(Column, String)>,
-    /// Of the file's prices
+    /// Currency of the prices, such as EUR
     #[arg(long, value_name = "CODE")]
     currency: Option<Currency>,
-    /// How 2/1/2027 is read: day_first or month_first
+    /// Order of day and month in dates such as 2/1/2027: day_first or month_first
     #[arg(long, value_name = "ORDER")]
     dates: Option<DateOrder>,
-    /// Of the file's times that name no zone (+01:00); else UTC
+    /// UTC offset of times that have no time zone, such as +01:00. Defaults to UTC
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     utc_offset: Option<ZoneOffset>,
-    /// Put before every prefix of the file
+    /// Country code to prepend to every prefix
     #[arg(long, value_name = "CODE")]
     country_code: Option<u16>,
 }
@@ -110,11 +116,11 @@ pub(crate) struct LayoutArgs {
 impl LayoutArgs {
     pub(crate) fn layout(&self) -> DeckLayout {
         let Self { ref column, ref currency, dates, utc_offset, country_code } = *self;
-        let columns = column.iter().map(|(what, heading)| {
+        let columns = column.iter().map(|(field, heading)| {
             let all: Vec<_> =
-                column.iter().filter(|it| it.0 == *what).map(|it| it.1.clone()).collect();
+                column.iter().filter(|it| it.0 == *field).map(|it| it.1.clone()).collect();
             (
-                *what,
+                *field,
                 if all.len() == 1 {
                     Headings::One(heading.clone())
                 } else {
@@ -133,16 +139,15 @@ impl LayoutArgs {
 }
 
 fn column(text: &str) -> Result<(Column, String), String> {
-    let (what, heading) = text.split_once('=').ok_or("write it as rate=Premium")?;
-    Ok((what.parse::<Column>().map_err(|error| error.to_string())?, heading.to_owned()))
+    let (field, heading) = text.split_once('=').ok_or("expected FIELD=COLUMN, such as rate=Premium")?;
+    Ok((field.parse::<Column>().map_err(|error| error.to_string())?, heading.to_owned()))
 }
 
 fn number(text: &str) -> Result<DialPrefix, &'static str> {
     DialPrefix::of_number(&text.replace([' ', '-', '.', '(', ')'], ""))
-        .ok_or("write it as +4915112345678")
+        .ok_or("expected a phone number, such as +4915112345678")
 }
 
-fn moment(text: &str) -> Result<Millis, &'static str> {
-    let day = || time::parse(&format!("{text}T00:00:00Z"));
-    time::parse(text).or_else(day).ok_or("write 2027-01-01 or 2027-01-01T12:00:00Z")
+fn seconds(text: &str) -> Result<u32, String> {
+    u32::try_from(human::seconds(text)?).map_err(|_| "the duration is too long".to_owned())
 }

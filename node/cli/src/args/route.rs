@@ -1,34 +1,32 @@
-//! The arguments of `holdline route test`.
+//! Arguments of `holdline route test`.
 
 use clap::Args;
+use holdline_model::Millis;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RouteTestArgs {
-    /// The same as --to
-    #[arg(conflicts_with = "to")]
+    /// Called number or SIP URI
+    #[arg(required_unless_present = "cdr")]
     pub(crate) number: Option<String>,
-    /// The calling number, or a SIP URI; without it, the caller is anonymous
+    /// Calling number or SIP URI. Defaults to anonymous
     #[arg(long, value_name = "NUMBER")]
-    pub(crate) from: Option<String>,
-    /// The number that is dialled, or a SIP URI
-    #[arg(long, value_name = "NUMBER", required_unless_present_any = ["number", "record"])]
-    pub(crate) to: Option<String>,
-    /// The trunk that it comes from; without it, it is a user's
+    pub(crate) caller: Option<String>,
+    /// Trunk on which the call arrives. Without it, the call comes from a user
     #[arg(long, value_name = "NAME")]
     pub(crate) trunk: Option<String>,
-    /// Whose it is, if --from is no known user
+    /// Tenant of the call, if the caller is not a known user
     #[arg(long, value_name = "NAME", conflicts_with = "trunk")]
     pub(crate) tenant: Option<String>,
-    /// The PoP that it comes in at; without it, that of the node that is asked
+    /// PoP at which the call arrives. Defaults to the PoP of the responding node
     #[arg(long, value_name = "NAME")]
     pub(crate) pop: Option<String>,
-    /// When it comes, such as 2030-01-07T21:00:00+01:00; without it, now
-    #[arg(long, value_name = "TIME")]
-    pub(crate) at: Option<String>,
-    /// A further header field of its INVITE; may be given several times
+    /// Time at which the call arrives. Defaults to now
+    #[arg(long, value_name = "TIME", value_parser = crate::human::instant)]
+    pub(crate) at: Option<Millis>,
+    /// Additional header field of the INVITE. Can be repeated
     #[arg(long = "header", value_name = "NAME: VALUE")]
     pub(crate) headers: Vec<String>,
-    /// An old call, by the id of its CDR or its own: what today's configuration would do with it
+    /// Route a past call with the active configuration. Takes a CDR ID or a call ID
     #[arg(long, value_name = "ID")]
-    pub(crate) record: Option<String>,
+    pub(crate) cdr: Option<String>,
 }

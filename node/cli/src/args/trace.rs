@@ -1,4 +1,4 @@
-//! `holdline call trace`.
+//! Arguments of `holdline call trace`.
 
 use std::path::PathBuf;
 
@@ -6,18 +6,19 @@ use clap::Args as ClapArgs;
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct TraceArgs {
-    /// A call's id, a number, or a Call-ID of either leg; of several calls the newest. Without it: list traces
+    /// Call ID, phone number, or SIP Call-ID of either leg. The newest matching call is shown. If
+    /// omitted, recent traces are listed
     pub(crate) call: Option<String>,
-    /// Only among calls that failed
+    /// Only failed calls
     #[arg(long)]
     pub(crate) failed: bool,
-    /// Go on until the call ends; if a number has no call up, wait for its next one
+    /// Follow the call until it ends. If the number has no active call, wait for the next one
     #[arg(long, short, requires = "call")]
     pub(crate) follow: bool,
-    /// Print each message whole
+    /// Print the full SIP messages
     #[arg(long, requires = "call")]
     pub(crate) messages: bool,
-    /// Also write it as pcapng, for Wireshark and sngrep
+    /// Also write the messages to a pcapng file for Wireshark or sngrep
     #[arg(long, value_name = "FILE", requires = "call")]
     pub(crate) pcap: Option<PathBuf>,
 }

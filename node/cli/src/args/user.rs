@@ -1,37 +1,34 @@
-//! The grammar of `holdline user` and `holdline registration`.
+//! Arguments of `holdline user` and `holdline registration`.
 
 use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Subcommand};
 
+use super::PageArgs;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Add a user; the password comes from standard input, unless said otherwise
+    /// Add a user
+    ///
+    /// The password is read from standard input unless --password-file or --generate is given.
     Add(UserAddArgs),
     /// List users
-    List {
-        /// Users at most, 1 to 1000
-        #[arg(long)]
-        limit: Option<usize>,
-        /// Go on where the last list ended
-        #[arg(long)]
-        cursor: Option<String>,
-    },
-    /// Show one user
+    List(PageArgs),
+    /// Show a user
     Show {
-        /// user@domain
+        /// Address of record: user@domain
         aor: String,
     },
-    /// Remove a user and end its registrations
+    /// Remove a user and its registrations
     Remove {
-        /// user@domain
+        /// Address of record: user@domain
         aor: String,
     },
-    /// Add users from lines of user@domain,password[,tenant]
+    /// Add users from a file
     Import {
-        /// The file
+        /// File with one user per line: user@domain,password or user@domain,password,tenant
         file: PathBuf,
-        /// Replace users that there are already
+        /// Replace existing users
         #[arg(long)]
         replace: bool,
     },
@@ -39,15 +36,15 @@ pub(crate) enum UserCommand {
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(crate) struct UserAddArgs {
-    /// user@domain
+    /// Address of record: user@domain
     pub(crate) aor: String,
-    /// Whose calls those are that it makes
-    #[arg(long)]
+    /// Tenant that the user's calls belong to. Defaults to the domain's tenant
+    #[arg(long, value_name = "NAME")]
     pub(crate) tenant: Option<String>,
-    /// Devices that it may register at a time
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=32))]
+    /// Maximum number of devices registered at the same time, 1 to 32
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=32))]
     pub(crate) max_bindings: Option<u16>,
-    /// Replace the user if there is one
+    /// Replace the user if it exists
     #[arg(long)]
     pub(crate) replace: bool,
     #[command(flatten)]
@@ -56,35 +53,28 @@ pub(crate) struct UserAddArgs {
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(crate) struct PasswordArgs {
-    /// Read the password from a file
+    /// Read the password from this file
     #[arg(long, value_name = "FILE", conflicts_with = "generate")]
     pub(crate) password_file: Option<PathBuf>,
-    /// Make a password and print it, once
+    /// Generate a password and print it. It cannot be retrieved later
     #[arg(long)]
     pub(crate) generate: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RegistrationCommand {
-    /// List where users are registered
-    List {
-        /// Users at most, 1 to 1000
-        #[arg(long)]
-        limit: Option<usize>,
-        /// Go on where the last list ended
-        #[arg(long)]
-        cursor: Option<String>,
-    },
-    /// Show where one user is registered
+    /// List registered contacts
+    List(PageArgs),
+    /// Show a user's registered contacts
     Show {
-        /// user@domain
+        /// Address of record: user@domain
         aor: String,
     },
-    /// End a user's registrations; its devices may register again
+    /// Remove a user's registrations. Its devices can register again
     Remove {
-        /// user@domain
+        /// Address of record: user@domain
         aor: String,
-        /// Only the binding with this key
+        /// Only the binding with this key, as shown by `registration show`
         #[arg(long)]
         key: Option<String>,
     },

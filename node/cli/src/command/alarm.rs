@@ -18,13 +18,13 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
     let (json, lines) = match command {
-        AlarmArgs::List { ended: true, limit, cursor } => {
-            let query = [("limit", limit.map(|it| it.to_string())), ("cursor", cursor.clone())];
+        AlarmArgs::History(page) => {
+            let query = page.query();
             let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "BEGAN", "ENDED", "CAUSE"];
             paged::print(target, ("/v1/alarms/history", &query), (&header, &[0]), ended, output)?;
             return Ok(ExitCode::SUCCESS);
         }
-        AlarmArgs::List { .. } => list(&client)?,
+        AlarmArgs::List => list(&client)?,
         AlarmArgs::Ack { id, comment } => {
             let query = query_string(&[("comment", comment.clone())]);
             client.post(&format!("/v1/alarms/{id}/ack{query}"))?;
@@ -73,7 +73,7 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
         let alarm = all.find(|alarm| alarm.id == Some(id)).ok_or(CliError::NoAlarm(id))?;
         (kind, subject) = (Some(alarm.kind), Some(alarm.subject));
     }
-    let (for_s, comment) = (Some(args.for_s.to_string()), args.comment.clone());
+    let (for_s, comment) = (Some(args.duration_s.to_string()), args.comment.clone());
     let query = [("kind", kind), ("subject", subject), ("for_s", for_s), ("comment", comment)];
     let answer = client.post(&format!("/v1/silences{}", query_string(&query)))?;
     let mut lines = vec![silenced(&answer.read()?)];

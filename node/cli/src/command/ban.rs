@@ -17,9 +17,9 @@ pub(crate) fn run(
     let client = AdminClient::new(target)?;
     match command {
         BanCommand::List => list(&client, target, output)?,
-        BanCommand::Add { block, for_s, all } => {
+        BanCommand::Add { cidr, duration_s, all } => {
             let scope = if *all { "all" } else { "new" };
-            let path = format!("/v1/bans/{}?for_s={for_s}&scope={scope}", encoded(block));
+            let path = format!("/v1/bans/{}?for_s={duration_s}&scope={scope}", encoded(cidr));
             let answer = client.post(&path)?;
             if target.output == OutputFormat::Json {
                 output.line(&answer.body)?;
@@ -33,10 +33,10 @@ pub(crate) fn run(
                 ))?;
             }
         }
-        BanCommand::Remove { block } => {
-            client.delete(&format!("/v1/bans/{}", encoded(block)))?;
+        BanCommand::Remove { cidr } => {
+            client.delete(&format!("/v1/bans/{}", encoded(cidr)))?;
             if target.output == OutputFormat::Table {
-                output.line(&format!("{block} is not banned any more"))?;
+                output.line(&format!("{cidr} is not banned any more"))?;
             }
         }
     }

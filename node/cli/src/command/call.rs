@@ -26,14 +26,13 @@ pub(crate) fn run(
 }
 
 fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Result<(), CliError> {
-    let query = [
+    let filters = [
         ("state", args.state.clone()),
         ("trunk", args.trunk.clone()),
         ("tenant", args.tenant.clone()),
         ("number", args.number.clone()),
-        ("limit", args.limit.map(|limit| limit.to_string())),
-        ("cursor", args.cursor.clone()),
     ];
+    let query = [&filters[..], &args.page.query()].concat();
     let header = ["ID", "PHASE", "NODE", "FROM", "TO", "TRUNKS", "STARTED"];
     paged::print(target, ("/v1/calls", &query), (&header, &[2]), |call| vec![row(call)], output)
 }

@@ -19,7 +19,7 @@ pub(crate) fn run(
         CdrArgs::Export(args) => super::cdr_export::run(target, args, output),
         CdrArgs::Retention { command } => super::cdr_keeping::retention(target, command, output),
         CdrArgs::Purge { before, force, dry_run } => {
-            super::cdr_keeping::purge(target, before, *force, *dry_run, output)
+            super::cdr_keeping::purge(target, *before, *force, *dry_run, output)
         }
         CdrArgs::Sink { command } => super::cdr_keeping::sink(target, command, output),
     }
@@ -30,14 +30,12 @@ fn list(
     args: &CdrListArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let page = [
+    let selection = [
         ("call_id", args.call_id.clone()),
         ("reverse", (args.reverse || args.number.is_some()).then(|| "true".to_owned())),
         ("number", args.number.clone()),
-        ("limit", args.limit.map(|limit| limit.to_string())),
-        ("cursor", args.cursor.clone()),
     ];
-    let query = [args.filter.query().as_slice(), &page].concat();
+    let query = [args.filter.query().as_slice(), &selection, &args.page.query()].concat();
     let header = ["ID", "ENDED", "TENANT", "FROM", "TO", "DISPOSITION", "DURATION", "OWNERS"];
     paged::print(target, ("/v1/cdrs", &query), (&header, &[6]), |cdr| vec![row(cdr)], output)?;
     Ok(ExitCode::SUCCESS)

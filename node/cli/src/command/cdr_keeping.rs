@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use holdline_admin::view::{CdrKeepingView, CdrSinkView, PurgedView};
+use holdline_model::Millis;
 
 use crate::args::{ClusterTarget, OutputFormat, RetentionCommand, SinkCommand};
 use crate::client::{AdminClient, ClientError, encoded};
@@ -47,13 +48,14 @@ pub(crate) fn retention(
 
 pub(crate) fn purge(
     target: &ClusterTarget,
-    before: &str,
+    before: Millis,
     force: bool,
     dry_run: bool,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
-    let path = format!("/v1/cdrs/purge?before={}&force={force}", encoded(before));
+    let before = holdline_admin::view::time::format(before);
+    let path = format!("/v1/cdrs/purge?before={}&force={force}", encoded(&before));
     // Counting all of them takes long: only for somebody who wants to know.
     if dry_run || (!target.yes && output.asks()) {
         let would = client.post(&format!("{path}&dry_run=true"))?;

@@ -3,13 +3,11 @@
 use std::io::Read as _;
 use std::path::Path;
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use holdline_admin::view::{
     DeckChangedView, DeckFileView, DeckRateView, DeckView, PageView, RatedCall,
 };
 use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
-use holdline_model::Millis;
 use serde_json::{Value, json};
 
 use super::config::{query, told};
@@ -28,7 +26,7 @@ pub(super) fn run(
 ) -> Result<ExitCode, CliError> {
     let is_json = target.output == OutputFormat::Json;
     match command {
-        RateDeckCommand::Check { file, layout } => {
+        RateDeckCommand::Validate { file, layout } => {
             let view = DeckFileView::from(import(file, layout.layout())?.report);
             if is_json { output.line(&json!(view).to_string())? } else { show_file(&view, output)? }
         }
@@ -91,7 +89,7 @@ fn upload(
 }
 
 fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRateView>, CliError> {
-    let LookupArgs { number: to, from, at, seconds, .. } = *args;
+    let LookupArgs { number: to, caller: from, at, seconds, .. } = *args;
     let Some(file) = &args.file else {
         let query = [
             ("to", Some(to.to_string())),
@@ -103,7 +101,7 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
         return Ok(AdminClient::new(target)?.get("/v1/rates", &query)?.read()?);
     };
     let jurisdiction = Jurisdiction::of(&from.unwrap_or_default().to_string(), &to.to_string());
-    let call = RatedCall { to, at: at.unwrap_or_else(now), jurisdiction, seconds };
+    let call = RatedCall { to, at: at.unwrap_or_else(human::now), jurisdiction, seconds };
     let (name, deck) = (file.file_name().unwrap_or_default(), import(file, args.layout.layout())?);
     Ok(PageView {
         items: vec![DeckRateView::new(&name.to_string_lossy(), &deck.table, call)],
@@ -196,7 +194,7 @@ fn keys(layout: &DeckLayout) -> Vec<(String, String)> {
 }
 
 fn import(file: &Path, layout: DeckLayout) -> Result<DeckImport, CliError> {
-    let imported = holdline_deck::import(&read(file)?, layout, None, now());
+    let imported = holdline_deck::import(&read(file)?, layout, None, human::now());
     imported.map_err(|error| CliError::Deck { path: file.to_owned(), error })
 }
 
@@ -218,11 +216,6 @@ fn read(path: &Path) -> Result<Vec<u8>, CliError> {
 
 fn path(name: &str) -> String {
     format!("/v1/decks/{}", encoded(name))
-}
-
-#[expect(clippy::disallowed_methods, reason = "without a cluster there is only this host's clock")]
-fn now() -> Millis {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
 }
 
 const HEADER: [&str; 7] =

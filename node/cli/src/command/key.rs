@@ -1,4 +1,4 @@
-//! `holdline key new`, `rotate` and `prune`: files with the keys of a sealed data folder. Asks no node but for
+//! `holdline key generate`, `rotate` and `prune`: files with the keys of a sealed data folder. Asks no node but for
 //! `rotate --cluster`, which exchanges the key that nodes know each other by.
 //!
 //! A file has a key a line. The first one writes, all of them read. What is taken out by `prune` is
@@ -27,7 +27,7 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let line = match command {
-        KeyCommand::New { file } => {
+        KeyCommand::Generate { file } => {
             let key = fresh()?;
             write(file, std::slice::from_ref(&key), true)?;
             format!("{} holds key {}: name it in [storage.encryption]", file.display(), id(&key)?)
@@ -154,9 +154,9 @@ mod tests {
             run(&args.target, &command, &mut Console::plain(out, err)).map(drop)
         };
         let rotate = || KeyCommand::Rotate { file: Some(file.clone()), cluster: false };
-        run(KeyCommand::New { file: file.clone() }).unwrap();
+        run(KeyCommand::Generate { file: file.clone() }).unwrap();
         let first = read(&file).unwrap();
-        assert!(run(KeyCommand::New { file: file.clone() }).is_err(), "none is overwritten");
+        assert!(run(KeyCommand::Generate { file: file.clone() }).is_err(), "none is overwritten");
         run(rotate()).unwrap();
         run(rotate()).unwrap();
         let three = read(&file).unwrap();

@@ -3,16 +3,14 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::CommandFactory as _;
 use clap_complete::Shell;
 
-use crate::CliError;
-use crate::args::Args;
 use crate::output::Console;
+use crate::{CliError, args};
 
 pub(crate) fn completion(shell: Shell, output: &mut Console) -> Result<ExitCode, CliError> {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Args::command(), "holdline", &mut script);
+    clap_complete::generate(shell, &mut args::command(), "holdline", &mut script);
     output.line(String::from_utf8_lossy(&script).trim_end())?;
     Ok(ExitCode::SUCCESS)
 }
@@ -21,7 +19,7 @@ pub(crate) fn man(folder: &Path, output: &mut Console) -> Result<ExitCode, CliEr
     // These are for everybody, unlike all else that this program writes.
     let before = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let written = std::fs::create_dir_all(folder)
-        .and_then(|()| clap_mangen::generate_to(Args::command(), folder));
+        .and_then(|()| clap_mangen::generate_to(args::command(), folder));
     rustix::process::umask(before);
     written.map_err(|error| std::io::Error::other(format!("{}: {error}", folder.display())))?;
     output.line(&format!("written; read: man -l {}", folder.join("holdline.1").display()))?;

@@ -38,9 +38,9 @@ pub(crate) fn run(
                 format!("node {id} votes no more, and owns nothing; it stays a learner")
             })?;
         }
-        MemberCommand::Remove { id, heir } => {
+        MemberCommand::Remove { id, successor } => {
             confirmed(target, output, &format!("Remove node {id} for good?"))?;
-            let heir = heir.map(|heir| format!("?heir={heir}")).unwrap_or_default();
+            let heir = successor.map(|heir| format!("?heir={heir}")).unwrap_or_default();
             let answer = client.delete(&format!("/v1/members/{id}{heir}"))?;
             say(target, &answer, output, |_| format!("node {id} is removed for good"))?;
         }

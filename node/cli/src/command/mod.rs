@@ -3,6 +3,7 @@
 pub(super) mod access;
 mod alarm;
 mod ban;
+mod ca;
 mod call;
 mod call_cap;
 mod call_trace;
@@ -10,7 +11,6 @@ mod cdr;
 mod cdr_export;
 mod cdr_keeping;
 mod certificate;
-mod certs;
 mod config;
 mod config_thing;
 mod deck;
@@ -41,7 +41,7 @@ use std::process::ExitCode;
 use holdline_config::ConfigSection;
 use holdline_server::node_runner::NodeRunner;
 
-use crate::args::{Args, CliCommand, ListCommand, NodeCommand};
+use crate::args::{Args, CliCommand, NodeCommand};
 use crate::output::Console;
 use crate::{CliError, dev, node};
 
@@ -59,7 +59,7 @@ pub(super) fn run(
             None => {
                 let path = node.config.unwrap_or_default();
                 let (join, first) = (node.join.as_deref(), node.bootstrap.as_deref());
-                node::run(&path, join, first, node.end_with_parent, runner)
+                node::run(&path, join, first, node.exit_with_parent, runner)
                     .map(|()| ExitCode::SUCCESS)
             }
         },
@@ -83,20 +83,18 @@ pub(super) fn run(
         CliCommand::Selftest(args) => selftest::run(&target, &args, output),
         CliCommand::SupportBundle { file } => support_bundle::run(&target, &file, output),
         CliCommand::Completion { shell } => manual::completion(shell, output),
-        CliCommand::Man { folder } => manual::man(&folder, output),
+        CliCommand::Man { dir } => manual::man(&dir, output),
         CliCommand::Member { command } => member::run(&target, &command, output),
         CliCommand::Deck { command } => deck::run(&target, &command, output),
         CliCommand::Pop { command } => pop::run(&target, &command, output),
-        CliCommand::Certs { command } => certs::run(&target, &command, output),
+        CliCommand::Ca { command } => ca::run(&target, &command, output),
         CliCommand::Key { command } => key::run(&target, &command, output),
         CliCommand::Leader { command } => member::leader(&target, &command, output),
         CliCommand::Call { command } => call::run(&target, &command, output),
         CliCommand::Limit { command } => limit::run(&target, &command, output),
         CliCommand::Trunk { command } => trunk::run(&target, &command, output),
-        CliCommand::Listener { command: ListCommand::List } => listener::list(&target, output),
-        CliCommand::Certificate { command: ListCommand::List } => {
-            certificate::list(&target, output)
-        }
+        CliCommand::Listener { .. } => listener::list(&target, output),
+        CliCommand::Certificate { .. } => certificate::list(&target, output),
         CliCommand::Snapshot { command } => snapshot::run(&target, &command, output),
         CliCommand::Cdr { command } => cdr::run(&target, &command, output),
         CliCommand::User { command } => user::run(&target, &command, output),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use holdline_admin::view::{BindingView, RegistrationView};
 
 use super::paged;
-use crate::args::{ClusterTarget, OutputFormat, RegistrationCommand};
+use crate::args::{ClusterTarget, OutputFormat, PageArgs, RegistrationCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
 use crate::{CliError, human};
@@ -16,9 +16,7 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        RegistrationCommand::List { limit, cursor } => {
-            list(target, *limit, cursor.as_ref(), output)?;
-        }
+        RegistrationCommand::List(page) => list(target, page, output)?,
         RegistrationCommand::Show { aor } => show(target, aor, output)?,
         RegistrationCommand::Remove { aor, key } => remove(target, aor, key.as_ref(), output)?,
     }
@@ -29,13 +27,8 @@ fn path(aor: &str) -> String {
     format!("/v1/registrations/{}", encoded(aor))
 }
 
-fn list(
-    target: &ClusterTarget,
-    limit: Option<usize>,
-    cursor: Option<&String>,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let query = [("limit", limit.map(|limit| limit.to_string())), ("cursor", cursor.cloned())];
+fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result<(), CliError> {
+    let query = page.query();
     let rows = |known: &RegistrationView| {
         known.bindings.iter().map(|binding| row(known, binding)).collect()
     };

@@ -28,14 +28,14 @@ pub(crate) fn run(
         RouteCommand::Test(args) => args.clone(),
     };
     let body = json_text(&RouteTestBody {
-        to: args.to.or(args.number),
-        from: args.from,
+        to: args.number,
+        from: args.caller,
         trunk: args.trunk,
         tenant: args.tenant,
         pop: args.pop,
-        at: args.at,
+        at: args.at.map(|at| at.to_string()),
         headers: args.headers,
-        record: args.record,
+        record: args.cdr,
     })?;
     let answer = AdminClient::new(target)?.post_body("/v1/route-tests", &body)?;
     if target.output == OutputFormat::Json {

@@ -14,13 +14,13 @@ use crate::{CliError, RED, confirmed, repeat};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SelftestArgs {
-    /// Also call this number, as it is routed and through every trunk group; GROUP=NUMBER: through that group.
-    /// Carriers charge for these calls
+    /// Also call this number, once as routed and once through each trunk group. With GROUP=, call
+    /// it through that group only. Can be repeated. Carriers may charge for these calls
     #[arg(long, value_name = "[GROUP=]NUMBER")]
-    to: Vec<String>,
-    /// The calling number that carriers are shown
+    callee: Vec<String>,
+    /// Calling number to present to carriers
     #[arg(long, value_name = "NUMBER")]
-    from: Option<String>,
+    caller: Option<String>,
 }
 
 pub(crate) fn run(
@@ -55,14 +55,14 @@ pub(crate) fn run(
     for node in idle {
         output.note(&format!("not tested: node {}, which takes no calls now", node.id));
     }
-    if args.to.is_empty() {
-        output.note("not tested: trunks; name a number that may ring, with --to NUMBER");
+    if args.callee.is_empty() {
+        output.note("not tested: trunks; name a number that may ring, with --callee NUMBER");
     } else {
         output.note("a group passes by any one of its trunks; those in no group are tested only where a number is routed");
         for group in
             groups.iter().filter(|it| calls.iter().all(|call| call.group.as_ref() != Some(it)))
         {
-            output.note(&format!("not tested: group {group}; add --to {group}=NUMBER"));
+            output.note(&format!("not tested: group {group}; add --callee {group}=NUMBER"));
         }
     }
     Ok(if failed.is_empty() && !items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(RED) })
@@ -73,13 +73,13 @@ impl SelftestArgs {
     fn calls(&self, groups: &BTreeSet<String>) -> Vec<TestCallBody> {
         let call = |group: Option<&str>, to: &str| TestCallBody {
             to: Some(to.to_owned()),
-            from: self.from.clone(),
+            from: self.caller.clone(),
             group: group.map(str::to_owned),
         };
-        let named: Vec<_> = self.to.iter().filter_map(|to| to.split_once('=')).collect();
+        let named: Vec<_> = self.callee.iter().filter_map(|to| to.split_once('=')).collect();
         let others = groups.iter().filter(|group| named.iter().all(|(name, _)| name != group));
         let mut calls = vec![TestCallBody::default()];
-        for number in self.to.iter().filter(|to| !to.contains('=')) {
+        for number in self.callee.iter().filter(|to| !to.contains('=')) {
             calls.push(call(None, number));
             calls.extend(others.clone().map(|group| call(Some(group), number)));
         }

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use holdline_admin::view::{FiguresView, StatsComparisonView, StatsRowView, StatsView};
 
-use crate::args::{ClusterTarget, OutputFormat};
+use crate::args::{ClusterTarget, OutputFormat, PeriodArgs};
 use crate::client::{AdminClient, HttpAnswer};
 use crate::output::Console;
 use crate::{CliError, ClientError, RED, human};
@@ -14,51 +14,47 @@ use crate::{CliError, ClientError, RED, human};
 pub(crate) struct StatsArgs {
     #[command(subcommand)]
     command: Option<StatsCommand>,
-    /// A row for each trunk (the default), source, tenant, destination or pop; several with commas
-    #[arg(long, value_name = "WHAT")]
+    /// Group by trunk (the default), source, tenant, destination or pop. Separate several with
+    /// commas
+    #[arg(long, value_name = "DIMENSION")]
     by: Option<String>,
-    /// Of the calls that began in the last 30m, 36h, 90d; 1h by default
-    #[arg(long, value_name = "TIME", conflicts_with = "from")]
-    last: Option<String>,
-    /// Of those that began then or later, such as 2030-01-07T00:00:00Z
-    #[arg(long, value_name = "TIME")]
-    from: Option<String>,
-    /// Of those that began before
-    #[arg(long, value_name = "TIME")]
-    to: Option<String>,
-    /// A row for each of these; without --by, of all calls together
+    #[command(flatten)]
+    period: PeriodArgs,
+    /// Add a time series with this interval. Without --by, it covers all calls together
     #[arg(long, value_parser = ["minute", "hour", "day"])]
     step: Option<String>,
-    /// Only the attempts at this trunk
+    /// Only attempts to this outbound trunk
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
-    /// Only calls from this trunk
+    /// Only calls from this inbound trunk
     #[arg(long, value_name = "NAME")]
     source: Option<String>,
-    /// Only this tenant's calls
+    /// Only calls of this tenant
     #[arg(long, value_name = "NAME", global = true)]
     tenant: Option<String>,
-    /// Only destinations that begin so
+    /// Only destinations with this prefix
     #[arg(long, value_name = "PREFIX")]
     destination: Option<String>,
-    /// Only calls that came in at this site
+    /// Only calls that arrived at this PoP
     #[arg(long, value_name = "NAME")]
     pop: Option<String>,
-    /// Only so many, the busiest
-    #[arg(long, default_value_t = 50)]
+    /// Maximum number of rows, busiest first
+    #[arg(long, value_name = "N", default_value_t = 50)]
     limit: usize,
-    /// Also SEER, ISA, SDC, calls per second, and every status
+    /// Also show SEER, ISA, SDC, CPS and all failure codes
     #[arg(long)]
     wide: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum StatsCommand {
-    /// Name the trunks and destinations whose figures have broken away; exit code 5 if there are any
+    /// Find anomalies: trunks and destinations whose statistics have recently degraded
+    ///
+    /// Exits with code 5 if there are any.
     Compare {
-        /// How far to look back
-        #[arg(long, value_name = "TIME", default_value = "2h")]
-        before: String,
+        /// Period to examine, back from now
+        #[arg(long, value_name = "DURATION", default_value = "2h", value_parser = human::seconds)]
+        since: u64,
     },
 }
 
@@ -68,8 +64,8 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
-    if let Some(StatsCommand::Compare { before }) = &args.command {
-        let query = [("before", Some(before.clone())), ("tenant", args.tenant.clone())];
+    if let Some(StatsCommand::Compare { since }) = &args.command {
+        let query = [("before", Some(format!("{since}s"))), ("tenant", args.tenant.clone())];
         let answer = client.get("/v1/stats/compare", &query)?;
         let found: StatsComparisonView = answer.read()?;
         output.line(&if is_json { answer.body } else { in_words(&found).join("\n") })?;
@@ -97,9 +93,9 @@ impl StatsArgs {
     fn ask(&self, client: &AdminClient, by: Option<&str>) -> Result<HttpAnswer, ClientError> {
         let query = [
             ("by", by.map(str::to_owned)),
-            ("last", self.last.clone()),
-            ("from", self.from.clone()),
-            ("to", self.to.clone()),
+            ("last", self.period.since.map(|seconds| format!("{seconds}s"))),
+            ("from", self.period.from.map(|at| at.to_string())),
+            ("to", self.period.to.map(|at| at.to_string())),
             ("step", self.step.clone()),
             ("trunk", self.trunk.clone()),
             ("source", self.source.clone()),
@@ -182,7 +178,7 @@ fn in_words(found: &StatsComparisonView) -> Vec<String> {
     }
     let from = human::time(&found.from);
     lines.extend(found.breakaways.is_empty().then(|| match found.judged {
-        0 => format!("too few calls since {from} UTC to tell; look further back with --before"),
+        0 => format!("too few calls since {from} UTC to tell; look further back with --since"),
         judged => format!(
             "nothing has broken away since {from} UTC ({judged} trunks and destinations judged)"
         ),

@@ -14,7 +14,7 @@ pub(crate) fn run(
     args: &TopArgs,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let scope = args.here.then(|| "node".to_owned());
+    let scope = args.local.then(|| "node".to_owned());
     let query = [("limit", Some(args.limit.to_string())), ("scope", scope)];
     let path = format!("/v1/top/{}", encoded(&args.dimension));
     let answer = AdminClient::new(target)?.get(&path, &query)?;

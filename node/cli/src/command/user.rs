@@ -14,7 +14,7 @@ use holdline_sip::digest::ha1;
 use serde_json::json;
 
 use super::paged;
-use crate::args::{ClusterTarget, OutputFormat, PasswordArgs, UserAddArgs, UserCommand};
+use crate::args::{ClusterTarget, OutputFormat, PageArgs, PasswordArgs, UserAddArgs, UserCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
 use crate::{CliError, confirmed, human};
@@ -26,7 +26,7 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     match command {
         UserCommand::Add(args) => add(target, args, output)?,
-        UserCommand::List { limit, cursor } => list(target, *limit, cursor.as_ref(), output)?,
+        UserCommand::List(page) => list(target, page, output)?,
         UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
             confirmed(target, output, &format!("Remove user {aor}, with its registrations?"))?;
@@ -133,13 +133,8 @@ fn generate() -> Result<String, CliError> {
     Ok(bytes.iter().map(|byte| char::from(alphabet[usize::from(byte & 31)])).collect())
 }
 
-fn list(
-    target: &ClusterTarget,
-    limit: Option<usize>,
-    cursor: Option<&String>,
-    output: &mut Console,
-) -> Result<(), CliError> {
-    let query = [("limit", limit.map(|limit| limit.to_string())), ("cursor", cursor.cloned())];
+fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result<(), CliError> {
+    let query = page.query();
     let row = |user: &UserView| {
         let changed = human::time(&user.changed_at);
         vec![vec![user.aor.clone(), user.tenant.clone(), human::dash(user.max_bindings), changed]]

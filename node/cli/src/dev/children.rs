@@ -40,7 +40,7 @@ impl ChildNodes {
             let out = open().and_then(|file| Ok((file.try_clone()?, file)));
             let (out, err) = out.map_err(|source| DevError::file(&log, source))?;
             let child = Command::new(&program)
-                .args(["node", "--end-with-parent", "--config"])
+                .args(["node", "--exit-with-parent", "--config"])
                 .arg(plan.config_path(node))
                 .arg("--bootstrap")
                 .arg(plan.bootstrap_path())

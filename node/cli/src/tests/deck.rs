@@ -14,20 +14,20 @@ fn written(text: &str) -> tempfile::NamedTempFile {
 
 #[test]
 fn a_file_is_checked_and_asked_without_a_cluster() {
-    let checked = holdline(&["deck", "check", &sample("az-spreadsheet")]).out;
+    let checked = holdline(&["deck", "validate", &sample("az-spreadsheet")]).out;
     assert!(
         checked.contains("guessed: prefix is in column \"Country Code\" + \"Area Code\""),
         "{checked}"
     );
-    let (code, error) = holdline(&["deck", "check", &sample("damaged-by-a-spreadsheet")]).error();
+    let (code, error) = holdline(&["deck", "validate", &sample("damaged-by-a-spreadsheet")]).error();
     assert!(code == 2 && error.matches("\nline ").count() == 4, "{error}");
     let lookup = [
         "deck",
         "lookup",
         "+12052010123",
-        "--from=+13125550123",
+        "--caller=+13125550123",
         "--at=2026-12-18",
-        "--seconds=205",
+        "--duration=205s",
     ];
     let found = holdline(&[&lookup[..], &["--file", &sample("us-jurisdiction")]].concat()).out;
     assert!(found.ends_with("210 s  0.00665 USD\n"), "{found}");

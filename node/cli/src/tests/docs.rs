@@ -1,111 +1,121 @@
-//! The commands that the documents name: each exists, with its options, and those that only look are run.
+//! Checks the command lines quoted in the documentation. Every command and option must exist, and
+//! `status` and the `list` commands must also run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
 
-use clap::{Command, CommandFactory as _};
+use clap::Command;
 
 use super::*;
 
-/// All documents of the project.
+/// Returns the Markdown files at the top level and anywhere under `docs/` and `deploy/`.
 fn documents() -> Vec<PathBuf> {
+    fn entries(dir: &Path, recursive: bool) -> Vec<PathBuf> {
+        let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+        paths.flat_map(|it| if recursive && it.is_dir() { entries(&it, true) } else { vec![it] }).collect()
+    }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let folders = ["", "docs", "docs/architecture", "docs/adr", "deploy"];
-    let files = folders.iter().flat_map(|folder| fs::read_dir(root.join(folder)).unwrap());
-    let files = files.map(|file| file.unwrap().path());
-    files.filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
+    let mut paths = entries(&root, false);
+    paths.extend(["docs", "deploy"].iter().flat_map(|dir| entries(&root.join(dir), true)));
+    paths.retain(|path| path.extension().is_some_and(|it| it == "md"));
+    paths
 }
 
-/// The command lines in a document: those in blocks, and those between backticks.
-fn commands(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut is_block = false;
-    for line in text.lines() {
-        if line.trim_start().starts_with("```") {
-            is_block = !is_block;
-        } else if is_block {
-            found.push(line.to_owned());
+/// Returns the `holdline` command lines in a document's code blocks and code spans.
+fn command_lines(text: &str) -> Vec<String> {
+    let mut code = Vec::new();
+    for (index, part) in text.split("```").enumerate() {
+        if index % 2 == 1 {
+            code.extend(part.replace("\\\n", " ").lines().map(str::to_owned));
+        } else {
+            // Every second piece is a code span, which may be wrapped over several lines.
+            code.extend(part.split('`').skip(1).step_by(2).map(|span| span.replace('\n', " ")));
         }
     }
-    // Odd pieces stand between backticks, which may span lines.
-    let plain: String = text.split("```").step_by(2).collect();
-    found.extend(plain.split('`').skip(1).step_by(2).map(|code| code.replace('\n', " ")));
-    let parts = found
-        .iter()
-        .flat_map(|line| line.split(" #").next().unwrap().split(['|', ';', '&', '<', '>', '(']));
-    let parts = parts
-        .map(|part| part.trim().trim_start_matches("$ ").trim_end_matches([')', '\\', '…']).trim());
-    parts.filter(|part| part.starts_with("holdline ")).map(str::to_owned).collect()
+    code.iter()
+        .flat_map(|line| line.split(" #").next().unwrap().split(['|', ';', '&', '<', '>', '(']))
+        .map(|part| part.trim().trim_start_matches("$ ").trim_end_matches([')', '\\', '…']).trim())
+        .filter(|part| part.starts_with("holdline "))
+        .map(str::to_owned)
+        .collect()
 }
 
-/// What is wrong with a command line, as far as commands and options go.
-fn fault(line: &str) -> Option<String> {
-    static ALL: LazyLock<Command> = LazyLock::new(|| {
-        let mut all = Args::command();
-        all.build();
-        all
+/// Returns whether a word stands for something that the reader fills in, such as `NAME`.
+fn is_placeholder(word: &str) -> bool {
+    word.starts_with(['[', '$']) || word.chars().all(|it| it.is_ascii_uppercase() || it == '_')
+}
+
+/// Reports the first unknown command or option in a line. Arguments may be missing or be
+/// placeholders, because prose often names a command without them.
+fn unknown_word(line: &str) -> Option<String> {
+    static ROOT: LazyLock<Command> = LazyLock::new(|| {
+        let mut root = crate::args::command();
+        root.build();
+        root
     });
-    let mut known = &*ALL;
-    for word in line.split_whitespace().skip(1) {
+    let mut command = &*ROOT;
+    let mut words = grammar::words(line).into_iter().skip(1);
+    while let Some(word) = words.next() {
         let name = word.split('=').next().unwrap().trim_start_matches('-');
-        let is_option = word.starts_with('-') && !name.is_empty();
-        let has_option = known.get_arguments().any(|option| {
-            option.get_long() == Some(name)
-                || option.get_short().is_some_and(|it| name == it.to_string())
-        });
-        if is_option && !has_option && !["help", "version"].contains(&name) {
-            return Some(format!("there is no option {word}"));
-        }
-        if is_option || word.starts_with('[') {
-            continue;
-        }
-        match known.find_subcommand(word) {
-            Some(next) => known = next,
-            None if known.has_subcommands()
-                && known.get_positionals().next().is_none()
-                && !takes_value(known) =>
-            {
-                return Some(format!("there is no command {word}"));
+        if word.starts_with('-') && !name.is_empty() {
+            let Some(option) = command.get_arguments().find(|option| {
+                option.get_long() == Some(name)
+                    || option.get_short().is_some_and(|it| name == it.to_string())
+            }) else {
+                return Some(format!("unknown option {word}"));
+            };
+            let takes_next = option.get_action().takes_values() && !option.is_require_equals_set();
+            if takes_next && !word.contains('=') {
+                words.next();
             }
-            None => {}
+        } else if let Some(subcommand) = command.find_subcommand(word) {
+            command = subcommand;
+        } else if command.has_subcommands() && !is_placeholder(word) {
+            return Some(format!("unknown command {word}"));
         }
     }
     None
 }
 
-/// Whether words may stand behind options of a command that has others beneath it.
-fn takes_value(known: &Command) -> bool {
-    ["node", "stats"].contains(&known.get_name())
-}
-
 #[test]
-fn the_documents_name_no_command_that_is_not_there() {
-    let mut count = 0;
+fn documented_commands_and_options_exist() {
+    let (mut count, mut errors) = (0, Vec::new());
     for path in documents() {
-        let text = fs::read_to_string(&path).unwrap();
-        for line in commands(&text) {
+        for line in command_lines(&fs::read_to_string(&path).unwrap()) {
             count += 1;
-            assert_eq!(fault(&line), None, "{}: {line}", path.display());
+            errors.extend(unknown_word(&line).map(|it| format!("{}: {line}: {it}", path.display())));
         }
     }
-    assert!(count > 60, "only {count} were found");
-    assert!(fault("holdline cluster health").is_some() && fault("holdline status --all").is_some());
+    assert!(errors.is_empty(), "{}", errors.join("\n"));
+    assert!(count > 60, "found only {count} command lines");
 }
 
 #[test]
-fn what_the_documents_say_to_look_with_works() {
+fn unknown_commands_and_options_are_detected() {
+    let text = "Run `holdline cluster\nhealth`.\n```sh\n$ holdline status \\\n  --all\n\
+                holdline --url URL stats --by pop | less\n```\n";
+    let errors: Vec<_> = command_lines(text).iter().map(|line| unknown_word(line)).collect();
+    let errors: Vec<_> = errors.iter().map(Option::as_deref).collect();
+    assert_eq!(errors, [Some("unknown command cluster"), Some("unknown option --all"), None]);
+}
+
+#[test]
+fn documented_read_only_commands_run() {
     let served = serve(Fake::populated());
     let mut count = 0;
     for path in documents() {
-        for line in commands(&fs::read_to_string(&path).unwrap()) {
-            let words: Vec<&str> = line.split_whitespace().skip(1).collect();
-            let looks = matches!(words.as_slice(), ["status", ..] | [_, "list", ..]);
-            if looks && !line.contains("certs") && !line.contains("--url") {
+        for line in command_lines(&fs::read_to_string(&path).unwrap()) {
+            let words = &grammar::words(&line)[1..];
+            let is_read_only = matches!(words, ["status", ..] | [_, "list", ..]);
+            // These need a CA directory, another cluster, or files on the reader's host.
+            let needs_setup = |word: &&str| {
+                ["ca", "--url", "--context", "--token-file", "--ca-file", "--client-cert"].contains(word)
+            };
+            if is_read_only && !words.iter().any(|word| needs_setup(word) || is_placeholder(word)) {
                 count += 1;
-                shown(&served, &words);
+                shown(&served, words);
             }
         }
     }
-    assert!(count > 15, "only {count} were run");
+    assert!(count > 15, "ran only {count} commands");
 }

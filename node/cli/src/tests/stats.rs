@@ -45,10 +45,10 @@ fn figures_are_a_table_and_a_breakaway_is_a_sentence() {
         &shown(&served, &["stats", "--step", "minute", "--destination", "4"]),
         &["00:39:00 1 100.0%", "00:40:00 1 0.0%"],
     );
-    let ran = holdline(&["stats", "compare", "--before", "1h", "--url", &served.url]);
+    let ran = holdline(&["stats", "compare", "--since", "1h", "--url", &served.url]);
     has(&ran.out, &[BROKEN, "40 attempts before, 20 since"]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
-    has(&shown(&served, &["stats", "compare", "--before", "5m"]), &["too few calls"]);
+    has(&shown(&served, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
     has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["ask by trunk"]);
 }
 

@@ -29,7 +29,7 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
                 }
             }))
             (card("Silences", "", &silences(visitor, &alarms.silences)))
-            (card("Ended", "alarm list --ended", &shown(&history, |page| html! {
+            (card("Ended", "alarm history", &shown(&history, |page| html! {
                 (table("Severity|Cause|Began|Ended", "None.", &html! { @for alarm in &page.items { tr {
                     td { (badge(Tone::Plain, &alarm.severity)) }
                     td.wrap { (sentence(&alarm.cause)) }

@@ -22,7 +22,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
             (verdict(health, &alarms, trunks.as_ref().map_or(&[], |it| &it.items)))
             (shown(&stats, |stats| html! {
                 (figures::tiles(stats, "in the last hour"))
-                (card("Calls per minute", "stats --last 1h", &chart::attempts(&stats.total.series)))
+                (card("Calls per minute", "stats --since 1h", &chart::attempts(&stats.total.series)))
             }))
             div.columns {
                 (card("Nodes", "status", &cluster::summary(health)))

@@ -51,7 +51,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
             @for broken in it.breakaways.iter().take(8) { (notice(Tone::Warn, &broken.summary, "holdline stats compare")) }
         })) }
         div #trunks {
-            (card(&format!("Trunks, and the last hour's calls {side} them"), &format!("stats --by {by} --last 1h"), &list))
+            (card(&format!("Trunks, and the last hour's calls {side} them"), &format!("stats --by {by} --since 1h"), &list))
         }
         p { a href="#/figures?by=source" { "Figures of the calls that come from them" } }
     }

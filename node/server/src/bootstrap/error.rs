@@ -115,7 +115,7 @@ pub enum NodeError {
     ClusterKeys(#[from] ClusterKeyringError),
     /// The certificate for other nodes is not this node's.
     #[error(
-        "cluster.tls: {} is not the certificate of node {node} of cluster \"{cluster}\": issue one with: holdline certs issue {node}",
+        "cluster.tls: {} is not the certificate of node {node} of cluster \"{cluster}\": issue one with: holdline ca issue {node}",
         path.display()
     )]
     NotOurs {

@@ -54,10 +54,10 @@ pub enum AuthorityError {
     #[error("{} holds an authority already: use it, or another folder", .0.display())]
     Exists(PathBuf),
     /// There is none.
-    #[error("{} holds no authority: make one with holdline certs init --cluster NAME", .0.display())]
+    #[error("{} holds no authority: make one with holdline ca init --cluster NAME", .0.display())]
     None(PathBuf),
     /// A file of it is not as it should be.
-    #[error("{} is not as holdline certs wrote it: {}", .0.display(), .1)]
+    #[error("{} is not as holdline ca wrote it: {}", .0.display(), .1)]
     Malformed(PathBuf, String),
     /// The file system failed.
     #[error("{}: {}", .0.display(), .1)]
@@ -299,6 +299,6 @@ mod tests {
     fn a_folder_without_an_authority_says_how_to_make_one() {
         let folder = tempfile::TempDir::new().unwrap();
         let error = CertificateAuthority::open(folder.path(), |_| ID).unwrap_err().to_string();
-        assert!(error.contains("holdline certs init --cluster NAME"), "{error}");
+        assert!(error.contains("holdline ca init --cluster NAME"), "{error}");
     }
 }

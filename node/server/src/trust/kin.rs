@@ -2,7 +2,7 @@
 //!
 //! Whoever has the key can make the same authority from it, and with that a certificate for itself: so a
 //! certificate proves that its holder has the key, and the key itself never leaves a node. It does not prove
-//! which node that is; for that there are certificates by hand (`holdline certs`).
+//! which node that is; for that there are certificates by hand (`holdline ca`).
 
 use std::error::Error;
 

@@ -3,7 +3,7 @@
 //! | file | what |
 //! |---|---|
 //! | `name` | which node of which cluster a certificate is for; PURE |
-//! | `authority` | makes the cluster's authority and certificates by hand (`holdline certs`) |
+//! | `authority` | makes the cluster's authority and certificates by hand (`holdline ca`) |
 //! | `kin` | certificates that nodes make for themselves out of the cluster's key |
 //! | `ring` | which of the cluster's keys count: how one is exchanged; PURE |
 //! | `keyring` | the same in force, and on the disk |

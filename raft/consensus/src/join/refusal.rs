@@ -112,7 +112,7 @@ pub enum JoinRefusal {
     OtherFormat(String),
     /// It asks as another node than its certificate names.
     #[error(
-        "its certificate is node {node}'s, and it asks as another: correct node.id, or issue its own: holdline certs issue"
+        "its certificate is node {node}'s, and it asks as another: correct node.id, or issue its own: holdline ca issue"
     )]
     OtherCertificate {
         /// Whom the certificate names.

@@ -24,8 +24,9 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     match command {
-        AuditCommand::List { filter, limit, cursor } => {
-            let mut query = filter.query(*limit, cursor.clone());
+        AuditCommand::List { filter, page } => {
+            let mut query = filter.query();
+            query.extend(page.query());
             query.push(("reverse", Some("true".to_owned())));
             // An intent says nothing that its result, which is above it, does not.
             let seen = RefCell::new(BTreeSet::new());
@@ -67,8 +68,9 @@ pub(super) fn page(
     filter: &AuditFilter,
     after: &mut u64,
 ) -> Result<PageView<AuditEntryView>, ClientError> {
-    let page: PageView<AuditEntryView> =
-        client.get(PATH, &filter.query(1_000, Some(after.to_string())))?.read()?;
+    let mut query = filter.query();
+    query.extend([("limit", Some("1000".to_owned())), ("cursor", Some(after.to_string()))]);
+    let page: PageView<AuditEntryView> = client.get(PATH, &query)?.read()?;
     let next = page.next.as_ref().and_then(|next| next.parse().ok());
     *after = next.or_else(|| page.items.last().map(|last| last.seq)).unwrap_or(*after);
     Ok(page)

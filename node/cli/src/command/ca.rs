@@ -1,33 +1,32 @@
-//! `holdline certs init`, `issue` and `list`: the cluster's own authority. Asks no node.
+//! `holdline ca init`, `issue` and `list`: the cluster's own authority. Asks no node.
 
 use std::process::ExitCode;
 
 use holdline_config::cluster_id;
 use holdline_model::NodeId;
-use holdline_server::clock::Clock;
 use holdline_server::trust::authority::CertificateAuthority;
 use serde_json::json;
 use time::OffsetDateTime;
 
 use crate::CliError;
-use crate::args::{CertsCommand, ClusterTarget, OutputFormat};
+use crate::args::{CaCommand, ClusterTarget, OutputFormat};
 use crate::output::Console;
 
 pub(crate) fn run(
     target: &ClusterTarget,
-    command: &CertsCommand,
+    command: &CaCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let json = target.output == OutputFormat::Json;
     match command {
-        CertsCommand::Init { cluster, dir } => {
+        CaCommand::Init { cluster, dir } => {
             CertificateAuthority::init(dir, cluster, cluster_id(cluster), now())?;
             output.line(&format!(
-                "{} holds the authority of cluster {cluster}: keep ca.key safe and off the nodes; next: holdline certs issue 1",
+                "{} holds the authority of cluster {cluster}: keep ca.key safe and off the nodes; next: holdline ca issue 1",
                 dir.display()
             ))?;
         }
-        CertsCommand::Issue { id, days, host, dir } => {
+        CaCommand::Issue { id, days, host, dir } => {
             let authority = CertificateAuthority::open(dir, cluster_id)?;
             let issued = authority.issue(NodeId(*id), host, *days, now())?;
             output.line(&format!(
@@ -37,7 +36,7 @@ pub(crate) fn run(
                 dir = dir.display(),
             ))?;
         }
-        CertsCommand::List { dir } => {
+        CaCommand::List { dir } => {
             let issued = CertificateAuthority::open(dir, cluster_id)?.list()?;
             if json {
                 let all: Vec<_> = issued
@@ -62,6 +61,6 @@ pub(crate) fn run(
 }
 
 fn now() -> OffsetDateTime {
-    let seconds = i64::try_from(Clock::start().now().0 / 1_000).unwrap_or(0);
+    let seconds = i64::try_from(crate::human::now().0 / 1_000).unwrap_or(0);
     OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }
