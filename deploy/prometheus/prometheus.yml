@@ -1,4 +1,4 @@
-# Scrapes one cluster. Rules and dashboards need the job's name and the label `cluster`.
+# Scrapes one Holdline cluster. The rules and dashboards require the job name `holdline` and the label `cluster`.
 rule_files: [rules.yml]
 
 scrape_configs:
@@ -6,7 +6,7 @@ scrape_configs:
     scrape_interval: 15s
     scheme: https
     tls_config:
-      ca_file: admin-ca.pem               # from any node's data folder
+      ca_file: admin-ca.pem               # copy it from the data directory of any node
     authorization:
       credentials_file: holdline.token    # holdline token create prometheus --role viewer --ttl forever
     static_configs:

@@ -1,10 +1,11 @@
-# Rules for Prometheus: docs/alarms.md. A test holds each `expr`, one a line, against the catalogue of metrics.
+# Prometheus recording and alerting rules for Holdline. See docs/how-to/monitor.md.
+# Keep each `expr` on one line: a test checks it against the declared metrics.
 groups:
-  # Every node counts the calls of the whole cluster: hence max over the nodes, never sum.
+  # Every node reports the call statistics of the whole cluster, so aggregate across nodes with max, never sum.
   - name: holdline-recording
     rules:
       - record: status:holdline_attempts:rate5m
-        expr: max by (cluster, by, name, outcome, status) (rate(holdline_figures_attempts_total[5m]))
+        expr: max by (cluster, dimension, name, outcome, status) (rate(holdline_stats_attempts_total[5m]))
       - record: name:holdline_attempts:rate5m
         expr: sum without (outcome, status) (status:holdline_attempts:rate5m)
       - record: name:holdline_asr:ratio_rate5m
@@ -14,86 +15,93 @@ groups:
       - record: name:holdline_isa:ratio_rate5m
         expr: (sum without (outcome, status) (status:holdline_attempts:rate5m{status=~"408|500|503|504"}) or 0 * name:holdline_attempts:rate5m) / (name:holdline_attempts:rate5m > 0)
       - record: name:holdline_acd_seconds:mean5m
-        expr: max by (cluster, by, name) (rate(holdline_figures_talk_milliseconds_total[5m])) / 1000 / (sum without (outcome, status) (status:holdline_attempts:rate5m{outcome="answered"}) > 0)
+        expr: max by (cluster, dimension, name) (rate(holdline_stats_talk_seconds_total[5m])) / (sum without (outcome, status) (status:holdline_attempts:rate5m{outcome="answered"}) > 0)
       - record: name:holdline_pdd_seconds:p95_5m
-        expr: histogram_quantile(0.95, max by (cluster, by, name, le) (rate(holdline_figures_pdd_seconds_bucket[5m])))
-      - record: instance:holdline_commit_seconds:p99_5m
-        expr: histogram_quantile(0.99, rate(holdline_commit_seconds_bucket[5m]))
+        expr: histogram_quantile(0.95, max by (cluster, dimension, name, le) (rate(holdline_stats_pdd_seconds_bucket[5m])))
+      - record: instance:holdline_commit_duration_seconds:p99_5m
+        expr: histogram_quantile(0.99, rate(holdline_commit_duration_seconds_bucket[5m]))
 
-  # What the cluster cannot say itself, or has no alarm for.
+  # Mostly conditions that the cluster cannot report itself, or that have no built-in alarm.
   - name: holdline-alerting
     rules:
-      - alert: HoldlineNoMajority
+      - alert: HoldlineNoQuorum
         expr: count by (cluster) (up{job="holdline"}) unless on (cluster) holdline_lease_held == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node of {{ $labels.cluster }} holds a lease: no calls are served."
-          description: "Start the members that are down; look at the network between them."
+          summary: "Cluster {{ $labels.cluster }} serves no calls: no node holds a lease."
+          description: "The cluster has probably lost quorum. Start the members that are down, and check the network between them."
       - alert: HoldlineNotScraped
         expr: absent(up{job="holdline"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus has no target in the job holdline."
-          description: "See prometheus.yml beside these rules."
+          summary: "Prometheus has no targets in the job holdline."
+          description: "Add the scrape job from deploy/prometheus/prometheus.yml."
       - alert: HoldlineNodeUnreachable
         expr: up{job="holdline"} == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot be scraped."
-          description: "Run holdline status. If the node is up, check the token and the certificate."
-      # Remove this one if the cluster posts to the same Alertmanager: it would page twice.
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          description: "Run `holdline status`. If the node is up, check the API token and the CA certificate of the scrape job."
+      # Remove this alert and the next if the cluster sends its alarms to the same Alertmanager, to avoid duplicate pages.
       - alert: HoldlineAlarm
-        expr: max by (cluster, kind, severity) (holdline_alarms) > 0
+        expr: max by (cluster, kind, severity) (holdline_alarms_active) > 0
         annotations:
-          summary: "{{ $labels.cluster }} has an alarm {{ $labels.kind }}."
-          description: "holdline alarm list has the cause and the next step."
+          summary: "Alarm {{ $labels.kind }} is active in cluster {{ $labels.cluster }}."
+          description: "Run `holdline alarm list` for the cause and the next step."
+      - alert: HoldlineTrunkDown
+        expr: max by (cluster, trunk) (holdline_trunk_state{state="down"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Trunk {{ $labels.trunk }} is down on at least one node of cluster {{ $labels.cluster }}."
+          description: "Run `holdline trunk show {{ $labels.trunk }}` for the reason, then contact the trunk's operator."
       - alert: HoldlineNotificationsStuck
         expr: min by (cluster) (holdline_alarm_events_pending) > 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "A receiver does not hear the alarms of {{ $labels.cluster }}."
-          description: "holdline alarm list names it, and why."
+          summary: "Cluster {{ $labels.cluster }} cannot deliver alarm notifications."
+          description: "Run `holdline alarm list` to see which receiver fails and why."
       - alert: HoldlineCallsLost
-        expr: increase(holdline_calls_lost_total[15m]) + increase(holdline_calls_rejected_total[15m]) > 0
+        expr: increase(holdline_calls_lost_total[15m]) + increase(holdline_call_proposals_rejected_total[15m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} could not go on with a call."
-          description: "This is a bug. Please report it, with the log."
+          summary: "{{ $labels.instance }} lost a call because of an internal error."
+          description: "This is a bug. Please report it, and attach the node's log."
       - alert: HoldlineLeaderFlapping
         expr: max by (cluster) (increase(holdline_raft_leader_changes_total[15m])) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }} elects leaders again and again."
-          description: "Look at disks, processors and round trips: holdline pop list."
+          summary: "The leader of cluster {{ $labels.cluster }} changed more than 5 times in 15 minutes."
+          description: "Check disk latency and CPU load on the nodes, and the round-trip times in `holdline pop list`."
       - alert: HoldlineCommitsSlow
-        expr: instance:holdline_commit_seconds:p99_5m > 0.25
+        expr: instance:holdline_commit_duration_seconds:p99_5m > 0.25
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Commits of {{ $labels.instance }} take more than 250 ms."
-          description: "Look at the disks, and at round trips: holdline pop list."
+          summary: "The p99 commit latency of {{ $labels.instance }} exceeds 250 ms."
+          description: "Check disk latency on the nodes, and the round-trip times in `holdline pop list`."
       - alert: HoldlineTrunkFailing
-        expr: name:holdline_ner:ratio_rate5m{by="trunk"} < 0.5 and name:holdline_attempts:rate5m > 0.1
+        expr: name:holdline_ner:ratio_rate5m{dimension="trunk"} < 0.5 and name:holdline_attempts:rate5m > 0.1
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Most calls by trunk {{ $labels.name }} fail."
-          description: "holdline stats --by trunk has the statuses. Ask the carrier."
+          summary: "The NER of trunk {{ $labels.name }} is below 50%."
+          description: "Run `holdline stats --by trunk` to see the SIP status codes, then contact the carrier."
       - alert: HoldlineAuditEvicted
-        expr: max by (cluster) (increase(holdline_audit_evicted_total{kind="change"}[1h])) > 0
+        expr: max by (cluster) (increase(holdline_audit_events_evicted_total{kind="change"}[1h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The audit log of {{ $labels.cluster }} drops changes before their time."
-          description: "Export it, and give it more room: docs/access.md."
+          summary: "The audit log of cluster {{ $labels.cluster }} is full and drops changes before their retention period ends."
+          description: "Export the audit log with `holdline audit export`, and increase its size limit."
       - alert: HoldlineFilesRunningOut
         expr: process_open_fds{job="holdline"} / process_max_fds > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is running out of file descriptors."
-          description: "Raise LimitNOFILE in its unit."
+          summary: "{{ $labels.instance }} uses more than 80% of its file descriptors."
+          description: "Increase LimitNOFILE in the systemd unit."

@@ -1,28 +1,28 @@
-# promtool test rules rules_test.yml
+# Run with: promtool test rules rules_test.yml
 rule_files: [rules.yml]
 group_eval_order: [holdline-recording, holdline-alerting]
 
 tests:
-  - name: two nodes count each call once
+  - name: a call that two nodes report is counted once
     interval: 1m
     input_series:
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="1",by="trunk",name="a",outcome="answered",status="200"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="1",dimension="trunk",name="a",outcome="answered",status="200"}'
         values: 0+60x10
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="1",by="trunk",name="a",outcome="reached",status="486"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="1",dimension="trunk",name="a",outcome="reached",status="486"}'
         values: 0+36x10
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="1",by="trunk",name="a",outcome="failed",status="503"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="1",dimension="trunk",name="a",outcome="failed",status="503"}'
         values: 0+24x10
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="2",by="trunk",name="a",outcome="answered",status="200"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="2",dimension="trunk",name="a",outcome="answered",status="200"}'
         values: 0+60x10
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="2",by="trunk",name="a",outcome="reached",status="486"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="2",dimension="trunk",name="a",outcome="reached",status="486"}'
         values: 0+36x10
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="2",by="trunk",name="a",outcome="failed",status="503"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="2",dimension="trunk",name="a",outcome="failed",status="503"}'
         values: 0+24x10
-      - series: 'holdline_figures_talk_milliseconds_total{job="holdline",cluster="c",instance="1",by="trunk",name="a"}'
-        values: 0+5400000x10
-      - series: 'holdline_figures_pdd_seconds_bucket{job="holdline",cluster="c",instance="1",by="trunk",name="a",le="2"}'
+      - series: 'holdline_stats_talk_seconds_total{job="holdline",cluster="c",instance="1",dimension="trunk",name="a"}'
+        values: 0+5400x10
+      - series: 'holdline_stats_pdd_seconds_bucket{job="holdline",cluster="c",instance="1",dimension="trunk",name="a",le="2"}'
         values: 0+60x10
-      - series: 'holdline_figures_pdd_seconds_bucket{job="holdline",cluster="c",instance="1",by="trunk",name="a",le="+Inf"}'
+      - series: 'holdline_stats_pdd_seconds_bucket{job="holdline",cluster="c",instance="1",dimension="trunk",name="a",le="+Inf"}'
         values: 0+60x10
     promql_expr_test:
       - expr: round(100 * sum(name:holdline_attempts:rate5m))
@@ -44,7 +44,7 @@ tests:
         eval_time: 10m
         exp_samples: [{labels: '{}', value: 190}]
 
-  - name: an election does not page; a lost majority does, also when no node answers
+  - name: an election does not page, but a loss of quorum does, even when no node can be scraped
     interval: 1m
     input_series:
       - series: 'up{job="holdline",cluster="c",instance="1"}'
@@ -58,14 +58,14 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 13m
         exp_samples:
-          - {labels: '{alertname="HoldlineNoMajority"}', value: 1}
+          - {labels: '{alertname="HoldlineNoQuorum"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
-          - {labels: '{alertname="HoldlineNoMajority"}', value: 1}
+          - {labels: '{alertname="HoldlineNoQuorum"}', value: 1}
           - {labels: '{alertname="HoldlineNodeUnreachable"}', value: 1}
 
-  - name: nothing is scraped
+  - name: a missing scrape job fires an alert
     interval: 1m
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
@@ -73,34 +73,38 @@ tests:
         exp_samples:
           - {labels: '{alertname="HoldlineNotScraped"}', value: 1}
 
-  - name: all is well for 20 minutes, and then nothing
+  - name: no alert fires for 20 healthy minutes, then each fault fires its alert
     interval: 1m
     input_series:
       - series: 'up{job="holdline",cluster="c",instance="1"}'
         values: 1x50
       - series: 'holdline_lease_held{job="holdline",cluster="c",instance="1"}'
         values: 1x50
-      - series: 'holdline_alarms{job="holdline",cluster="c",instance="1",kind="clock",severity="warning"}'
+      - series: 'holdline_alarms_active{job="holdline",cluster="c",instance="1",kind="clock_skew",severity="warning"}'
         values: 0x20 1x30
-      - series: 'holdline_alarms{job="holdline",cluster="c",instance="2",kind="clock",severity="warning"}'
+      - series: 'holdline_alarms_active{job="holdline",cluster="c",instance="2",kind="clock_skew",severity="warning"}'
+        values: 0x20 1x30
+      - series: 'holdline_trunk_state{job="holdline",cluster="c",instance="1",trunk="a",state="up"}'
+        values: 1x20 0x30
+      - series: 'holdline_trunk_state{job="holdline",cluster="c",instance="1",trunk="a",state="down"}'
         values: 0x20 1x30
       - series: 'holdline_alarm_events_pending{job="holdline",cluster="c",instance="1"}'
         values: 0x18 1x32
       - series: 'holdline_calls_lost_total{job="holdline",cluster="c",instance="1"}'
         values: 0x40 1x10
-      - series: 'holdline_calls_rejected_total{job="holdline",cluster="c",instance="1"}'
+      - series: 'holdline_call_proposals_rejected_total{job="holdline",cluster="c",instance="1"}'
         values: 0x50
       - series: 'holdline_raft_leader_changes_total{job="holdline",cluster="c",instance="1"}'
         values: 1x20 2+1x30
-      - series: 'holdline_commit_seconds_bucket{job="holdline",cluster="c",instance="1",le="0.1"}'
+      - series: 'holdline_commit_duration_seconds_bucket{job="holdline",cluster="c",instance="1",le="0.1"}'
         values: 0+60x20 1200x30
-      - series: 'holdline_commit_seconds_bucket{job="holdline",cluster="c",instance="1",le="1"}'
+      - series: 'holdline_commit_duration_seconds_bucket{job="holdline",cluster="c",instance="1",le="1"}'
         values: 0+60x50
-      - series: 'holdline_commit_seconds_bucket{job="holdline",cluster="c",instance="1",le="+Inf"}'
+      - series: 'holdline_commit_duration_seconds_bucket{job="holdline",cluster="c",instance="1",le="+Inf"}'
         values: 0+60x50
-      - series: 'holdline_figures_attempts_total{job="holdline",cluster="c",instance="1",by="trunk",name="a",outcome="failed",status="503"}'
+      - series: 'holdline_stats_attempts_total{job="holdline",cluster="c",instance="1",dimension="trunk",name="a",outcome="failed",status="503"}'
         values: 0+1x20 60+60x30
-      - series: 'holdline_audit_evicted_total{job="holdline",cluster="c",instance="1",kind="change"}'
+      - series: 'holdline_audit_events_evicted_total{job="holdline",cluster="c",instance="1",kind="change"}'
         values: 0x20 1x30
       - series: 'process_open_fds{job="holdline",cluster="c",instance="1"}'
         values: 10x20 90x30
@@ -114,6 +118,7 @@ tests:
         eval_time: 45m
         exp_samples:
           - {labels: '{alertname="HoldlineAlarm"}', value: 1}
+          - {labels: '{alertname="HoldlineTrunkDown"}', value: 1}
           - {labels: '{alertname="HoldlineNotificationsStuck"}', value: 1}
           - {labels: '{alertname="HoldlineCallsLost"}', value: 1}
           - {labels: '{alertname="HoldlineLeaderFlapping"}', value: 1}

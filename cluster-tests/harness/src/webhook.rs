@@ -185,7 +185,7 @@ fn event(step: &str, alarm: &Value) -> Option<String> {
 
 /// The types of events, and where an alarm has their times.
 const STEPS: [(&str, &str); 3] = [
-    ("alarm.began", "/began_at"),
+    ("alarm.raised", "/began_at"),
     ("alarm.acknowledged", "/acknowledged/at"),
-    ("alarm.ended", "/ended_at"),
+    ("alarm.cleared", "/ended_at"),
 ];

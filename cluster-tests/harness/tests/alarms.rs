@@ -79,7 +79,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     cluster.kill(leader).unwrap();
     sink.refuse(false);
     began(&cluster, "node_down", &format!("node-{leader}")).await;
-    began(&cluster, "no_spare", "cluster").await;
+    began(&cluster, "quorum_at_risk", "cluster").await;
     ended(&cluster, "receiver_failing", "pager").await;
     assert_eq!(began(&cluster, "trunk_down", "nobody").await["id"], id);
     assert!(say(&cluster, "alarm list").contains("by root: ticket-7"));
@@ -91,12 +91,12 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     assert_eq!(ledger.faults(), [""; 0]);
     assert!(ledger.posts.iter().all(|post| post.signature.starts_with("v1,")));
 
-    let id = &began(&cluster, "no_spare", "cluster").await["id"];
+    let id = &began(&cluster, "quorum_at_risk", "cluster").await["id"];
     say(&cluster, &format!("alarm ack {id} --comment poison"));
     let ledger = until("it blocks nothing", async || sink.ledger(&admin).await).await;
     assert!(ledger.faults().iter().any(|it| it.contains("never delivered")));
     let said = say(&cluster, &format!("alarm silence {id} --for 2h"));
-    assert!(said.starts_with("silence 1: no_spare of cluster until "), "{said}");
+    assert!(said.starts_with("silence 1: quorum_at_risk of cluster until "), "{said}");
     assert!(say(&cluster, "alarm list").contains("silenced until"));
     say(&cluster, "alarm unsilence 1");
     refused(&cluster, "alarm silence 999", "alarm 999 has ended, or never began");
@@ -106,7 +106,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
     let said = say(&cluster, "alarm list");
-    assert!(said.contains("-    CRITICAL no_majority") && said.contains("no_spare"), "{said}");
+    assert!(said.contains("-    CRITICAL no_quorum") && said.contains("quorum_at_risk"), "{said}");
     cluster.pass().unwrap();
 }
 
@@ -140,8 +140,8 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     if cluster.leader().await.unwrap() == 2 {
         say(&cluster, "leader transfer 1");
     }
-    let disk = began(&cluster, "disk_filling", "node-2").await;
-    began(&cluster, "certificate_expires", "node-2").await;
+    let disk = began(&cluster, "disk_space_low", "node-2").await;
+    began(&cluster, "certificate_expiring", "node-2").await;
     certify(&cluster, &key, 11);
     let stranger = UdpSocket::bind(cluster.site().stranger()).unwrap();
     let flood = async || {
@@ -152,14 +152,14 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     };
     until("flood begins", flood).await;
     clocks.set_ahead(-5_000).unwrap();
-    assert!(began(&cluster, "clock", "node-2").await.to_string().contains("ms behind"));
+    assert!(began(&cluster, "clock_skew", "node-2").await.to_string().contains("ms behind"));
     clocks.set_ahead(0).unwrap();
-    for kind in ["flood", "clock", "certificate_expires"] {
+    for kind in ["flood", "clock_skew", "certificate_expiring"] {
         ended(&cluster, kind, "node-2").await;
     }
     cluster.kill(2).unwrap();
     began(&cluster, "node_down", "node-2").await;
-    assert_eq!(began(&cluster, "disk_filling", "node-2").await, disk);
+    assert_eq!(began(&cluster, "disk_space_low", "node-2").await, disk);
     cluster.pass().unwrap();
 }
 
@@ -170,7 +170,7 @@ async fn an_older_format_gets_neither_alarms_nor_their_configuration() {
     write(&cluster, "alarms.toml", QUICK);
     refused(&cluster, "config apply alarms.toml", "needs format 7");
     let said = say(&cluster, "alarm list");
-    assert!(said.contains("needs format 7") && said.contains("-    CRITICAL no_spare"), "{said}");
+    assert!(said.contains("needs format 7") && said.contains("-    CRITICAL quorum_at_risk"), "{said}");
     cluster.pass().unwrap();
 }
 
@@ -233,7 +233,7 @@ async fn a_carrier_that_turns_busy_is_a_breakaway() {
     let good = minute();
     until("the next minute", async || (minute() > good).then_some(())).await;
     call("uac_busy.xml", "uas_busy.xml").await;
-    let alarm = began(&cluster, "breakaway", "+33 by b").await;
+    let alarm = began(&cluster, "anomaly", "+33 by b").await;
     assert!(alarm.to_string().contains("→ 0 %, 486 since"), "{alarm}");
     cluster.pass().unwrap();
 }

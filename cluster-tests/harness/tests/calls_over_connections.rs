@@ -66,9 +66,9 @@ async fn an_answer_that_comes_while_the_lease_is_gone_is_heard() {
     let sum = async |name, labels: &[&str]| admin.metrics().await.unwrap().sum(name, labels);
     until("the lease ends", async || sum("holdline_lease_held", &[]).await < 0.5).await;
     Stage::tell_each(&stage.callee, &numbers, Tell::Ring, Duration::ZERO).await.unwrap();
-    let waits = async || sum("holdline_waiting", &["reason=\"lease\""]).await > 0.5;
+    let waits = async || sum("holdline_sip_queued_messages", &["reason=\"lease\""]).await > 0.5;
     let is_dropped =
-        async || sum("holdline_sip_dropped_total", &["reason=\"suspended\""]).await > 0.5;
+        async || sum("holdline_sip_dropped_total", &["reason=\"no_lease\""]).await > 0.5;
     until("the node reads the 180", async || waits().await || is_dropped().await).await;
     for id in others {
         stage.cluster.node(id).unwrap().resume().unwrap();
@@ -128,7 +128,7 @@ async fn a_trunk_with_another_certificate_than_its_own_is_refused() {
     let status = || stage.caller.ledger().call("1001")?.final_status();
     until("the caller hears 403", async || status() == Some(403)).await;
     let metrics = stage.cluster.admin(2).metrics().await.unwrap();
-    let refused = metrics.sum("holdline_sip_refused_total", &["reason=\"unknown_source\""]);
+    let refused = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"unknown_source\""]);
     assert!(refused > 0.0, "{refused}");
     stage.cluster.set_quiet(true);
 }

@@ -139,7 +139,7 @@ async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log()
         assert!(answer.unwrap().starts_with("HTTP/1.1 200"));
         slowest = slowest.max(asked.elapsed());
         let metrics = admin.metrics().await.unwrap();
-        if metrics.sum("holdline_console_busy_total", &[]) > 1_500.0 {
+        if metrics.sum("holdline_console_requests_rejected_total", &[]) > 1_500.0 {
             break metrics;
         }
         assert!(began.elapsed() < Duration::from_secs(120), "nobody is put off");

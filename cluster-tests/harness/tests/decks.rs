@@ -150,7 +150,7 @@ async fn commits(cluster: &Cluster) -> BTreeMap<u64, f64> {
     let mut all = BTreeMap::new();
     for id in cluster.running() {
         for (bound, count) in
-            cluster.admin(id).metrics().await.unwrap().buckets("holdline_commit_seconds")
+            cluster.admin(id).metrics().await.unwrap().buckets("holdline_commit_duration_seconds")
         {
             *all.entry((bound * 1e6) as u64).or_default() += count;
         }

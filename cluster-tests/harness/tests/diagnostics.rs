@@ -80,7 +80,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     let file = cluster.folder().join("bundle.json");
     assert_eq!(run(&cluster, &format!("support-bundle {}", file.display())).0, 0);
     let bundle = std::fs::read_to_string(file).unwrap();
-    for wanted in ["selftest.ended", "holdline_commit_seconds", "in_order", "nodes/3/report"] {
+    for wanted in ["selftest.ended", "holdline_commit_duration_seconds", "in_order", "nodes/3/report"] {
         assert!(bundle.contains(wanted), "{wanted} is missing");
     }
     let missing = &serde_json::from_str::<Value>(&bundle).unwrap()["missing"];

@@ -104,12 +104,12 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
     volume.fill("to-85", all * 15 / 100).unwrap();
     wait_log(&mut stage, "is filling up").await;
     assert!(gauge(&admin, "holdline_disk_used_ratio").await >= 0.8);
-    assert!(gauge(&admin, "holdline_disk_protected").await < 0.5, "it only warns");
+    assert!(gauge(&admin, "holdline_disk_protection_active").await < 0.5, "it only warns");
     wait_room(&admin, true).await;
 
     volume.fill("to-94", all * 6 / 100).unwrap();
     wait_room(&admin, false).await;
-    assert!(gauge(&admin, "holdline_disk_protected").await > 0.5);
+    assert!(gauge(&admin, "holdline_disk_protection_active").await > 0.5);
     wait_slots(&stage, 1, |owned| owned == 0).await;
     // Its address has gone with its slots.
     let elsewhere = stage.bring_up(5, 1).await.unwrap();

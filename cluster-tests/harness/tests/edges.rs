@@ -74,7 +74,7 @@ async fn forged_datagrams_get_nobody_banned() {
     let mut phone = Phone::new(victim, "8001", &domain, PASSWORD, contact).await.unwrap();
     assert_eq!(phone.register(node, 600).await.unwrap().status, 200);
     let metrics = cluster.admin(1).metrics().await.unwrap();
-    let dropped = metrics.sum("holdline_shield_dropped_total", &[]);
+    let dropped = metrics.sum("holdline_source_limit_dropped_total", &[]);
     assert!(dropped > 1_000.0, "{dropped} were dropped: the flood is turned away all the same");
     // The guesses count where the nonce was heard.
     let started = Instant::now();
@@ -132,8 +132,8 @@ async fn connections_that_say_nothing_keep_nobody_out() {
     }
     crowd.abort();
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
-    let silent = metrics.sum("holdline_connections_turned_away_total", &["port=\"admin\""]);
-    let strangers = metrics.sum("holdline_peer_refused_total", &[]);
+    let silent = metrics.sum("holdline_connections_rejected_total", &["port=\"admin\""]);
+    let strangers = metrics.sum("holdline_peer_connections_rejected_total", &[]);
     assert!(silent > 50.0 && strangers > 50.0, "{silent} and {strangers} were turned away");
     stage.cluster.pass().unwrap();
 }

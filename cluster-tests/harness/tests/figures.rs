@@ -139,9 +139,9 @@ async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the
         (1..=slowest.as_millis() as u64).contains(&total["pdd_p50_ms"].as_u64().unwrap()),
         "{total}"
     );
-    let labels = ["by=\"trunk\"", "name=\"down\"", "status=\"503\""];
+    let labels = ["dimension=\"trunk\"", "name=\"down\"", "status=\"503\""];
     assert_eq!(
-        admin.metrics().await.unwrap().sum("holdline_figures_attempts_total", &labels),
+        admin.metrics().await.unwrap().sum("holdline_stats_attempts_total", &labels),
         taken[2] as f64
     );
     for by in ["trunk", "tenant", "pop", "source", "destination,trunk"] {

@@ -49,7 +49,7 @@ async fn eavesdrop(front: SocketAddr, node: SocketAddr, heard: Heard) {
 async fn refused(cluster: &Cluster) -> f64 {
     let mut count = 0.0;
     for id in cluster.running() {
-        count += cluster.admin(id).metrics().await.unwrap().sum("holdline_peer_refused_total", &[]);
+        count += cluster.admin(id).metrics().await.unwrap().sum("holdline_peer_connections_rejected_total", &[]);
     }
     count
 }

@@ -134,7 +134,7 @@ async fn options_are_never_answered_more_often_than_leased_though_a_node_dies() 
     assert_eq!(state["leases"][0]["class"], "all", "{state}");
     let metrics = admin.metrics().await.unwrap();
     assert!(metrics.sum("holdline_limit_tokens_spent_total", &[]) > 0.0);
-    assert!(metrics.sum("holdline_limit_throttled_total", &["operation=\"options\""]) > 0.0);
+    assert!(metrics.sum("holdline_limit_requests_rejected_total", &["operation=\"options\""]) > 0.0);
     bring_back(cluster, victim).await;
 }
 

@@ -53,7 +53,7 @@ fn is_whole(members: &Members, id: u64) -> bool {
 /// The buckets of the time that commits take: upper bounds, with cumulated counts.
 async fn commits(admin: &holdline_cluster_tests::cluster::Admin) -> Vec<(f64, f64)> {
     let metrics = admin.metrics().await.unwrap();
-    metrics.buckets("holdline_commit_seconds").collect()
+    metrics.buckets("holdline_commit_duration_seconds").collect()
 }
 
 fn by(cluster: &Cluster, seed: u64) -> Joiner {
@@ -323,10 +323,10 @@ async fn who_contradicts_the_cluster_is_turned_away_by_name_and_changes_nothing(
     assert_eq!((before.highest, after.highest), (3, 3));
     let metrics = cluster.admin(leader).metrics().await.unwrap();
     for outcome in ["cluster", "node_taken"] {
-        let counted = metrics.sum("holdline_joins_total", &[&format!("outcome=\"{outcome}\"")]);
+        let counted = metrics.sum("holdline_join_requests_total", &[&format!("outcome=\"{outcome}\"")]);
         assert!(counted >= 1.0, "{outcome} is not counted");
     }
-    let refused = metrics.sum("holdline_peer_refused_total", &["reason=\"certificate\""]);
+    let refused = metrics.sum("holdline_peer_connections_rejected_total", &["reason=\"certificate\""]);
     assert!(refused >= 1.0, "a wrong key is not counted");
     cluster.pass().unwrap();
 }

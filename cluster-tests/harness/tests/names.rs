@@ -98,7 +98,7 @@ async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let labels = ["trunk=\"named\"", "reason=\"address\""];
     assert!(metrics.sum("holdline_trunk_failures_total", &labels) > 0.0);
-    assert!(metrics.sum("holdline_dns_queries_total", &["outcome=\"answer\""]) > 0.0);
+    assert!(metrics.sum("holdline_dns_queries_total", &["outcome=\"ok\""]) > 0.0);
     let cdrs = cluster.wait_cdrs(2, LIMIT).await.unwrap();
     assert!(cdrs.iter().all(|cdr| cdr.disposition == "ANSWERED"));
     cluster.pass().unwrap();

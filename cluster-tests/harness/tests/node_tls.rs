@@ -49,12 +49,12 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     // A TLS alert at most, never a frame of HTTP/2.
     let _closed = stranger.read_to_end(&mut said);
     assert!(said.len() < 16, "{said:?}");
-    counted(&stage, 1, "holdline_peer_refused_total", "reason=\"certificate\"", 1.0).await;
+    counted(&stage, 1, "holdline_peer_connections_rejected_total", "reason=\"certificate\"", 1.0).await;
     // Certificates are exchanged while all runs: a node that starts later meets the new ones.
     for id in 1..=3 {
         stage.cluster.issue(id).unwrap();
     }
-    counted(&stage, 1, "holdline_tls_reloads_total", "outcome=\"done\"", 1.0).await;
+    counted(&stage, 1, "holdline_tls_reloads_total", "outcome=\"ok\"", 1.0).await;
     counted(&stage, 2, "holdline_raft_direct_members", "", 2.0).await;
     stage.cluster.kill(2).unwrap();
     all.extend(traffic(&mut stage, 2, 40).await);
@@ -81,7 +81,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     // Some seconds later it is cut off: its certificate opens no connection any more.
     tokio::time::sleep(Duration::from_secs(11)).await;
     stage.cluster.restart(4).unwrap();
-    counted(&stage, 1, "holdline_peer_refused_total", "reason=\"removed\"", 1.0).await;
+    counted(&stage, 1, "holdline_peer_connections_rejected_total", "reason=\"removed\"", 1.0).await;
     let node = stage.cluster.node(4).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
     let said = node.log_tail(10);

@@ -93,7 +93,7 @@ async fn a_flood_is_dropped_and_no_call_feels_it() {
     let during = stage.bring_up(20, 1).await.unwrap();
     flood.await.unwrap();
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
-    let dropped = metrics.sum("holdline_shield_dropped_total", &[]);
+    let dropped = metrics.sum("holdline_source_limit_dropped_total", &[]);
     assert!(dropped > 1_000.0, "{dropped} of 8000 were dropped");
     wait_top(&stage.cluster.admin(2), &stranger.ip().to_string()).await;
     assert_eq!(banned(&stage.cluster.admin(1)).await, Vec::<String>::new());

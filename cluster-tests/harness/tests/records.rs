@@ -149,7 +149,7 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     cluster.kill(id).unwrap();
     cluster.restart(id).unwrap();
     counted().await;
-    assert_eq!(admin.metrics().await.unwrap().sum("holdline_figures_records_total", &[]), 0.0);
+    assert_eq!(admin.metrics().await.unwrap().sum("holdline_stats_cdrs_processed_total", &[]), 0.0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -217,7 +217,7 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     let advice = admin.members().await.unwrap().advice;
     assert!(advice[0].contains("member remove 3"), "{advice:?}");
     let metrics = cluster.admin(4).metrics().await.unwrap();
-    for name in ["holdline_cdrs_indexed_total", "holdline_figures_records_total"] {
+    for name in ["holdline_cdrs_indexed_total", "holdline_stats_cdrs_processed_total"] {
         let done = metrics.sum(name, &[]);
         assert!(done > 0.99 * ENTRIES as f64 * f64::from(records_per_entry()), "{name} {done}");
     }

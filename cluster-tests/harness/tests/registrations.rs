@@ -175,7 +175,7 @@ async fn catch_ups(stage: &Stage) -> f64 {
     let mut asked = 0.0;
     for node in stage.cluster.running() {
         let metrics = stage.cluster.admin(node).metrics().await.unwrap();
-        asked += metrics.sum("holdline_catch_ups_total", &[]);
+        asked += metrics.sum("holdline_read_barriers_total", &[]);
     }
     asked
 }

@@ -103,7 +103,7 @@ async fn a_stranger_has_no_say_in_somebody_elses_call() {
             thief.say(cluster.sip(node), &answer(&invite, status, thief.local)).await;
         }
     }
-    wait_dropped(&cluster, "stranger", 15.0).await;
+    wait_dropped(&cluster, "unexpected_source", 15.0).await;
     // And from bob's address, by somebody who knows the call's id and the tokens of another call.
     let (_, seal) = taken_apart(ManualDialog::tag(&up.to));
     let seal = &seal[..17];

@@ -259,7 +259,7 @@ async fn a_ring_that_cannot_be_written_is_a_gap_and_a_flood_has_few_lines_in_the
     until("it drops", async || has("holdline_trace_dropped_total").await).await;
     fs::remove_file(&ring).unwrap();
     stage.hang_up(&numbers).await.unwrap();
-    until("it writes although nobody asks", async || has("holdline_trace_bytes").await).await;
+    until("it writes although nobody asks", async || has("holdline_trace_disk_bytes").await).await;
     assert_says(
         &trace(&stage.cluster, &[&numbers[0]]),
         &["gap: node 1 dropped", " BYE ", "hung up"],
@@ -271,7 +271,7 @@ async fn a_ring_that_cannot_be_written_is_a_gap_and_a_flood_has_few_lines_in_the
             number += 1;
             call(&stranger, stage.cluster.sip(1), &number.to_string()).await;
         }
-        has("holdline_calls_unlogged_total").await
+        has("holdline_call_failure_logs_suppressed_total").await
     })
     .await;
     assert!(stage.cluster.node(1).unwrap().log_tail(9_999).matches("call.failed").count() < number);

@@ -164,7 +164,7 @@ async fn a_trunk_has_us_speak_to_nobody_else_and_calls_within_its_tenant() {
     let evil = Peer::at(evil).await;
     assert_eq!(evil.call(first, &format!("sip:1001@{first}"), "t", "").await, 403);
     let metrics = stage.cluster.admin(1).metrics().await.unwrap();
-    let refused = metrics.sum("holdline_sip_refused_total", &["reason=\"transit\""]);
+    let refused = metrics.sum("holdline_sip_requests_rejected_total", &["reason=\"transit\""]);
     assert!(refused >= 1.0, "{metrics:?}");
     stage.cluster.pass().unwrap();
 }

@@ -33,8 +33,8 @@ async fn an_invite_from_a_stranger_is_refused_counted_and_forgotten() {
     assert!(any_state.body.contains("\"items\":[]"), "{}", any_state.body);
     assert!(stage.cdrs().await.unwrap().is_empty());
     let metrics = admin.metrics().await.unwrap();
-    let counted = metrics.sum("holdline_sip_refused_total", &[])
-        + metrics.sum("holdline_calls_rejected_total", &[]);
+    let counted = metrics.sum("holdline_sip_requests_rejected_total", &[])
+        + metrics.sum("holdline_call_proposals_rejected_total", &[]);
     assert!(counted >= 20.0, "{metrics:?}");
     stage.cluster.pass().unwrap();
 }

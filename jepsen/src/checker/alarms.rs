@@ -41,7 +41,7 @@ mod tests {
             let body = json!({"type": step, "seq": seq, "data": alarm}).to_string();
             WebhookPost { id: seq.to_string(), body, taken: true, ..WebhookPost::default() }
         };
-        let posts = [(1, "alarm.began"), (2, "alarm.ended"), (1, "alarm.began")].map(post);
+        let posts = [(1, "alarm.raised"), (2, "alarm.cleared"), (1, "alarm.raised")].map(post);
         for (spoil, expected) in [
             ((|_| {}) as fn(&mut AlarmLedger), ""),
             (|it| it.alarms.clear(), "never committed"),

@@ -82,7 +82,7 @@ pub(super) async fn check(
     // Without a route it is answered with 404.
     let Some(right) = right else { return next.run(request).await };
     if let Err(problem) = right.check(&caller) {
-        metrics::counter!("holdline_admin_refused_total", "reason" => "role").increment(1);
+        holdline_metrics::admin_requests_rejected_total("role").increment(1);
         return audit::refuse(api, audit::event(api, &request, Some(&caller)), problem).await;
     }
     audit::run(api, (caller, right.audit), request, next).await
@@ -93,7 +93,7 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
     let channel = request.extensions().get().copied();
     let shown = match (channel, request.headers().get(header::AUTHORIZATION)) {
         (Some(ChannelSecurity::Exposed), _) => {
-            metrics::counter!("holdline_admin_refused_total", "reason" => "http").increment(1);
+            holdline_metrics::admin_requests_rejected_total("http").increment(1);
             return Err(HttpsNeeded::problem(
                 "plain HTTP is answered on the node's own host only",
                 "ask the same port with https:// (docs/access.md), and replace a token that was sent in clear",
@@ -158,7 +158,7 @@ async fn identify(
 }
 
 fn unauthorized(detail: &str) -> Problem {
-    metrics::counter!("holdline_admin_refused_total", "reason" => "token").increment(1);
+    holdline_metrics::admin_requests_rejected_total("token").increment(1);
     let next_step = "on the node's host ask as its user or root, who can read admin.token in its \
                      data folder; elsewhere use holdline login, --token-file or \
                      HOLDLINE_TOKEN; over HTTP send \"Authorization: Bearer TOKEN\"";
@@ -172,7 +172,7 @@ fn no_web_page(headers: &HeaderMap) -> Result<(), Problem> {
     if !headers.contains_key(header::ORIGIN) && is_address_or_localhost(host) {
         return Ok(());
     }
-    metrics::counter!("holdline_admin_refused_total", "reason" => "web_page").increment(1);
+    holdline_metrics::admin_requests_rejected_total("cross_origin").increment(1);
     Err(ForbiddenToWebPages::problem(
         "without the token, requests of web pages (with Origin, or with a host name in Host) are refused",
         "ask by IP address, without Origin, or show the token",

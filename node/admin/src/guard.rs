@@ -50,7 +50,7 @@ pub(super) async fn check(
         return too_large(limit).into_response();
     }
     let Ok(_permit) = guard.requests.try_acquire() else {
-        metrics::counter!("holdline_admin_refused_total", "reason" => "busy").increment(1);
+        holdline_metrics::admin_requests_rejected_total("busy").increment(1);
         let detail = format!("{} requests are being answered", guard.limits.requests);
         return NotAvailable::problem(detail, "ask again in a second").into_response();
     };

@@ -72,13 +72,13 @@ pub fn judge(facts: &ClusterFacts, certificates: &[(String, i64)]) -> HealthVerd
     members(facts, &mut reasons);
     for detail in super::spread::sites(facts) {
         let next_step = "see holdline member list, and docs/membership.md";
-        reasons.push(reason(HealthStatus::Yellow, "spread", detail, next_step));
+        reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
     expiring(facts, certificates, &mut reasons);
     if serving && may_fail == 0 && voters_alive >= quorum {
         reasons.push(reason(
             HealthStatus::Yellow,
-            "no_spare",
+            "quorum_at_risk",
             "no more node may fail".to_owned(),
             "bring back the members that are down, or add members",
         ));
@@ -98,7 +98,7 @@ fn majority(facts: &ClusterFacts, alive: usize, quorum: usize, reasons: &mut Vec
         let (answers, term) = (facts.answered_by, facts.term);
         reasons.push(reason(
             HealthStatus::Red,
-            "no_majority",
+            "no_quorum",
             format!(
                 "node {answers} sees {alive} of the {quorum} voters needed and {} in term {term}",
                 if facts.leader.is_some() { "a leader" } else { "no leader" }
@@ -121,15 +121,15 @@ fn slots(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
     if orphans > 0 {
         reasons.push(reason(
             HealthStatus::Red,
-            "slots_of_dead_nodes",
+            "takeover_stalled",
             format!("{orphans} slots are owned by nodes that are down; their calls wait"),
-            "a leader moves them within a second; if it does not, see no_majority",
+            "a leader moves them within a second; if it does not, see no_quorum",
         ));
     }
     if let Some(why) = &facts.refused_moves {
         reasons.push(reason(
             HealthStatus::Red,
-            "moves_refused",
+            "slot_moves_rejected",
             format!("the leader cannot move slots: {why}"),
             "compare holdline member list with the owners in GET /v1/slots, and look into the leader's log",
         ));
@@ -138,7 +138,7 @@ fn slots(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
     if facts.formed && owned < facts.slots {
         reasons.push(reason(
             HealthStatus::Red,
-            "slots_without_member",
+            "slots_orphaned",
             format!(
                 "{} of {} slots belong to nodes that are no members",
                 facts.slots - owned,
@@ -193,9 +193,9 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
             reasons.push(
                 reason(
                     HealthStatus::Yellow,
-                    "lag",
+                    "replication_lag",
                     format!("node {node} lags behind by {lag} entries"),
-                    "look at its disk (holdline_log_sync_seconds) and its network",
+                    "look at its disk (holdline_log_sync_duration_seconds) and its network",
                 )
                 .about(node),
             );
@@ -207,7 +207,7 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
         let (here, there) = (here.min(there), here.max(there));
         reasons.push(reason(
             HealthStatus::Yellow,
-            "configurations",
+            "config_mismatch",
             format!("nodes {here} and {there} are configured differently: {what}"),
             "make their files alike, and restart them one after the other",
         ));
@@ -223,7 +223,7 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
             .collect();
         reasons.push(reason(
             HealthStatus::Yellow,
-            "versions",
+            "version_mismatch",
             format!("the members run different versions: {}", versions.join(", ")),
             "finish the upgrade",
         ));
@@ -234,8 +234,8 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
 fn unheard(here: NodeId, member: &MemberFacts, lost: LostMessages) -> Reason {
     let (node, record) = (member.node, member.record.as_ref());
     let (code, what, way, address) = match lost {
-        LostMessages::Gossip => ("gossip_lost", "gossip", "UDP", record.map(|it| it.gossip)),
-        LostMessages::Rpc => ("rpc_lost", "traffic", "TCP", None),
+        LostMessages::Gossip => ("gossip_unreachable", "gossip", "UDP", record.map(|it| it.gossip)),
+        LostMessages::Rpc => ("rpc_unreachable", "traffic", "TCP", None),
     };
     let port = address.unwrap_or(member.rpc).port();
     let detail = format!(
@@ -253,7 +253,7 @@ fn expiring(facts: &ClusterFacts, certificates: &[(String, i64)], reasons: &mut 
             _ => format!("the certificate {file} of node {node} is good for {days} more days"),
         };
         reasons
-            .push(reason(HealthStatus::Yellow, "certificate_expires", detail, RENEW).about(node));
+            .push(reason(HealthStatus::Yellow, "certificate_expiring", detail, RENEW).about(node));
     }
 }
 
@@ -303,7 +303,7 @@ mod tests {
     fn a_dead_node_is_red_until_its_slots_have_moved_and_then_yellow() {
         assert_eq!(
             judged(|facts| facts.members[2].alive = false),
-            (HealthStatus::Red, codes(&["slots_of_dead_nodes", "node_down", "no_spare"]), 0)
+            (HealthStatus::Red, codes(&["takeover_stalled", "node_down", "quorum_at_risk"]), 0)
         );
         assert_eq!(
             judged(|facts| {
@@ -311,14 +311,14 @@ mod tests {
                 facts.members[0].slots_owned += facts.members[2].slots_owned;
                 facts.members[2].slots_owned = 0;
             }),
-            (HealthStatus::Yellow, codes(&["node_down", "no_spare"]), 0)
+            (HealthStatus::Yellow, codes(&["node_down", "quorum_at_risk"]), 0)
         );
     }
 
     #[test]
     fn it_is_red_while_slots_cannot_be_moved() {
         let refused = judged(|facts| facts.refused_moves = Some("node 4 is no member".to_owned()));
-        assert_eq!(refused, (HealthStatus::Red, codes(&["moves_refused"]), 1));
+        assert_eq!(refused, (HealthStatus::Red, codes(&["slot_moves_rejected"]), 1));
     }
 
     #[test]
@@ -336,7 +336,7 @@ mod tests {
     #[test]
     fn without_a_majority_it_is_red() {
         let (status, codes, may_fail) = judged(|facts| facts.leader = None);
-        assert_eq!((status, codes[0].as_str(), may_fail), (HealthStatus::Red, "no_majority", 0));
+        assert_eq!((status, codes[0].as_str(), may_fail), (HealthStatus::Red, "no_quorum", 0));
         let (status, codes, _) = judged(|facts| facts.formed = false);
         assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_formed"));
     }
@@ -344,10 +344,10 @@ mod tests {
     #[test]
     fn what_somebody_should_look_at_is_yellow() {
         for (change, code) in [
-            ((|facts| facts.members[1].log_lag = Some(10_001)) as fn(&mut ClusterFacts), "lag"),
+            ((|facts| facts.members[1].log_lag = Some(10_001)) as fn(&mut ClusterFacts), "replication_lag"),
             (
                 |facts| facts.members[1].record.as_mut().unwrap().version = "9".to_owned(),
-                "versions",
+                "version_mismatch",
             ),
             (
                 |facts| {
@@ -357,8 +357,8 @@ mod tests {
                 "slots_away",
             ),
             (|facts| facts.members[1].record.as_mut().unwrap().draining = true, "draining"),
-            (|facts| facts.members[1].lost = Some(LostMessages::Gossip), "gossip_lost"),
-            (|facts| facts.members[1].differs_in = vec!["routes".to_owned()], "configurations"),
+            (|facts| facts.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable"),
+            (|facts| facts.members[1].differs_in = vec!["routes".to_owned()], "config_mismatch"),
         ] {
             let (status, codes, may_fail) = judged(change);
             assert_eq!((status, codes, may_fail), (HealthStatus::Yellow, vec![code.to_owned()], 1));

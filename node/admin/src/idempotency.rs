@@ -87,7 +87,7 @@ async fn once(
     };
     if commit(state).await.is_err() {
         // The answer is true all the same. A repetition hears that the outcome is unknown.
-        count("not_kept");
+        count("not_stored");
     }
     Ok(response)
 }
@@ -144,7 +144,7 @@ fn hash(line: &str, rest: &[u8]) -> Sha256Hash {
 }
 
 fn count(outcome: &'static str) {
-    metrics::counter!("holdline_admin_idempotency_total", "outcome" => outcome).increment(1);
+    holdline_metrics::admin_idempotency_total(outcome).increment(1);
 }
 
 pub(super) const KEY: &str = "Idempotency-Key";

@@ -12,7 +12,6 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_call::{Allowed, Throttled};
 use holdline_model::limit::Operation;
-use metrics::counter;
 
 use super::AdminOptions;
 use super::problem::kind::TooManyRequests;
@@ -49,8 +48,7 @@ pub(super) async fn check(
 /// To HTTP one status says it (RFC 6585), whatever is configured for SIP.
 fn refuse(throttled: &Throttled) -> Response {
     let status = StatusCode::TOO_MANY_REQUESTS;
-    counter!("holdline_limit_throttled_total", "operation" => Operation::Api.as_str(), "status" => status.as_str().to_owned())
-        .increment(1);
+    holdline_metrics::limit_requests_rejected_total(Operation::Api.as_str(), status.as_str().to_owned()).increment(1);
     let seconds = throttled.retry_after_ms.div_ceil(1_000).max(1);
     let detail = format!("class \"{}\" of the limits has no token for it", throttled.class);
     let next_step = format!("ask again in {seconds} s; GET /v1/limits shows the limits");

@@ -75,7 +75,7 @@ impl From<ClusterApiError> for Problem {
                  twice does no harm",
             ),
             ClusterApiError::Overloaded => {
-                NotAvailable::problem(detail, "ask again in a second; see holdline_commit_seconds")
+                NotAvailable::problem(detail, "ask again in a second; see holdline_commit_duration_seconds")
             }
             ClusterApiError::UnknownCall(_) => NotFound::problem(
                 detail,
@@ -173,7 +173,7 @@ impl Problem {
             ),
             CdrReadError::Lacking(_) | CdrReadError::State(_) => NotAvailable::problem(
                 detail,
-                "ask another node, or wait until holdline_cdr_gaps is 0 here",
+                "ask another node, or wait until holdline_cdr_backfill_active is 0 here",
             ),
         }
     }
@@ -221,7 +221,7 @@ impl Problem {
                 "bring back members that are down, or promote another one first"
             }
             ChangeError::HasOnlyCopy { .. } => {
-                "wait until another member has fetched them (holdline_cdr_gaps is 0 there), then ask again"
+                "wait until another member has fetched them (holdline_cdr_backfill_active is 0 there), then ask again"
             }
             ChangeError::TooMany { .. } => "remove a member first",
             ChangeError::SlotsStay { .. } => {
@@ -238,8 +238,7 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         if status.is_server_error() {
-            metrics::counter!("holdline_admin_errors_total", "status" => self.status.to_string())
-                .increment(1);
+            holdline_metrics::admin_errors_total(self.status.to_string()).increment(1);
         }
         let mut response = (status, Json(self)).into_response();
         let headers = response.headers_mut();

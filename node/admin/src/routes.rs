@@ -48,7 +48,7 @@ pub fn router(options: AdminOptions) -> Router {
 async fn count(request: Request, next: Next) -> Response {
     let response = next.run(request).await;
     let class = format!("{}xx", response.status().as_u16() / 100);
-    metrics::counter!("holdline_admin_requests_total", "class" => class).increment(1);
+    holdline_metrics::admin_requests_total(class).increment(1);
     response
 }
 

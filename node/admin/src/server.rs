@@ -173,7 +173,7 @@ async fn secure(
     }
     let config = tls.server().ok_or(io::ErrorKind::Unsupported)?;
     let stream = TlsAcceptor::from(config).accept(stream).await.inspect_err(|_| {
-        metrics::counter!("holdline_admin_refused_total", "reason" => "handshake").increment(1);
+        holdline_metrics::admin_requests_rejected_total("handshake").increment(1);
     })?;
     let certified = stream.get_ref().1.peer_certificates().and_then(|chain| {
         let own = chain.first()?;

@@ -285,8 +285,8 @@ impl Authentication {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Challenged => "challenged",
-            Self::Proved => "proved",
-            Self::Wrong { .. } => "wrong",
+            Self::Proved => "authenticated",
+            Self::Wrong { .. } => "failed",
             Self::Stale => "stale",
             Self::Replayed => "replayed",
         }
@@ -316,7 +316,7 @@ impl Registration {
             Self::Committed => "committed",
             Self::Refreshed => "refreshed",
             Self::Queried => "queried",
-            Self::Repeated => "repeated",
+            Self::Repeated => "retransmitted",
             Self::Undecided => "undecided",
         }
     }
@@ -345,7 +345,7 @@ impl Refusal {
             Self::NoRoute => "no_route",
             Self::UnknownSource => "unknown_source",
             Self::TooManyCalls => "too_many_calls",
-            Self::NoRoom => "no_room",
+            Self::NoRoom => "no_capacity",
             Self::TooLong => "too_long",
             Self::TooManyHops => "too_many_hops",
             Self::BadExtension => "bad_extension",
@@ -363,9 +363,9 @@ impl Refusal {
             Self::SessionTimer => "session_timer",
             Self::UnknownDomain => "unknown_domain",
             Self::UnknownUser => "unknown_user",
-            Self::Absent => "absent",
+            Self::Absent => "not_registered",
             Self::NotSecure => "not_secure",
-            Self::NotCurrent => "not_current",
+            Self::NotCurrent => "stale_state",
             Self::OtherUser => "other_user",
             Self::TooBrief => "too_brief",
             Self::TooManyBindings => "too_many_bindings",
@@ -384,10 +384,10 @@ impl DropReason {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::NotOwner => "not_owner",
-            Self::Suspended => "suspended",
+            Self::Suspended => "no_lease",
             Self::StrayResponse => "stray_response",
             Self::Forged => "forged",
-            Self::Stranger => "stranger",
+            Self::Stranger => "unexpected_source",
             Self::TooLong => "too_long",
             Self::StrayAck => "stray_ack",
             Self::Unanswerable => "unanswerable",

@@ -75,14 +75,14 @@ impl ConsoleBudget {
         let holder = if who.tenant.is_some() { "all tenants" } else { &who.name };
         let share = self.share(holder.to_owned(), STREAMS / 4)?;
         let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
-        metrics::gauge!("holdline_console_streams").increment(1);
+        holdline_metrics::console_streams().increment(1);
         Some(StreamPlace { _permit: permit, _share: share })
     }
 }
 
 impl Drop for StreamPlace {
     fn drop(&mut self) {
-        metrics::gauge!("holdline_console_streams").decrement(1);
+        holdline_metrics::console_streams().decrement(1);
     }
 }
 
@@ -108,7 +108,7 @@ impl Lane {
     }
 
     pub(crate) fn refuse(&self) -> Problem {
-        metrics::counter!("holdline_console_busy_total", "lane" => self.name).increment(1);
+        holdline_metrics::console_requests_rejected_total(self.name).increment(1);
         let detail = "this node is busy with other consoles, and has done nothing";
         crate::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
     }

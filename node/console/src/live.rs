@@ -114,7 +114,7 @@ impl LivePage {
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move {
             let _turn = if waits { lane.turn().await } else { lane.turn_soon().await.ok()? };
-            metrics::counter!("holdline_console_renders_total", "lane" => lane.name).increment(1);
+            holdline_metrics::console_renders_total(lane.name).increment(1);
             Some(request.frame(&visitor, is_stale).await)
         });
         task.join_next().await?.ok()?

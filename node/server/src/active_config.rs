@@ -19,7 +19,6 @@ use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
 use holdline_sip::locate::LocateRequest;
 use holdline_storage::StateReader;
 use holdline_transport::Ports;
-use metrics::gauge;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -202,7 +201,7 @@ impl ConfigFollower {
         }
         self.tls_peers.replace(peers);
         info!(
-            event = "config.in_force",
+            event = "config.activated",
             version = config.version,
             "the cluster's configuration is in force"
         );
@@ -213,12 +212,12 @@ impl ConfigFollower {
 
     fn tell(&self, active: &ActiveConfig) {
         let version = u32::try_from(active.version).unwrap_or(u32::MAX);
-        gauge!("holdline_config_version").set(f64::from(version));
+        holdline_metrics::config_version().set(f64::from(version));
         let sum = |of: fn(&RateTable) -> usize| {
             active.tables.values().map(|it| of(it)).sum::<usize>() as f64
         };
-        gauge!("holdline_deck_prefixes").set(sum(RateTable::prefixes));
-        gauge!("holdline_deck_memory_bytes").set(sum(RateTable::memory_bytes));
+        holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
+        holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
         self.broadcast.say(config_digest::TOPIC, active.digest.text());
     }
 }

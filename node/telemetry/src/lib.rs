@@ -1,16 +1,17 @@
-//! The process's log and metrics.
+//! Process-wide logging and metrics.
 //!
-//! What it is: setting up `tracing` and `metrics` once, the list of all metrics ([`catalog`]), and
-//! what the kernel knows of the process ([`process`]), and a panic's end ([`panic_hook`]). What it is not: where things are counted;
-//! each crate counts its own.
+//! This crate installs the `tracing` subscriber, the Prometheus recorder and the [`panic_hook`], and
+//! reports the standard [`process`] metrics. All other metrics are declared in `holdline-metrics`
+//! and recorded by the crates that they describe.
 
-pub mod catalog;
 mod events;
 mod log;
 mod metrics;
 mod otlp;
 pub mod panic_hook;
 pub mod process;
+#[cfg(test)]
+mod reference;
 
 pub use events::recent_events;
 pub use log::{LogSetupError, init as init_log};

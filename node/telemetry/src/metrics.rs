@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
+use holdline_metrics::{Metric, MetricKind};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio_util::sync::CancellationToken;
-
-use super::catalog::{self, Metric, MetricKind, PROCESS};
 
 /// The recorder cannot be installed.
 #[derive(Debug, thiserror::Error)]
@@ -28,9 +27,8 @@ pub fn install() -> Result<PrometheusHandle, MetricsError> {
 
 /// Describes every metric to the current recorder.
 pub(super) fn describe_all() {
-    let recorded = || catalog::all().filter(|metric| metric.section != PROCESS);
-    recorded().for_each(describe);
-    recorded().filter(|metric| metric.labels.is_empty()).for_each(zero);
+    holdline_metrics::all().for_each(describe);
+    holdline_metrics::all().filter(|metric| metric.labels.is_empty()).for_each(zero);
 }
 
 /// Moves recorded values out of the recorder's buffers, which grow until that happens; ends when
@@ -46,12 +44,12 @@ pub async fn upkeep(handle: PrometheusHandle, stop: CancellationToken) {
 }
 
 pub(super) fn builder() -> Result<PrometheusBuilder, BuildError> {
-    let histograms = catalog::all().filter_map(|metric| match metric.kind {
+    let mut histograms = holdline_metrics::all().filter_map(|metric| match metric.kind {
         MetricKind::Histogram(buckets) => Some((metric.name, buckets)),
         MetricKind::Counter | MetricKind::Gauge => None,
     });
-    histograms.into_iter().try_fold(PrometheusBuilder::new(), |builder, (name, buckets)| {
-        builder.set_buckets_for_metric(Matcher::Full(name.to_owned()), buckets.bounds())
+    histograms.try_fold(PrometheusBuilder::new(), |builder, (name, buckets)| {
+        builder.set_buckets_for_metric(Matcher::Full(name.to_owned()), buckets)
     })
 }
 
@@ -71,3 +69,32 @@ fn zero(metric: &Metric) {
 }
 
 const UPKEEP: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_exposition_has_help_type_and_buckets() {
+        let recorder = builder().unwrap().build_recorder();
+        let handle = recorder.handle();
+        metrics::with_local_recorder(&recorder, || {
+            describe_all();
+            holdline_metrics::commit_duration_seconds().record(0.0018);
+            holdline_metrics::calls_ended_total("BUSY", "callee").increment(3);
+        });
+        let text = handle.render();
+        for line in [
+            "# HELP holdline_commit_duration_seconds Time from submitting a command on this node until its result is available.",
+            "# TYPE holdline_commit_duration_seconds histogram",
+            "holdline_commit_duration_seconds_bucket{le=\"0.0015\"} 0",
+            "holdline_commit_duration_seconds_bucket{le=\"0.002\"} 1",
+            "holdline_commit_duration_seconds_count 1",
+            "# TYPE holdline_calls_ended_total counter",
+            "holdline_calls_ended_total{disposition=\"BUSY\",ended_by=\"callee\"} 3",
+            "holdline_calls_lost_total 0",
+        ] {
+            assert!(text.lines().any(|it| it == line), "{line:?} is missing from\n{text}");
+        }
+    }
+}

@@ -52,7 +52,7 @@ fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
                 break;
             };
             if !std::mem::replace(&mut is_failing, true) {
-                tracing::warn!(event = "otlp.failed", %error, "the collector takes no logs; see log.otlp");
+                tracing::warn!(event = "otlp.export_failed", %error, "the collector takes no logs; see log.otlp");
             }
             // OTLP/HTTP, "Retryable Response Codes".
             if matches!(error, ureq::Error::StatusCode(status) if !matches!(status, 429 | 502..=504))
@@ -90,7 +90,7 @@ fn attributes<'a, 'k: 'a>(pairs: impl Iterator<Item = &'a (&'k str, Value)>) -> 
 }
 
 fn dropped(lines: usize) {
-    metrics::counter!("holdline_otlp_dropped_total").increment(lines as u64);
+    holdline_metrics::otlp_dropped_total().increment(lines as u64);
 }
 
 /// Lines that may wait.

@@ -1,38 +1,41 @@
 //! What the kernel knows of this process, with the names that Prometheus' client libraries use.
 
 use std::fs;
-use std::path::Path;
 
-use super::catalog::{self, MetricKind};
+use holdline_metrics::{Metric, MetricKind};
 
-/// The `process_*` metrics in Prometheus' text format. What cannot be read is left out.
-///
-/// They do not go through the recorder: its counters are whole numbers, and CPU time is not.
-#[must_use]
-pub fn render() -> String {
-    let read = |name| fs::read_to_string(Path::new("/proc/self").join(name)).ok();
-    let open = fs::read_dir("/proc/self/fd").ok().and_then(|open| open.count().try_into().ok());
-    let most = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
-    let values = [
-        ("process_resident_memory_bytes", read("status").as_deref().and_then(resident)),
-        ("process_cpu_seconds_total", read("stat").as_deref().and_then(cpu)),
-        ("process_open_fds", open.map(float)),
-        ("process_max_fds", most.map(float)),
-    ];
-    let known = values.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
-    known.map(|(name, value)| exposition(name, value)).collect()
+/// A metric of the process, and the function that reads its value.
+type ProcessMetric = (Metric, fn() -> Option<f64>);
+
+pub(crate) const METRICS: [ProcessMetric; 4] = [
+    (metric("process_resident_memory_bytes", MetricKind::Gauge, "Resident memory size."), || {
+        resident(&fs::read_to_string("/proc/self/status").ok()?)
+    }),
+    (metric("process_cpu_seconds_total", MetricKind::Counter, "User and system CPU time."), || {
+        cpu(&fs::read_to_string("/proc/self/stat").ok()?)
+    }),
+    (metric("process_open_fds", MetricKind::Gauge, "Open file descriptors."), || {
+        fs::read_dir("/proc/self/fd").ok()?.count().try_into().ok().map(float)
+    }),
+    (metric("process_max_fds", MetricKind::Gauge, "Limit on open file descriptors."), || {
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.map(float)
+    }),
+];
+
+const fn metric(name: &'static str, kind: MetricKind, help: &'static str) -> Metric {
+    Metric { name, kind, labels: &[], help }
 }
 
-fn exposition(name: &str, value: f64) -> String {
-    let Some(metric) = catalog::all().find(|metric| metric.name == name) else {
-        return String::new();
-    };
-    let kind = match metric.kind {
-        MetricKind::Counter => "counter",
-        MetricKind::Gauge | MetricKind::Histogram(_) => "gauge",
-    };
-    let help = metric.help;
-    format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n\n")
+/// Returns the `process_*` metrics in the Prometheus text format, omitting any that cannot be read.
+///
+/// They bypass the recorder because its counters are integers and CPU time is fractional.
+#[must_use]
+pub fn render() -> String {
+    let samples = METRICS.iter().filter_map(|(Metric { name, kind, help, .. }, read)| {
+        let (kind, value) = (kind.as_str(), read()?);
+        Some(format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n\n"))
+    });
+    samples.collect()
 }
 
 /// `VmRSS` of `/proc/PID/status`, in bytes.
@@ -78,7 +81,7 @@ mod tests {
         let stat = fs::read_to_string("/proc/self/stat").unwrap();
         assert!(cpu(&stat).is_some());
         let text = render();
-        for metric in catalog::all().filter(|metric| metric.section == "process") {
+        for (metric, _) in METRICS {
             assert!(text.contains(&format!("\n{} ", metric.name)), "{} in {text}", metric.name);
         }
         assert!(text.contains("# TYPE process_cpu_seconds_total counter\n"));

@@ -40,5 +40,5 @@ pub use summary::{CallSummary, TraceSearch};
 
 /// Counts messages and notes that are in no trace although they should be.
 pub fn count_dropped(reason: &'static str, count: usize) {
-    metrics::counter!("holdline_trace_dropped_total", "reason" => reason).increment(count as u64);
+    holdline_metrics::trace_dropped_total(reason).increment(count as u64);
 }

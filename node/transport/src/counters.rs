@@ -1,6 +1,6 @@
 //! The metrics of the sockets. Handles are made once, so that the hot path only adds.
 
-use metrics::{Counter, Gauge, counter, gauge};
+use holdline_metrics::{Counter, Gauge};
 
 /// What happened to datagrams, over all sockets.
 pub(crate) struct DatagramCounters {
@@ -24,28 +24,25 @@ pub(crate) struct DatagramCounters {
 
 impl DatagramCounters {
     pub(crate) fn new() -> Self {
-        let dropped = |reason| counter!(RECEIVE_DROPPED, "reason" => reason);
-        let unsent = |reason| counter!(SEND_DROPPED, "reason" => reason);
+        let dropped = |reason| holdline_metrics::udp_receive_dropped_total(reason);
+        let unsent = |reason| holdline_metrics::udp_send_dropped_total(reason);
         Self {
-            received: counter!("holdline_transport_received_total"),
-            received_bytes: counter!("holdline_transport_received_bytes_total"),
+            received: holdline_metrics::udp_received_total(),
+            received_bytes: holdline_metrics::udp_received_bytes_total(),
             dropped_by_kernel: dropped("kernel"),
             dropped_queue_full: dropped("queue_full"),
             dropped_truncated: dropped("truncated"),
             dropped_empty: dropped("empty"),
-            receive_failed: counter!("holdline_transport_receive_errors_total"),
-            sent: counter!("holdline_transport_sent_total"),
-            sent_bytes: counter!("holdline_transport_sent_bytes_total"),
+            receive_failed: holdline_metrics::udp_receive_errors_total(),
+            sent: holdline_metrics::udp_sent_total(),
+            sent_bytes: holdline_metrics::udp_sent_bytes_total(),
             unsent_unknown_from: unsent("unknown_from"),
             unsent_buffer_full: unsent("buffer_full"),
             unsent_too_long: unsent("too_long"),
             unsent_unreachable: unsent("unreachable"),
             unsent_failed: unsent("other"),
-            send_refused: counter!("holdline_transport_send_refused_total"),
-            sockets: gauge!("holdline_transport_sockets"),
+            send_refused: holdline_metrics::udp_icmp_errors_total(),
+            sockets: holdline_metrics::udp_sockets(),
         }
     }
 }
-
-const RECEIVE_DROPPED: &str = "holdline_transport_receive_dropped_total";
-const SEND_DROPPED: &str = "holdline_transport_send_dropped_total";

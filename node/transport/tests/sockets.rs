@@ -59,7 +59,7 @@ impl CountedSends {
                 *totals.entry(format!("{} {label}", key.name())).or_default() += count;
             }
         }
-        let name = format!("holdline_transport_{name}_total {reason}");
+        let name = format!("holdline_udp_{name}_total {reason}");
         totals.get(&name).copied().unwrap_or(0)
     }
 

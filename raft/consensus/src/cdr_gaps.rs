@@ -43,15 +43,15 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
         let gaps = filler.handle.state().cdr_gaps();
         let Some(gap) = gaps.first().copied() else {
             if std::mem::take(&mut was_lacking) {
-                tracing::info!(event = "cdr.complete", "all call detail records are here again");
-                metrics::gauge!("holdline_cdr_gaps").set(0.0);
+                tracing::info!(event = "cdr.backfill_completed", "all call detail records are here again");
+                holdline_metrics::cdr_backfill_active().set(0.0);
             }
             pause = LOOK_EVERY;
             continue;
         };
         if !std::mem::replace(&mut was_lacking, true) {
-            tracing::info!(event = "cdr.fetching", %gap, "call detail records are fetched from other nodes");
-            metrics::gauge!("holdline_cdr_gaps").set(1.0);
+            tracing::info!(event = "cdr.backfill_started", %gap, "call detail records are fetched from other nodes");
+            holdline_metrics::cdr_backfill_active().set(1.0);
         }
         let began = clock::now();
         pause = match filler.next_lot(gap, &mut source).await {
@@ -68,7 +68,7 @@ impl GapFiller {
     async fn next_lot(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
         if !self.handle.has_room(1).await {
             tracing::warn!(
-                event = "cdr.no_room", %gap,
+                event = "cdr.backfill_postponed", %gap,
                 "call detail records are not fetched: make room on the disk"
             );
             return None;
@@ -93,13 +93,13 @@ impl GapFiller {
             let state = self.handle.state();
             match paced(&self.tasks, move || state.fill_cdr_gap(&lot)).await {
                 Ok(Ok(())) => {
-                    metrics::counter!("holdline_cdrs_fetched_total").increment(records);
+                    holdline_metrics::cdrs_fetched_total().increment(records);
                     *source = Some(node);
                     return Some(bytes);
                 }
                 Ok(Err(error @ LotError::Damaged(_))) => {
                     tracing::warn!(
-                        event = "cdr.fetch_moved", %node, %error,
+                        event = "cdr.backfill_source_failed", %node, %error,
                         "call detail records are fetched from another node"
                     );
                 }
@@ -115,7 +115,7 @@ impl GapFiller {
             }
         }
         tracing::warn!(
-            event = "cdr.missing", %gap,
+            event = "cdr.backfill_stalled", %gap,
             "no node that is up has the call detail records that are missing here"
         );
         None

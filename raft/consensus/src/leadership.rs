@@ -166,11 +166,11 @@ pub(crate) async fn follow(
 fn log(seen: &Leadership) {
     match seen.leader {
         Some((leader, _)) => tracing::info!(
-            event = "leader.known", term = seen.term, %leader,
+            event = "leader.elected", term = seen.term, %leader,
             "a leader is known"
         ),
         None => tracing::info!(event = "leader.lost", term = seen.term, "no leader is known"),
     }
-    metrics::counter!("holdline_raft_leader_changes_total").increment(1);
-    metrics::gauge!("holdline_raft_is_leader").set(if seen.is_me { 1.0 } else { 0.0 });
+    holdline_metrics::raft_leader_changes_total().increment(1);
+    holdline_metrics::raft_is_leader().set(if seen.is_me { 1.0 } else { 0.0 });
 }

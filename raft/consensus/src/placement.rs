@@ -154,8 +154,7 @@ pub(crate) async fn leader_affinity(
                 "failed"
             }
         };
-        metrics::counter!("holdline_raft_leader_followed_calls_total", "outcome" => outcome)
-            .increment(1);
+        holdline_metrics::raft_leader_relocations_total(outcome).increment(1);
     }
 }
 

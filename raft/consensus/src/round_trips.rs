@@ -117,7 +117,7 @@ pub(crate) async fn measure(
         let tried =
             answered().map(|(node, address, took)| near::try_out(&peers, node, address, took));
         cancel.run_until_cancelled(timeout(WITHIN, join_all(tried))).await;
-        metrics::gauge!("holdline_raft_direct_members").set(peers.near().count() as f64);
+        holdline_metrics::raft_direct_members().set(peers.near().count() as f64);
     }
 }
 

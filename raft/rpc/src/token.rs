@@ -115,15 +115,14 @@ impl Interceptor for TokenSigner {
 pub struct TokenCheck {
     token: ClusterToken,
     spoken: SpokenFormat,
-    /// The metric that counts what is refused, by `reason`.
-    refused: &'static str,
+    service: &'static str,
 }
 
 impl TokenCheck {
-    /// `refused`: the metric that counts what is refused, by `reason`.
+    /// Creates the check. `service` labels its rejections in `holdline_rpc_rejected_total`.
     #[must_use]
-    pub fn new(token: &ClusterToken, spoken: SpokenFormat, refused: &'static str) -> Self {
-        Self { token: token.clone(), spoken, refused }
+    pub fn new(token: &ClusterToken, spoken: SpokenFormat, service: &'static str) -> Self {
+        Self { token: token.clone(), spoken, service }
     }
 
     fn is_right(&self, request: &Request<()>) -> bool {
@@ -160,10 +159,10 @@ impl Interceptor for TokenCheck {
             let Some(why) = contradiction(&request, (self.spoken.0)()) else {
                 return Ok(request);
             };
-            metrics::counter!(self.refused, "reason" => "format").increment(1);
+            holdline_metrics::rpc_rejected_total(self.service, "format").increment(1);
             return Err(Status::failed_precondition(format!("{FORMAT_REFUSED}: {why}")));
         }
-        metrics::counter!(self.refused, "reason" => "token").increment(1);
+        holdline_metrics::rpc_rejected_total(self.service, "secret").increment(1);
         Err(Status::unauthenticated("this call does not carry the cluster's token"))
     }
 }
@@ -197,7 +196,7 @@ mod tests {
     #[test]
     fn refuses_a_missing_a_wrong_and_a_shortened_token() {
         let token: ClusterToken = TOKEN.parse().unwrap();
-        let check = TokenCheck::new(&token, SpokenFormat::default(), "refused");
+        let check = TokenCheck::new(&token, SpokenFormat::default(), "raft");
         assert!(check.is_right(&shown(&format!("Bearer {TOKEN}"))));
         assert!(!check.is_right(&Request::new(())));
         assert!(!check.is_right(&shown(TOKEN)));
@@ -235,7 +234,7 @@ mod tests {
             TokenSigner::new(&token, SpokenFormat::default()).call(Request::new(())).unwrap();
         request.metadata_mut().insert(FORMAT_HEADER, "9".parse().unwrap());
         let refused =
-            TokenCheck::new(&token, SpokenFormat::default(), "refused").call(request).unwrap_err();
+            TokenCheck::new(&token, SpokenFormat::default(), "raft").call(request).unwrap_err();
         let text = "the formats differ: the caller speaks 9, this node reads 2 to ";
         assert!(refused.message().starts_with(text), "{}", refused.message());
     }
@@ -245,6 +244,6 @@ mod tests {
         let token: ClusterToken = TOKEN.to_ascii_uppercase().parse().unwrap();
         let request =
             TokenSigner::new(&token, SpokenFormat::default()).call(Request::new(())).unwrap();
-        assert!(TokenCheck::new(&token, SpokenFormat::default(), "refused").call(request).is_ok());
+        assert!(TokenCheck::new(&token, SpokenFormat::default(), "raft").call(request).is_ok());
     }
 }

@@ -55,7 +55,7 @@ impl Pager {
         // Healing sets no clock, and only calls tell that a far end is back.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
         let keys =
-            keys.filter(|it| it.kind != "clock" && !["callee", "backup"].contains(&&*it.subject));
+            keys.filter(|it| it.kind != "clock_skew" && !["callee", "backup"].contains(&&*it.subject));
         let lasting: Vec<_> = keys.collect();
         let is_right = matches!(lasting[..], [one] if config.text.contains(&format!("{:?}\naddress", one.subject)));
         Ok((!is_right || taken != table.last_event).then(|| {

@@ -57,10 +57,10 @@ impl Notification {
         let Finding { severity, cause, next_step, .. } = &event.alarm.finding;
         let (step, text) = match event.step {
             AlarmStep::Began => {
-                ("began", format!("{}: {cause}. Next: {next_step}", severity.as_str()))
+                ("raised", format!("{}: {cause}. Next: {next_step}", severity.as_str()))
             }
             AlarmStep::Acknowledged => ("acknowledged", format!("acknowledged: {cause}")),
-            AlarmStep::Ended => ("ended", format!("ended: {cause}")),
+            AlarmStep::Ended => ("cleared", format!("cleared: {cause}")),
         };
         let body = match format {
             ReceiverFormat::Alertmanager => {

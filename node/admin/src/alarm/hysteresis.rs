@@ -78,7 +78,7 @@ impl Hysteresis {
 
 /// A rolling upgrade has two versions for minutes.
 fn begin_after_ms(key: &AlarmKey, config: &AlarmsConfig) -> u64 {
-    let times = if key.kind == AlarmKind::Versions.as_str() { 60 } else { 1 };
+    let times = if key.kind == AlarmKind::VersionMismatch.as_str() { 60 } else { 1 };
     Millis::from(config.begin_after).0 * times
 }
 

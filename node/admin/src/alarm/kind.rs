@@ -1,13 +1,13 @@
-//! The kinds of alarms. Each has one severity, and a line in `docs/alarms.md`.
+//! The alarm kinds. `docs/reference/alarms.md` is generated from this list.
 
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding, Severity};
 
 macro_rules! alarm_kinds {
-    ($($kind:ident $word:literal $severity:ident;)+) => {
+    ($($kind:ident $name:literal $severity:ident: $condition:literal => $remedy:literal;)+) => {
         /// What can be wrong. Where health has a reason for it, the word is that reason's code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum AlarmKind {
-            $(#[doc = $word] $kind,)+
+            $(#[doc = $condition] $kind,)+
         }
 
         impl AlarmKind {
@@ -17,7 +17,7 @@ macro_rules! alarm_kinds {
             /// The word used in the API and in labels.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$kind => $word,)+ }
+                match self { $(Self::$kind => $name,)+ }
             }
 
             /// How bad it is.
@@ -25,35 +25,113 @@ macro_rules! alarm_kinds {
             pub const fn severity(self) -> Severity {
                 match self { $(Self::$kind => Severity::$severity,)+ }
             }
+
+            /// Returns the condition that raises the alarm.
+            #[must_use]
+            pub const fn condition(self) -> &'static str {
+                match self { $(Self::$kind => $condition,)+ }
+            }
+
+            /// Returns what an operator should do about the alarm.
+            #[must_use]
+            pub const fn remedy(self) -> &'static str {
+                match self { $(Self::$kind => $remedy,)+ }
+            }
         }
     };
 }
 
 alarm_kinds! {
-    NoMajority "no_majority" Critical;
-    NoSpare "no_spare" Critical;
-    SlotsOfDeadNodes "slots_of_dead_nodes" Critical;
-    SlotsWithoutMember "slots_without_member" Critical;
-    MovesRefused "moves_refused" Critical;
-    AddressMissing "address_missing" Critical;
-    TrunkDown "trunk_down" Critical;
-    CertificateExpired "certificate_expired" Critical;
-    DiskFull "disk_full" Critical;
-    Overload "overload" Critical;
-    NodeDown "node_down" Warning;
-    Breakaway "breakaway" Warning;
-    CertificateExpires "certificate_expires" Warning;
-    DiskFilling "disk_filling" Warning;
-    SnapshotPostponed "snapshot_postponed" Warning;
-    Clock "clock" Warning;
-    Lag "lag" Warning;
-    Flood "flood" Warning;
-    Versions "versions" Warning;
-    Configurations "configurations" Warning;
-    Spread "spread" Warning;
-    GossipLost "gossip_lost" Warning;
-    RpcLost "rpc_lost" Warning;
-    ReceiverFailing "receiver_failing" Warning;
+    NoQuorum "no_quorum" Critical:
+        "The node sees no leader, or fewer voters than a quorum. No calls are served. This \
+            alarm cannot be committed, so it is listed but never sent to receivers: alert on it \
+            from outside, with the Prometheus rule `HoldlineNoQuorum` or a check of `/readyz`."
+        => "Start the members that are down, and check the network between the members.";
+    QuorumAtRisk "quorum_at_risk" Critical:
+        "Failure tolerance is 0: the cluster loses quorum if one more voter fails. This is \
+            always true with one or two voters."
+        => "Restart or replace the failed member, or add members. Do not restart any other node \
+            meanwhile.";
+    TakeoverStalled "takeover_stalled" Critical:
+        "A node that is down still owns slots, so its calls have not been taken over."
+        => "Undrain a node, or start one that can serve calls.";
+    SlotsOrphaned "slots_orphaned" Critical:
+        "Some slots are owned by a node that is not a member."
+        => "Find the owner with `GET /v1/slots`, and bring that node back.";
+    SlotMovesRejected "slot_moves_rejected" Critical:
+        "The leader's proposals to move slots are rejected."
+        => "Compare `holdline member list` with the owners in `GET /v1/slots`, and check the \
+            leader's log.";
+    VirtualIpUnavailable "virtual_ip_unavailable" Critical:
+        "A node cannot bind one of its virtual IPs, or another host uses the same address."
+        => "Find the address in the node's log. Grant the node `CAP_NET_ADMIN`, or remove the \
+            address from the other host.";
+    TrunkDown "trunk_down" Critical:
+        "A node sends no calls to a trunk because OPTIONS pings time out, too many calls \
+            failed, or the host name does not resolve."
+        => "Run `holdline trunk show NAME`, and contact the trunk's operator. The alarm clears \
+            when a ping or a call succeeds, or after `holdline trunk disable NAME`.";
+    CertificateExpired "certificate_expired" Critical:
+        "A certificate for SIP, the admin API or traffic between nodes has expired."
+        => "Replace the certificate file. The node reloads it without a restart.";
+    DiskFull "disk_full" Critical:
+        "Disk usage has reached `storage.reject_percent`, so the node admits no new calls."
+        => "Free disk space now, or shorten the CDR retention. A node stops when its disk is \
+            completely full.";
+    Overload "overload" Critical:
+        "A node is overloaded and rejects some new calls with 503."
+        => "Run `holdline protection` to see what is slow and `holdline top tenants` to see \
+            where the calls come from, then set a limit.";
+    NodeDown "node_down" Warning:
+        "The leader cannot reach a member."
+        => "Start the node, and check its log to see why it stopped.";
+    Anomaly "anomaly" Warning:
+        "The ASR, NER or PDD of a trunk or destination is much worse than its baseline."
+        => "Run `holdline stats compare`. Route around the trunk, or contact the carrier.";
+    CertificateExpiring "certificate_expiring" Warning:
+        "A certificate expires in less than 10 days."
+        => "Replace the certificate file. The node reloads it without a restart.";
+    DiskSpaceLow "disk_space_low" Warning:
+        "Disk usage has reached `storage.warn_percent`."
+        => "Free disk space, or shorten the CDR retention.";
+    SnapshotPostponed "snapshot_postponed" Warning:
+        "A node lacks the disk space for a snapshot, so its Raft log keeps growing."
+        => "Free at least the amount of disk space that the alarm states.";
+    ClockSkew "clock_skew" Warning:
+        "A node's system clock differs from cluster time by more than 1 s. The alarm clears \
+            at 0.5 s."
+        => "Synchronize the clock with NTP. Calls use cluster time meanwhile.";
+    ReplicationLag "replication_lag" Warning:
+        "A member is more than 10,000 log entries behind the leader. The alarm clears at \
+            5,000."
+        => "Check the member's disk latency (`holdline_log_sync_duration_seconds`) and its \
+            network.";
+    Flood "flood" Warning:
+        "The per-source rate limiter of a node drops at least 100 messages per second. The \
+            alarm clears at 50."
+        => "Find the sources with `holdline top sources`. Block them upstream, or add them to \
+            the allow list if they are customers.";
+    VersionMismatch "version_mismatch" Warning:
+        "Members have been running different versions of Holdline for 60 times \
+            `alarms.raise_after_ms` (10 minutes by default)."
+        => "Finish the rolling upgrade.";
+    ConfigMismatch "config_mismatch" Warning:
+        "A node cannot read the latest cluster configuration and is using an older version."
+        => "Check the node's log for the reason. Upgrade the node, or run `holdline config \
+            rollback`.";
+    QuorumInOnePop "quorum_in_one_pop" Warning:
+        "The cluster spans several PoPs, but would lose quorum if one of them failed."
+        => "Add a witness in a third PoP.";
+    GossipUnreachable "gossip_unreachable" Warning:
+        "A node is up, but its gossip (UDP) does not reach another node."
+        => "Allow the UDP port that the alarm names between all nodes, in both directions.";
+    RpcUnreachable "rpc_unreachable" Warning:
+        "A node is up, but its RPC traffic (TCP) does not reach another node."
+        => "Allow the TCP port that the alarm names between all nodes, in both directions.";
+    ReceiverFailing "receiver_failing" Warning:
+        "Notifications cannot be delivered to a receiver."
+        => "Check the receiver's URL and credentials. Pending notifications are sent when it \
+            works again.";
 }
 
 impl AlarmKind {

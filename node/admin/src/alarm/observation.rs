@@ -9,7 +9,7 @@ use holdline_model::{Millis, Name, NodeId};
 use holdline_routing::{TrunkGate, TrunkStanding};
 use serde::{Deserialize, Serialize};
 
-use super::AlarmKind::{self, Breakaway, Configurations, GossipLost, RpcLost, TrunkDown};
+use super::AlarmKind::{self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown};
 use crate::cluster_api::{ClusterFacts, LocalFacts, TrunkFacts};
 use crate::health::{self, Reason};
 use crate::view::time;
@@ -71,7 +71,7 @@ impl Observation {
         for member in &facts.members {
             let subject = subject(Some(member.node));
             if member.log_lag.is_none_or(|lag| lag > health::MAX_LOG_LAG / 2) {
-                all.unknown.push(AlarmKind::Lag.matcher(Some(&subject)));
+                all.unknown.push(AlarmKind::ReplicationLag.matcher(Some(&subject)));
             }
             if let Some(report) = reports.get(&member.node) {
                 all.found.extend_from_slice(&report.own.found);
@@ -82,11 +82,11 @@ impl Observation {
             // What a dead node saw of others matters no more.
             if member.alive {
                 all.unknown.extend(BETWEEN_NODES.map(|kind| kind.matcher(None)));
-                all.unknown.extend([TrunkDown, Breakaway].map(|kind| kind.matcher(None)));
+                all.unknown.extend([TrunkDown, Anomaly].map(|kind| kind.matcher(None)));
             }
         }
         if !reports.values().any(|it| it.knows_figures) {
-            all.unknown.push(Breakaway.matcher(None));
+            all.unknown.push(Anomaly.matcher(None));
         }
         for (trunk, _) in trunks_down(table) {
             // The nodes of a site share a breaker's opening, but one without calls never ends its trial.
@@ -126,7 +126,7 @@ impl NodeReport {
         report.knows_figures = vitals.breakaways.is_some();
         for (subject, cause) in vitals.breakaways.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
             let next_step = "see holdline stats compare; route around it, or ask the carrier";
-            report.own.found.push(Breakaway.finding(subject, cause, next_step));
+            report.own.found.push(Anomaly.finding(subject, cause, next_step));
         }
         for (name, cause) in trunks_down(table) {
             let trunk = trunks.iter().find(|trunk| trunk.name.as_str() == name);
@@ -167,7 +167,7 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
         let until = time::format(*end);
         let what = |verb| format!("has a certificate that {verb} at {until}: {file}");
         if end.since(vitals.now) < CERTIFICATE_MS {
-            find(AlarmKind::CertificateExpires, &what("expires"), health::RENEW);
+            find(AlarmKind::CertificateExpiring, &what("expires"), health::RENEW);
         }
         if *end <= vitals.now {
             find(AlarmKind::CertificateExpired, &what("expired"), health::RENEW);
@@ -177,7 +177,7 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
     if vitals.is_disk_filling {
         let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB are left", bytes >> 20));
         let what = format!("has a disk that is filling up{}", free.unwrap_or_default());
-        find(AlarmKind::DiskFilling, &what, make_room);
+        find(AlarmKind::DiskSpaceLow, &what, make_room);
     }
     if let mib @ 1.. = vitals.snapshot_missing_bytes.div_ceil(1 << 20) {
         let what = format!("lacks at least {mib} MiB for a snapshot, and its log grows");
@@ -188,13 +188,13 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
     }
     if local.addresses_missing + local.addresses_elsewhere > 0 {
         let what = "cannot bind a floating address, or another host has it, too";
-        find(AlarmKind::AddressMissing, what, "its log names the address; run holdline doctor");
+        find(AlarmKind::VirtualIpUnavailable, what, "its log names the address; run holdline doctor");
     }
     let (off_ms, dropped) = (vitals.clock_ahead_ms.unsigned_abs(), vitals.dropped_per_s);
     if off_ms > CLOCK_OFF_MS {
         let way = if vitals.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
         let what = format!("has a clock that is {off_ms} ms {way} the cluster's time");
-        find(AlarmKind::Clock, &what, "set it by NTP; calls go by the cluster's time meanwhile");
+        find(AlarmKind::ClockSkew, &what, "set it by NTP; calls go by the cluster's time meanwhile");
     }
     if dropped >= FLOOD_PER_S {
         let what = format!("drops {dropped} messages a second of banned or limited sources");
@@ -207,9 +207,9 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
     }
     if vitals.is_config_behind {
         let next_step = "its log says why: upgrade it, or holdline config rollback";
-        find(Configurations, "acts by an old version of the configuration", next_step);
+        find(ConfigMismatch, "acts by an old version of the configuration", next_step);
     }
-    let near = [(AlarmKind::Clock, off_ms, CLOCK_OFF_MS), (AlarmKind::Flood, dropped, FLOOD_PER_S)];
+    let near = [(AlarmKind::ClockSkew, off_ms, CLOCK_OFF_MS), (AlarmKind::Flood, dropped, FLOOD_PER_S)];
     let near = near.into_iter().filter(|(_, value, threshold)| *value > threshold / 2);
     seen.unknown.extend(near.map(|(kind, ..)| kind.matcher(Some(&subject))));
     seen
@@ -240,7 +240,7 @@ fn subject(node: Option<NodeId>) -> String {
 }
 
 /// What any node may see of another, and the leader not.
-const BETWEEN_NODES: [AlarmKind; 3] = [GossipLost, RpcLost, Configurations];
+const BETWEEN_NODES: [AlarmKind; 3] = [GossipUnreachable, RpcUnreachable, ConfigMismatch];
 
 const UNRESOLVED: &str = "its name leads nowhere";
 

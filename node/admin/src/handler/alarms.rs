@@ -77,7 +77,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Ala
         (found < needed).then(|| ClusterApiError::OldFormat { found, needed }.to_string())
     } else {
         let cause = format!("node {node} reaches no leader that a majority follows");
-        found.push(AlarmKind::NoMajority.finding("cluster", &cause, health::REGAIN_MAJORITY));
+        found.push(AlarmKind::NoQuorum.finding("cluster", &cause, health::REGAIN_MAJORITY));
         Some(cause)
     };
     if why.is_some() {

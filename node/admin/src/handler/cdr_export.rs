@@ -73,7 +73,7 @@ impl Exports {
     }
 
     fn busy(&self) -> Problem {
-        metrics::counter!("holdline_admin_refused_total", "reason" => "exports").increment(1);
+        holdline_metrics::admin_requests_rejected_total("exports").increment(1);
         let detail = format!("{} exports are running at this node", self.limits.exports);
         NotAvailable::problem(detail, "wait for one to end, or ask another node")
     }
@@ -224,7 +224,7 @@ impl CdrExport {
                 Err(error) => {
                     // The body breaks off: all that can be said after a status of 200.
                     tracing::warn!(
-                        event = "cdr.export_broken", %error,
+                        event = "cdr.export_interrupted", %error,
                         "an export of call detail records broke off"
                     );
                     self.ended = true;
@@ -248,7 +248,7 @@ impl CdrExport {
         self.ended = next.is_none();
         self.pages.after = next.or(self.pages.after);
         let lines = self.format.lines(&items)?;
-        metrics::counter!("holdline_cdr_exported_total").increment(items.len() as u64);
+        holdline_metrics::cdrs_exported_total().increment(items.len() as u64);
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
         // At least as long as the page took to read, so that an export never has a core for itself.
         let took = began.elapsed();

@@ -89,7 +89,7 @@ pub(crate) async fn put(
     let (said, before) = known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
     let upload = DeckUpload { file, layout: layout.or(said), before, now: all.now };
     let rates = options.api.import_rates(upload).await?.map_err(|error| {
-        metrics::counter!("holdline_deck_files_refused_total").increment(1);
+        holdline_metrics::deck_imports_rejected_total().increment(1);
         FaultyDeck::problem(error.to_string(), "nothing was changed (docs/decks.md)")
     })?;
     let change = if is_new { ThingChange::Put } else { ThingChange::Set }(query.keys(&rates));

@@ -32,7 +32,7 @@ pub(crate) async fn exchange(
     caller: Caller,
 ) -> Result<(StatusCode, Json<KeyView>), Problem> {
     tracing::info!(
-        event = "key.exchange_requested",
+        event = "key.rotation_requested",
         "an administrator exchanges the cluster's key"
     );
     let before = options.api.cluster_key().taken;

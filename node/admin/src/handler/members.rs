@@ -214,7 +214,7 @@ async fn change_members(
     change: MemberChange,
 ) -> MembersChanged {
     tracing::info!(
-        event = "members.change_requested",
+        event = "membership.change_requested",
         ?change,
         "an administrator changes the members"
     );

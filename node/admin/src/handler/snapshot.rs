@@ -52,7 +52,7 @@ pub(crate) async fn back_up(
     Extension(backups): Extension<Backups>,
 ) -> Result<Response, Problem> {
     let permit = Arc::clone(&backups.0).try_acquire_owned().map_err(|_| {
-        metrics::counter!("holdline_admin_refused_total", "reason" => "backups").increment(1);
+        holdline_metrics::admin_requests_rejected_total("backups").increment(1);
         NotAvailable::problem(
             "a backup of this node is running",
             "wait for it to end, or ask another node",
@@ -69,9 +69,9 @@ pub(crate) async fn back_up(
             let bytes = chunk.as_ref().map_or(0, |bytes| bytes.len() as u64);
             if let Err(error) = &chunk {
                 // The body breaks off: all that can be said after a status of 200.
-                tracing::warn!(event = "backup.broken", %error, "a backup broke off");
+                tracing::warn!(event = "backup.interrupted", %error, "a backup broke off");
             }
-            metrics::counter!("holdline_backup_bytes_total").increment(bytes);
+            holdline_metrics::backup_bytes_total().increment(bytes);
             let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_S);
             Some((chunk, (chunks, permit, Instant::now() + pause)))
         });

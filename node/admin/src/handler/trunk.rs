@@ -101,7 +101,7 @@ async fn set(
     let trunk = Name::from(before.name);
     let index = options.api.set_trunk(&trunk, enabled).await?;
     caller.changed("trunk.enabled", &before.disabled_since.is_none(), &enabled);
-    tracing::info!(event = "trunk.set", %trunk, enabled, "an administrator changes a trunk");
+    tracing::info!(event = "trunk.change_requested", %trunk, enabled, "an administrator changes a trunk");
     let view = find(&options, &caller, &name).await?;
     Ok((StatusCode::ACCEPTED, [(LOG_INDEX, index.to_string())], Json(view)))
 }

@@ -128,7 +128,7 @@ pub(crate) async fn put(
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());
     let record = written.record(aor, &caller)?;
     let index = options.api.put_user(record.clone(), replace).await?;
-    tracing::info!(event = "user.written", index, replace, "an administrator writes a user");
+    tracing::info!(event = "user.saved", index, replace, "an administrator writes a user");
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
     let view = Json(UserView::from(&written));
     caller.changed("user", &before.as_ref().map(UserView::from), &view.0);

@@ -58,7 +58,7 @@ async fn health_has_verdict_members_and_numbers() {
     let dead = Fake { dead: [holdline_model::NodeId(3)].into(), ..Fake::populated() }.shared();
     let health = get(&dead, "/v1/cluster/health").await.json();
     assert_eq!((&health["status"], &health["may_fail"]), (&json!("red"), &json!(0)));
-    assert_eq!(health["reasons"][0]["code"], "slots_of_dead_nodes");
+    assert_eq!(health["reasons"][0]["code"], "takeover_stalled");
     assert_eq!(get(&dead, "/v1/nodes").await.json()["items"][2]["alive"], false);
 }
 

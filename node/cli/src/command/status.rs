@@ -168,7 +168,7 @@ fn row(node: &NodeView) -> Vec<String> {
 
 /// What each node finds out by itself: of several that say so, each is shown.
 const OF_EACH_NODE: [&str; 4] =
-    ["gossip_lost", "rpc_lost", "configurations", "certificate_expires"];
+    ["gossip_unreachable", "rpc_unreachable", "config_mismatch", "certificate_expiring"];
 
 pub(crate) const fn word(status: HealthStatus) -> &'static str {
     match status {

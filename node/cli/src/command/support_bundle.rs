@@ -36,7 +36,7 @@ pub(crate) fn run(
     // These quote peers' hosts, and routes by their numbers.
     for (part, list, kind) in [("doctor", "items", "check"), ("health", "reasons", "code")] {
         let all = bundle[part][list].as_array_mut().into_iter().flatten();
-        for quoting in all.filter(|it| it[kind] == "dns" || it[kind] == "configurations") {
+        for quoting in all.filter(|it| it[kind] == "dns" || it[kind] == "config_mismatch") {
             quoting["detail"] = LEFT_OUT.into();
         }
     }

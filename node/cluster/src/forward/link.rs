@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use holdline_rpc::TokenSigner;
-use metrics::{Counter, counter};
+use holdline_metrics::Counter;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -116,7 +116,7 @@ impl PeerStream {
             stop,
             first: None,
             failures: 0,
-            sent: counter!("holdline_forward_sent_total"),
+            sent: holdline_metrics::forward_sent_total(),
             stale: dropped("stale"),
         }
     }
@@ -177,7 +177,7 @@ impl PeerStream {
             }
         }
         info!(event = "forward.opened", node = %self.route.to, %rpc, "forwarding stream open");
-        counter!(STREAMS, "outcome" => "opened").increment(1);
+        holdline_metrics::forward_streams_total("opened").increment(1);
         self.failures = 0;
         self.pump(rpc, &batches, &mut incoming).await
     }
@@ -200,7 +200,7 @@ impl PeerStream {
     }
 
     async fn pause_after(&mut self, status: &Status) {
-        counter!(STREAMS, "outcome" => "broken").increment(1);
+        holdline_metrics::forward_streams_total("broken").increment(1);
         let factor = 1u32 << self.failures.min(16);
         let pause = self.options.retry_pause.saturating_mul(factor);
         let pause = pause.min(self.options.retry_pause_max);
@@ -312,10 +312,9 @@ async fn said_alive(peer: &mut watch::Receiver<ForwardPeer>) {
 
 /// The counter of datagrams that were not forwarded.
 pub(super) fn dropped(reason: &'static str) -> Counter {
-    counter!("holdline_forward_dropped_total", "reason" => reason)
+    holdline_metrics::forward_dropped_total(reason)
 }
 
-const STREAMS: &str = "holdline_forward_streams_total";
 
 /// Datagrams in one batch at most.
 const BATCH_DATAGRAMS: usize = 64;

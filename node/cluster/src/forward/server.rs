@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use holdline_model::{CallId, Certified};
 use holdline_rpc::{TokenCheck, certified};
-use metrics::{Counter, counter};
+use holdline_metrics::Counter;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_stream::wrappers::ReceiverStream;
@@ -61,10 +61,10 @@ pub fn service(
 ) -> (ForwardService, mpsc::Receiver<Vec<ReceivedDatagram>>) {
     let (deliver, received) = mpsc::channel(options.inbox_batches.max(1));
     let counters = ForwardCounters {
-        received: counter!("holdline_forward_received_total"),
+        received: holdline_metrics::forward_received_total(),
         inbox_full: dropped("inbox_full"),
         hops: dropped("hops"),
-        misdirected: counter!(REFUSED, "reason" => "misdirected"),
+        misdirected: holdline_metrics::rpc_rejected_total("forward", "misdirected"),
     };
     let own = OwnIdentity { cluster: options.cluster, node: options.node };
     let inbox = Inbox { own, deliver, requests, tasks, stop, counters: Arc::new(counters) };
@@ -74,7 +74,7 @@ pub fn service(
     (
         InterceptedService::new(
             server,
-            TokenCheck::new(&options.token, options.spoken.clone(), REFUSED),
+            TokenCheck::new(&options.token, options.spoken.clone(), "forward"),
         ),
         received,
     )
@@ -108,9 +108,9 @@ impl Inbox {
     /// Refuses what is not for this node of this cluster, or not from whom it says.
     fn check(&self, shown: Option<Certified>, route: SenderAndReceiver) -> Result<(), Status> {
         if let Some(node) = Certified::other_than(shown, route.from) {
-            counter!(REFUSED, "reason" => "impostor").increment(1);
+            holdline_metrics::rpc_rejected_total("forward", "identity").increment(1);
             warn!(
-                event = "peer.refused", %node, from = %route.from,
+                event = "peer.identity_mismatch", %node, from = %route.from,
                 "a node is refused: it speaks as another than its certificate"
             );
             let text = format!(
@@ -221,5 +221,3 @@ impl std::fmt::Debug for Inbox {
         f.debug_struct("Inbox").field("node", &self.own.node).finish_non_exhaustive()
     }
 }
-
-pub(super) const REFUSED: &str = "holdline_forward_refused_total";

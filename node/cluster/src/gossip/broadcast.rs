@@ -51,7 +51,7 @@ impl GossipBroadcast {
     /// long: then what was said before stays. Cheap if nothing has changed.
     pub fn say(&self, topic: &'static str, text: String) -> bool {
         if text.len() > TOPIC_BYTES {
-            metrics::counter!("holdline_gossip_dropped_total", "reason" => "bulletin").increment(1);
+            holdline_metrics::gossip_dropped_total("bulletin").increment(1);
             return false;
         }
         self.say.send_if_modified(|said| {

@@ -159,7 +159,7 @@ async fn run(
             result = &mut ended => {
                 // It only ends by itself if its socket is broken beyond repair, which ours never is.
                 error!(
-                    event = "gossip.ended", ?result,
+                    event = "gossip.failed", ?result,
                     "gossip ended by itself; this node no longer sees others"
                 );
                 return;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use chitchat::transport::{Socket, Transport};
 use chitchat::{ChitchatMessage, Deserializable, Serializable};
-use metrics::{Counter, counter};
+use holdline_metrics::Counter;
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
@@ -43,7 +43,7 @@ struct SealedSocket {
 impl Transport for SealedTransport {
     async fn open(&self, listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let socket = self.network.open(listen).await?;
-        let dropped = |reason| counter!("holdline_gossip_dropped_total", "reason" => reason);
+        let dropped = |reason| holdline_metrics::gossip_dropped_total(reason);
         Ok(Box::new(SealedSocket {
             socket,
             seal: self.seal.clone(),
@@ -51,8 +51,8 @@ impl Transport for SealedTransport {
             // One byte more than can come, so that nothing is cut off unnoticed.
             buffer: vec![0; MAX_SEALED_BYTES + 1],
             report: ForeignReport { every: self.report_every, last: None, unreported: 0 },
-            sent: counter!("holdline_gossip_sent_total"),
-            received: counter!("holdline_gossip_received_total"),
+            sent: holdline_metrics::gossip_sent_total(),
+            received: holdline_metrics::gossip_received_total(),
             foreign: dropped("foreign"),
             replayed: dropped("replayed"),
             malformed: dropped("malformed"),
@@ -144,7 +144,7 @@ impl ForeignReport {
         let unreported = std::mem::take(&mut self.unreported);
         self.last = Some(Instant::now());
         warn!(
-            event = "gossip.foreign",
+            event = "gossip.rejected",
             source = %from,
             unreported,
             "dropped a gossip datagram that is not sealed with this cluster's key and id; \

@@ -43,7 +43,7 @@ fn verdict(
         health.reasons.iter().map(|it| (tone(it.status), it.detail.clone(), &*it.next_step));
     let mut findings: Vec<_> = reasons.collect();
     // Without a majority, alarms only repeat what health says.
-    let is_cut_off = health.reasons.iter().any(|it| it.code == "no_majority");
+    let is_cut_off = health.reasons.iter().any(|it| it.code == "no_quorum");
     for alarm in raised.iter().filter(|_| !is_cut_off) {
         findings.retain(|(_, what, _)| *what != alarm.cause);
         findings.push((alarms::tone(alarm), alarm.cause.clone(), &alarm.next_step));

@@ -14,7 +14,6 @@ use holdline_admin::cluster_api::AlarmApi as _;
 use holdline_config::AlarmReceiver;
 use holdline_model::Name;
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
-use metrics::counter;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
@@ -94,7 +93,7 @@ impl ReceiverState {
     fn take(&mut self, receiver: &str, outcome: io::Result<()>, now: Instant, period: Duration) {
         if let Err(error) = &outcome {
             if self.backoff.is_zero() {
-                warn!(event = "alarm.undelivered", receiver, %error, "a notification failed, and is sent again");
+                warn!(event = "alarm.delivery_failed", receiver, %error, "a notification failed, and is sent again");
             }
             self.backoff = (self.backoff * 2).clamp(period, period * MAX_BACKOFF_PERIODS);
             (self.retry_at, self.refresh_at) = (Some(now + self.backoff), None);
@@ -147,8 +146,8 @@ impl OutboxRelay {
             match self.post(to, notification).await {
                 Ok(()) => {
                     for (seq, error) in rejected.drain(..) {
-                        count(to, "given_up");
-                        warn!(event = "alarm.given_up", receiver = %to.name, seq, %error, "a receiver rejects an event, and takes later ones");
+                        count(to, "abandoned");
+                        warn!(event = "alarm.delivery_abandoned", receiver = %to.name, seq, %error, "a receiver rejects an event, and takes later ones");
                     }
                     up_to = seq;
                 }
@@ -171,8 +170,7 @@ impl OutboxRelay {
 
 fn count(to: &AlarmReceiver, outcome: &'static str) {
     let name = to.name.to_string();
-    counter!("holdline_alarm_notifications_total", "receiver" => name, "outcome" => outcome)
-        .increment(1);
+    holdline_metrics::alarm_notifications_total(name, outcome).increment(1);
 }
 
 /// Events between two notes: so many may be sent twice.

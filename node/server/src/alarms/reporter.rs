@@ -10,7 +10,6 @@ use holdline_admin::cluster_api::{AlarmApi as _, ClusterApi as _, StatsApi as _}
 use holdline_guard::OverloadState;
 use holdline_model::alarm::AlarmTable;
 use holdline_transport::Tls;
-use metrics::{counter, gauge};
 
 use crate::admin_backend::api::NodeApi;
 use crate::protect::disk::DiskFill;
@@ -73,14 +72,13 @@ fn show(table: &AlarmTable) {
         let (kind, severity) = (kind.as_str(), kind.severity().as_str());
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
         let firing = keys.filter(|key| key.kind == kind && table.silenced_until(key).is_none());
-        gauge!("holdline_alarms", "kind" => kind, "severity" => severity)
-            .set(firing.count() as f64);
+        holdline_metrics::alarms_active(kind, severity).set(firing.count() as f64);
     }
     let cursors = table.receivers.values();
     let pending: u64 =
         cursors.clone().map(|it| table.last_event.saturating_sub(it.delivered)).sum();
-    gauge!("holdline_alarm_events_pending").set(pending as f64);
-    counter!("holdline_alarm_events_dropped_total").absolute(cursors.map(|it| it.dropped).sum());
+    holdline_metrics::alarm_events_pending().set(pending as f64);
+    holdline_metrics::alarm_events_dropped_total().absolute(cursors.map(|it| it.dropped).sum());
 }
 
 /// An older report is withdrawn.

@@ -10,7 +10,6 @@ use holdline_admin::alarm::{AlarmKind, Hysteresis, NodeReport, Observation};
 use holdline_admin::cluster_api::AlarmApi as _;
 use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
 use holdline_model::{Format, NodeId};
-use metrics::gauge;
 use tracing::{info, warn};
 
 use super::notifier::Notifier;
@@ -20,7 +19,7 @@ use crate::admin_backend::api::NodeApi;
 pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
     api.clock.wait_until_set().await;
     loop {
-        gauge!(WITHOUT_ROOM).set(0.0);
+        holdline_metrics::alarms_suppressed().set(0.0);
         tokio::time::sleep(period(&api)).await;
         if let Some(term) = leading_term(&api).filter(|_| api.state.format() >= Format::ALARMS) {
             lead(&api, &sender, term).await;
@@ -40,7 +39,7 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
         let mut seen = observe(api, &table).await;
         notifier.observe(&mut seen);
         let review = hysteresis.review(api.clock.now(), &seen, &table, config);
-        gauge!(WITHOUT_ROOM).set(hysteresis.without_room() as f64);
+        holdline_metrics::alarms_suppressed().set(hysteresis.without_room() as f64);
         // A leader that is cut off finds all others down: so it asks the majority after it has looked.
         if let Some(mut review) = review
             && still_leads(api, term).await
@@ -63,7 +62,7 @@ async fn observe(api: &NodeApi, table: &AlarmTable) -> Observation {
     let reports: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
     let mut seen = Observation::of_cluster(&facts, &reports, table);
     // It could only be committed when it is no longer true. Until then the spare is not back.
-    if seen.found.iter().any(|it| it.key.kind == AlarmKind::NoMajority.as_str()) {
+    if seen.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
         seen = Observation { found: Vec::new(), unknown: vec![Default::default()] };
     }
     seen
@@ -85,14 +84,13 @@ async fn propose(api: &NodeApi, review: AlarmReview) {
     }
     for Finding { key: AlarmKey { kind, subject }, severity, cause, next_step } in review.begin {
         let severity = severity.as_str();
-        warn!(event = "alarm.began", kind, subject, severity, cause, next_step, "an alarm began");
+        warn!(event = "alarm.raised", kind, subject, severity, cause, next_step, "an alarm began");
     }
     for AlarmKey { kind, subject } in review.end {
-        info!(event = "alarm.ended", kind, subject, "an alarm ended");
+        info!(event = "alarm.cleared", kind, subject, "an alarm ended");
     }
 }
 
-const WITHOUT_ROOM: &str = "holdline_alarms_without_room";
 
 /// A node that is slower is not known in this round.
 const REPORT_WITHIN: Duration = Duration::from_secs(1);

@@ -14,7 +14,6 @@ use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, A
 use holdline_model::{Command, Format, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
 use holdline_storage::{AuditSpool, StateError};
-use metrics::{counter, gauge};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -99,7 +98,7 @@ impl AuditTrail {
             (AuditKind::Change, None) => SPOOL_EVENTS / 8 * 7,
             (AuditKind::Change, Some(_)) => SPOOL_EVENTS,
         };
-        let dropped = counter!("holdline_audit_dropped_total", "kind" => event.kind.as_str());
+        let dropped = holdline_metrics::audit_events_dropped_total(event.kind.as_str());
         if spool.waiting().len() >= room {
             dropped.increment(1);
             return if self.has_log() { Err(ClusterApiError::Overloaded) } else { Ok(()) };
@@ -123,7 +122,7 @@ impl AuditTrail {
                 let _counted = self.on_disk(Self::close_window).await;
             }
             let SpoolProgress { spooled, committed } = *self.progress.borrow();
-            gauge!("holdline_audit_spooled").set((spooled - committed) as f64);
+            holdline_metrics::audit_events_pending().set((spooled - committed) as f64);
             match self.commit_next().await {
                 Ok(true) => {}
                 Ok(false) => drop(timeout(LOOK_EVERY, self.pushed.notified()).await),
@@ -166,8 +165,7 @@ impl AuditTrail {
         let AuditLog { chains, retention, .. } = state.keyed(&[])?.unwrap_or_default();
         let mut is_due = false;
         for (kind, chain) in AuditKind::ALL.into_iter().zip(chains).filter(|it| it.1.entries > 0) {
-            counter!("holdline_audit_evicted_total", "kind" => kind.as_str())
-                .absolute(chain.evicted);
+            holdline_metrics::audit_events_evicted_total(kind.as_str()).absolute(chain.evicted);
             let oldest =
                 state.scan_keyed::<AuditEntry>(&AuditEntry::key(kind, chain.purged + 1), 1)?;
             is_due |= chain.bytes > retention.max_bytes

@@ -25,7 +25,7 @@ pub(super) async fn start(
     let (admin, folder) = (&context.config.admin, &context.config.node.data_dir);
     let token = token::publish(folder, admin.token.as_ref())
         .map_err(|cause| NodeError::Note { path: folder.join(token::TOKEN_FILE), cause })?;
-    let tls = Tls::told_as("holdline_admin_certificate_expiry_seconds");
+    let tls = Tls::for_port("admin");
     let certificate = admin.tls.as_ref().map(|files| (files.certificate.clone(), tls.clone()));
     match &admin.tls {
         Some(files) => {

@@ -10,7 +10,6 @@ use holdline_cluster::gossip::{
 };
 use holdline_model::NodeUp;
 use holdline_raft::RaftHandle;
-use metrics::gauge;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -89,7 +88,7 @@ async fn tell_load(
 ) {
     loop {
         let up: usize = calls.iter().map(|calls| calls.load(Ordering::Relaxed)).sum();
-        gauge!("holdline_calls_up").set(f64::from(u32::try_from(up).unwrap_or(u32::MAX)));
+        holdline_metrics::calls_active().set(f64::from(u32::try_from(up).unwrap_or(u32::MAX)));
         let calls = u64::try_from(up).unwrap_or(u64::MAX);
         let full = fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect);
         let safe = raft.lease().is_safe();

@@ -38,7 +38,7 @@ impl PeerLinks {
         }
         let cluster = config.cluster.id();
         let Some(files) = &config.cluster.tls else {
-            let trust = NodeTls::new(None, Tls::told_as(EXPIRY));
+            let trust = NodeTls::new(None, Tls::for_port("cluster"));
             let (renewed, node) = (trust.clone(), config.node.id);
             keyring.tell(move |ring| {
                 if let Err(error) = renewed.renew(ring, cluster, node) {
@@ -50,7 +50,7 @@ impl PeerLinks {
             });
             return Ok(Self { keyring, connect: trust.connect(), trust: Some((trust, None)) });
         };
-        let trust = NodeTls::new(Some(cluster), Tls::told_as(EXPIRY));
+        let trust = NodeTls::new(Some(cluster), Tls::for_port("cluster"));
         trust.tls.load(files).map_err(NodeError::ClusterTls)?;
         let named = named(&files.certificate);
         let ours = name::CertificateName { cluster, node: config.node.id };
@@ -112,4 +112,3 @@ pub(super) fn serve<M: Machine>(
 /// How often it is looked whether certificates changed.
 const CERTIFICATES_EVERY: Duration = Duration::from_secs(2);
 
-const EXPIRY: &str = "holdline_cluster_certificate_expiry_seconds";

@@ -168,7 +168,7 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
             let Some(engine) = engine.upgrade() else { return };
             if let Err(error) = engine.seal_anew(&mut at, ANEW_LOT) {
                 tracing::error!(
-                    event = "storage.reseal_failed", %error,
+                    event = "storage.reencryption_failed", %error,
                     "what older keys have sealed cannot be sealed anew"
                 );
                 return;
@@ -177,14 +177,14 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
             pause(ANEW_PAUSE);
         }
         tracing::info!(
-            event = "storage.resealed",
+            event = "storage.reencrypted",
             values = at.sealed,
             "nothing is sealed with older keys any more: they may be taken out of the configuration"
         );
     };
     if let Err(error) = std::thread::Builder::new().name("seal-anew".to_owned()).spawn(work) {
         tracing::error!(
-            event = "storage.reseal_failed", %error,
+            event = "storage.reencryption_failed", %error,
             "what older keys have sealed is not sealed anew"
         );
     }

@@ -71,7 +71,7 @@ impl RaftTiming {
         if in_force > configured {
             let RaftTuning { election_min, election_max, lease, .. } = raft;
             info!(
-                event = "timing.fitted",
+                event = "timing.auto_tuned",
                 round_trip_ms = ms,
                 ?election_min,
                 ?election_max,

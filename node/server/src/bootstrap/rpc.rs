@@ -93,7 +93,7 @@ pub(super) fn serve<C>(
             () = async { stop.cancelled().await; tokio::time::sleep(LAST_ANSWERS).await } => Ok(()),
         };
         if let Err(error) = ended {
-            error!(event = "rpc.ended", %error, "the server for other nodes has ended");
+            error!(event = "rpc.server_failed", %error, "the server for other nodes has ended");
         }
     });
 }
@@ -161,7 +161,7 @@ impl AsyncWrite for NodeConnection {
 
 /// A node has about fifteen connections to each other one.
 pub(crate) const PLACES: PlaceOptions = PlaceOptions {
-    name: "nodes",
+    name: "cluster",
     total: 512,
     per_source: 256,
     // A handshake and the first call.

@@ -17,7 +17,6 @@ use holdline_storage::{
     DataDir, DataDirError, EngineError, LogError, LogOptions, LogStore, SnapshotStore, StateStore,
     SyncMark, note_damage,
 };
-use metrics::gauge;
 use tracing::{error, warn};
 
 use super::NodeError;
@@ -48,7 +47,7 @@ pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage)
         open_as_it_is(&data_dir, config, group)
     })?;
     let aside = data_dir.was_set_aside();
-    gauge!("holdline_storage_set_aside").set(if aside { 1.0 } else { 0.0 });
+    holdline_metrics::storage_quarantined().set(if aside { 1.0 } else { 0.0 });
     Ok((data_dir, opened))
 }
 
@@ -97,7 +96,7 @@ fn set_aside(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Node
     }
     let aside = data_dir.set_aside()?;
     error!(
-        event = "storage.set_aside",
+        event = "storage.quarantined",
         damage = what,
         aside = %aside.display(),
         "the store is damaged and was set aside: this node comes back as a learner and gets everything from the others; check the disk, then remove the folder"
@@ -116,7 +115,7 @@ pub(super) fn teller(folder: &Path) -> OnDamage {
         );
         if let Err(error) = note(&folder, what) {
             warn!(
-                event = "storage.damage_not_noted", %error,
+                event = "storage.damage_marker_failed", %error,
                 "the damage is not noted: it will be found again"
             );
         }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use holdline_model::{CdrCommand, CdrId, Command, Millis, PurgeCdrs, limits};
 use holdline_raft::{RaftHandle, aside, offload, paced};
 use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
-use metrics::{counter, gauge};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info, warn};
@@ -76,7 +75,7 @@ impl CdrKeeper {
         };
         match lot {
             Some(Ok(lot)) => {
-                counter!("holdline_cdrs_indexed_total").increment(lot.indexed as u64);
+                holdline_metrics::cdrs_indexed_total().increment(lot.indexed as u64);
                 lot.more
             }
             Some(Err(error)) => {
@@ -97,7 +96,7 @@ impl CdrKeeper {
     /// Has those purged that are too old, a bounded lot an entry, as long as there are whole lots.
     async fn purge_old(&self) {
         let keeping = self.state.cdr_keeping();
-        gauge!("holdline_cdr_sinks").set(count(keeping.sinks.len()));
+        holdline_metrics::cdr_sinks().set(count(keeping.sinks.len()));
         // A retention that may yet be taken back removes nothing.
         if keeping.keep_ms == 0 || self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
@@ -197,7 +196,7 @@ pub(crate) async fn purge(
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
     let index = reply.entry().ok_or(PurgeError::Unknown)?.map_err(PurgeError::Rejected)?;
-    counter!("holdline_cdrs_purged_total").increment(u64::from(records));
+    holdline_metrics::cdrs_purged_total().increment(u64::from(records));
     info!(event = "cdr.purged", records, %before, forced, "old CDRs are purged");
     wait_for_floor(state, before).await;
     Ok(PurgedLot { records: records as usize, index: Some(index) })

@@ -14,7 +14,6 @@ use holdline_cluster::gossip::ClusterView;
 use holdline_model::{Command, Format, NodeId, SetFormat, SetTokenKey, TokenKey};
 use holdline_raft::Member;
 use holdline_storage::{DataDir, StateReader};
-use metrics::gauge;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -50,7 +49,7 @@ impl LeaderLoop {
         let now = self.state.format();
         if let Some(format) = next(&readers, now) {
             info!(
-                event = "format.raised", %now, %format,
+                event = "format.upgraded", %now, %format,
                 "all members read a newer format: the cluster goes on in that"
             );
             let set = SetFormat { format, at: self.clock.now() };
@@ -66,7 +65,7 @@ impl LeaderLoop {
         let mut key = [0; 16];
         if let Err(error) = getrandom::fill(&mut key) {
             error!(
-                event = "key.no_randomness", %error,
+                event = "key.generation_failed", %error,
                 "no randomness for the key of the tokens of calls; trying again"
             );
             return;
@@ -91,7 +90,7 @@ pub(crate) async fn follow(
         if let Some(key) = state.token_key() {
             protection.token_key.get_or_init(|| key);
         }
-        gauge!("holdline_format").set(f64::from(format.0));
+        holdline_metrics::format_version().set(f64::from(format.0));
         if format > Format::NEWEST {
             let newest = Format::NEWEST;
             let why = format!(
@@ -122,7 +121,7 @@ fn note(data_dir: &DataDir, format: Format, is_late: bool) -> bool {
     match data_dir.raise_format(format) {
         Ok(()) => {
             info!(
-                event = "format.noted", %format,
+                event = "format.recorded", %format,
                 "the data folder has a newer format: older programs refuse it from now on"
             );
             true

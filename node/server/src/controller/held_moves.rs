@@ -84,7 +84,7 @@ impl HeldMoves {
     fn wait(&mut self, home: NodeId, now: Instant, patience: Duration) -> Option<Held> {
         let (since, look_at) = self.0.entry(home).or_insert_with(|| {
             info!(
-                event = "slots.move_held", %home,
+                event = "slots.move_deferred", %home,
                 "slots of this home move as soon as no call is being set up over a connection"
             );
             (now, now)

@@ -16,7 +16,6 @@ use holdline_model::{
 };
 use holdline_raft::{Fence, Liveness, NodeContact, RaftHandle, RaftStatus};
 use holdline_storage::StateReader;
-use metrics::counter;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -222,13 +221,13 @@ impl LeaderLoop {
     pub(crate) async fn propose(&self, command: Command, what: &'static str) -> Option<Rejection> {
         match self.raft.propose(&command).await {
             Ok(holdline_model::Reply::Rejected(rejection)) => {
-                counter!("holdline_leader_rejected_total").increment(1);
-                warn!(event = "leader.duty_failed", %rejection, "the leader could not {what}");
+                holdline_metrics::leader_proposals_rejected_total().increment(1);
+                warn!(event = "leader.task_failed", %rejection, "the leader could not {what}");
                 return Some(rejection);
             }
             Ok(_) => {}
             Err(error) => warn!(
-                event = "leader.duty_failed", %error,
+                event = "leader.task_failed", %error,
                 "the leader could not {what}; trying again"
             ),
         }

@@ -81,7 +81,7 @@ impl LeaderLoop {
                 learners.first().filter(|node| waits.replace(**node) != Some(**node))
             {
                 info!(
-                    event = "member.vote_deferred", %node,
+                    event = "member.promotion_deferred", %node,
                     "beside a dead voter the node first fetches, indexes and counts call detail records; \
                      `holdline member replace` gives it the dead one's vote now"
                 );

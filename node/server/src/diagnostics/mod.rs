@@ -131,7 +131,7 @@ fn report(metrics: &PrometheusHandle) -> NodeReportView {
     let text = metrics.render() + &process::render();
     let samples = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     // A prefix may be a whole extension.
-    let samples = samples.filter(|line| !line.contains("by=\"destination\""));
+    let samples = samples.filter(|line| !line.contains("dimension=\"destination\""));
     NodeReportView {
         host: host.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect(),
         metrics: samples.map(str::to_owned).collect(),

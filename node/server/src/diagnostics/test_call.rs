@@ -57,7 +57,7 @@ impl TestCalls {
         }
         let agent = place(api, call.clone())?;
         let call_id = agent.call_id.clone();
-        info!(event = "selftest.began", trace_id, call_id, "a test call is placed");
+        info!(event = "selftest.started", trace_id, call_id, "a test call is placed");
         let begun =
             TestCallView { call_id, detail: "under way".to_owned(), ..TestCallView::default() };
         let (tell, view) = watch::channel(begun.clone());

@@ -7,7 +7,6 @@ use holdline_stats::{
     Breakaway, FoldProgress, Reading, Resolution, Rollup, RollupStore, Rollups, Seizure,
 };
 use holdline_storage::{RollupTable, StateError, StateReader};
-use metrics::counter;
 
 use super::lot::FigureLot;
 use super::meters::FigureMeters;
@@ -92,7 +91,7 @@ impl CdrFold {
                 seizures.iter().for_each(|seizure| self.meters.count(seizure));
             }
         }
-        counter!("holdline_figures_records_total").increment(lot.cdrs.len() as u64);
+        holdline_metrics::stats_cdrs_processed_total().increment(lot.cdrs.len() as u64);
         let ended: BTreeSet<_> = lot.cdrs.iter().map(|cdr| cdr.call).collect();
         let up = lot.up.iter().filter(|(call, _)| !ended.contains(call));
         self.live = up.flat_map(|(_, up)| Seizure::of_live(up)).collect();

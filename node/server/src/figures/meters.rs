@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdline_model::Name;
 use holdline_stats::{Dimension, OTHER, Seizure, SeizureOutcome};
-use metrics::{Counter, Histogram, counter, histogram};
+use holdline_metrics::{Counter, Histogram};
 
 /// The series of each dimension. Peers choose statuses and destinations, so their number is bounded.
 #[derive(Debug, Default)]
@@ -20,6 +20,8 @@ struct SeriesMeters {
     attempts: Counter,
     completed: Counter,
     talk: Counter,
+    /// Talk time below one second, carried over to the next call because counters are integers.
+    talk_remainder_ms: u64,
     pdd: Histogram,
 }
 
@@ -35,7 +37,9 @@ impl FigureMeters {
             let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, (status, outcome)));
             meters.attempts.increment(1);
             meters.completed.increment(seizure.is_completed.into());
-            meters.talk.increment(seizure.duration_ms.unwrap_or(0));
+            let talk_ms = meters.talk_remainder_ms.saturating_add(seizure.duration_ms.unwrap_or(0));
+            meters.talk.increment(talk_ms / 1_000);
+            meters.talk_remainder_ms = talk_ms % 1_000;
             if let Some(ms) = seizure.pdd_ms {
                 meters.pdd.record(f64::from(ms) / 1_000.0);
             }
@@ -45,18 +49,15 @@ impl FigureMeters {
 
 impl SeriesMeters {
     fn new(by: Dimension, name: &Name, (status, outcome): SeriesKey) -> Self {
-        let whose = vec![("by", by.as_str().to_owned()), ("name", name.to_string())];
-        let status = format!("{status:x<3}");
-        let how =
-            [whose.clone(), vec![("outcome", outcome.as_str().to_owned()), ("status", status)]]
-                .concat();
         let has_pdd = matches!(by, Dimension::Trunk | Dimension::Pop);
+        let (by, outcome, status) = (by.as_str(), outcome.as_str(), format!("{status:x<3}"));
         Self {
-            attempts: counter!("holdline_figures_attempts_total", &how),
-            completed: counter!("holdline_figures_completed_total", &whose),
-            talk: counter!("holdline_figures_talk_milliseconds_total", &whose),
+            attempts: holdline_metrics::stats_attempts_total(by, name.to_string(), outcome, status),
+            completed: holdline_metrics::stats_completed_calls_total(by, name.to_string()),
+            talk: holdline_metrics::stats_talk_seconds_total(by, name.to_string()),
+            talk_remainder_ms: 0,
             pdd: if has_pdd {
-                histogram!("holdline_figures_pdd_seconds", &whose)
+                holdline_metrics::stats_pdd_seconds(by, name.to_string())
             } else {
                 Histogram::noop()
             },

@@ -16,7 +16,6 @@ use holdline_admin::cluster_api::ClusterApiError;
 use holdline_raft::{aside, offload};
 use holdline_stats::{Breakaway, Coverage, RECENT_MS, Reading};
 use holdline_storage::{StateError, StateReader};
-use metrics::gauge;
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -81,7 +80,7 @@ impl FigureKeeper {
                 Ok(pause) => pause,
                 Err(ClusterApiError::Stopping) => return,
                 Err(error) => {
-                    tracing::error!(event = "figures.failed", %error, "figures cannot be counted; trying again");
+                    tracing::error!(event = "stats.update_failed", %error, "figures cannot be counted; trying again");
                     self.breakaways.send_replace(None);
                     // No vote waits for figures that cannot be counted.
                     self.is_behind.store(false, Ordering::Relaxed);
@@ -96,7 +95,7 @@ impl FigureKeeper {
         let (is_behind, is_saving) =
             self.advance(false, |fold| Ok((fold.reading().is_behind, fold.is_saving()))).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
-        gauge!("holdline_figures_catching_up").set(u8::from(is_behind));
+        holdline_metrics::stats_catching_up().set(u8::from(is_behind));
         if is_behind {
             self.breakaways.send_replace(None);
             return Ok(BETWEEN_LOTS);
@@ -120,7 +119,7 @@ impl FigureKeeper {
             return Ok(());
         }
         let (state, found) = (self.state.clone(), found.breakaways);
-        gauge!("holdline_figures_breakaways").set(found.len() as f64);
+        holdline_metrics::stats_anomalies().set(found.len() as f64);
         self.breakaways.send_replace(Some(found.clone()));
         if found != known {
             told(offload(&self.tasks, move || fold::keep_breakaways(&state, &found)).await)?;

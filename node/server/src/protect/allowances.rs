@@ -15,7 +15,6 @@ use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
 use holdline_model::limit::LimitRequest;
 use holdline_model::limit::Tokens;
-use metrics::counter;
 use tokio::sync::Notify;
 
 use super::Protection;
@@ -158,8 +157,7 @@ impl Allowance for Protection {
 
 /// Counts a request that is refused because there are no leased tokens for it.
 pub(crate) fn refused(operation: holdline_model::limit::Operation, status: u16) {
-    counter!("holdline_limit_throttled_total", "operation" => operation.as_str(), "status" => status.to_string())
-        .increment(1);
+    holdline_metrics::limit_requests_rejected_total(operation.as_str(), status.to_string()).increment(1);
 }
 
 /// Classes whose tokens are kept at the same time, those of classes that are gone included.

@@ -12,7 +12,6 @@ use holdline_cluster::gossip::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
 use holdline_guard::TopDimension;
 use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, Blocks, ShieldCause};
 use holdline_model::{Cidr, Millis};
-use metrics::{counter, gauge};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
@@ -102,11 +101,11 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
             match bans.add(now, ban) {
                 Ok(()) => {
                     log(source, &ban, now);
-                    counter!("holdline_bans_total", "reason" => cause.as_str()).increment(1);
+                    holdline_metrics::bans_created_total(cause.as_str()).increment(1);
                     true
                 }
                 Err(_) => {
-                    counter!("holdline_bans_dropped_total", "reason" => "refused").increment(1);
+                    holdline_metrics::bans_dropped_total("rejected").increment(1);
                     false
                 }
             }
@@ -117,7 +116,7 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
             let done = outcome.is_ok();
             if done {
                 log(block.network(), &ban, now);
-                counter!("holdline_bans_total", "reason" => "operator").increment(1);
+                holdline_metrics::bans_created_total("operator").increment(1);
             }
             // Whoever asked may have gone; the ban stays.
             let _told = reply.send(outcome);
@@ -155,7 +154,7 @@ pub(super) fn hear(protection: &Protection, bans: &mut Bans, heard: &NodeTexts) 
     });
     for line in texts {
         let Some(ban) = read(line) else {
-            counter!("holdline_bans_dropped_total", "reason" => "unreadable").increment(1);
+            holdline_metrics::bans_dropped_total("unreadable").increment(1);
             continue;
         };
         if bans.hear(now, ban) {
@@ -182,7 +181,7 @@ pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
 
 fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {
     let in_force = bans.in_force(protection.clock.now()).count();
-    gauge!("holdline_bans").set(f64::from(u32::try_from(in_force).unwrap_or(u32::MAX)));
+    holdline_metrics::bans_active().set(f64::from(u32::try_from(in_force).unwrap_or(u32::MAX)));
     protection.bans.store(Arc::new(bans.clone()));
     for (topic, text) in TOPICS.into_iter().zip(texts(bans)) {
         broadcast.say(topic, text);
@@ -200,7 +199,7 @@ pub(super) fn texts(bans: &Bans) -> Vec<String> {
         }
         match texts.get_mut(at) {
             Some(text) => text.push_str(&line),
-            None => counter!("holdline_bans_dropped_total", "reason" => "untold").increment(1),
+            None => holdline_metrics::bans_dropped_total("not_shared").increment(1),
         }
     }
     texts
@@ -216,7 +215,7 @@ fn tell_tops(protection: &Protection, broadcast: &GossipBroadcast) {
         let heaviest = list.items.first().map_or(0, |heavy| heavy.count.min(list.total));
         let permille = (heaviest * 1000).checked_div(list.total).unwrap_or(0);
         let share = f64::from(u32::try_from(permille).unwrap_or(0)) / 1000.0;
-        gauge!("holdline_top_share", "dimension" => dimension.as_str()).set(share);
+        holdline_metrics::top_talker_ratio(dimension.as_str()).set(share);
     }
 }
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use holdline_config::Watermarks;
 use holdline_storage::{DiskRoom, Space};
-use metrics::gauge;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -77,7 +76,7 @@ impl DiskGuard {
                     fill = now;
                 }
                 Ok(Err(error)) => {
-                    warn!(event = "disk.unknown", %error, "the room on the disk is not known")
+                    warn!(event = "disk.check_failed", %error, "the room on the disk is not known")
                 }
                 // Only while the node ends.
                 Err(_) => return,
@@ -101,7 +100,7 @@ impl DiskGuard {
             if let Err(error) = self.space.take_reserve(self.marks.reserve_bytes) {
                 if before < DiskFill::Warn {
                     warn!(
-                        event = "disk.no_reserve", %error, bytes = self.marks.reserve_bytes,
+                        event = "disk.reserve_failed", %error, bytes = self.marks.reserve_bytes,
                         "there is no room for a reserve on the disk"
                     );
                 }
@@ -142,9 +141,9 @@ fn judge(before: DiskFill, room: DiskRoom, has_reserve: bool, marks: &Watermarks
 
 fn show(now: DiskFill, room: DiskRoom) {
     #[expect(clippy::cast_precision_loss, reason = "a gauge of percents")]
-    gauge!("holdline_disk_used_ratio").set(room.used_percent() as f64 / 100.0);
+    holdline_metrics::disk_used_ratio().set(room.used_percent() as f64 / 100.0);
     let protects = if now >= DiskFill::Protect { 1.0 } else { 0.0 };
-    gauge!("holdline_disk_protected").set(protects);
+    holdline_metrics::disk_protection_active().set(protects);
 }
 
 fn say(now: DiskFill, room: DiskRoom) {
@@ -155,7 +154,7 @@ fn say(now: DiskFill, room: DiskRoom) {
             used_percent, free_bytes, "there is room on the disk again"
         ),
         DiskFill::Warn => warn!(
-            event = "disk.filling",
+            event = "disk.space_low",
             used_percent,
             free_bytes,
             "the data folder's disk is filling up: make room, or shorten holdline cdr retention"

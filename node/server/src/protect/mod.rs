@@ -52,7 +52,6 @@ use holdline_guard::{
 use holdline_model::{Cidr, NodeId, TokenKey};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
-use metrics::counter;
 use pressure::Pressure;
 use shields::Shields;
 use tokio::sync::mpsc;
@@ -149,7 +148,7 @@ impl Protection {
             && gate.take(self.clock.elapsed_ns(), source);
         let entered = self.gate.enter(self.clock.elapsed_ns(), emergency);
         if entered.is_err() {
-            counter!("holdline_overload_refused_total").increment(1);
+            holdline_metrics::overload_calls_rejected_total().increment(1);
         }
         entered
     }
@@ -206,7 +205,7 @@ impl Protection {
     /// Whoever heard a challenge at `source` has answered it with wrong credentials. For whoever checks
     /// them.
     pub(crate) fn auth_failed(&self, source: IpAddr) {
-        counter!("holdline_auth_failures_total").increment(1);
+        holdline_metrics::auth_failures_total().increment(1);
         if self.allow.load().contains(source) {
             return;
         }
@@ -239,7 +238,7 @@ impl Protection {
     /// Tells the keeper; an offender that finds no room will offend again.
     pub(crate) fn tell(&self, news: BanNews) {
         if self.news.try_send(news).is_err() {
-            counter!("holdline_bans_dropped_total", "reason" => "queue_full").increment(1);
+            holdline_metrics::bans_dropped_total("queue_full").increment(1);
         }
     }
 }

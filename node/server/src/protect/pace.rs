@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use holdline_guard::{LeastDelays, OverloadController, OverloadOptions, OverloadState};
 use holdline_transport::{KernelQueues, Ports};
-use metrics::gauge;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -75,14 +74,14 @@ fn apply(protection: &Protection, load: LeastDelays, before: OverloadState, afte
     };
     protection.gate.set(rate);
     protection.set_overload(after, load);
-    gauge!("holdline_overload_limited").set(if rate.is_some() { 1.0 } else { 0.0 });
-    gauge!("holdline_overload_calls_per_second").set(rate.map_or(0.0, float));
-    gauge!("holdline_overload_queue_delay_seconds").set(seconds(load.queue_ns));
-    gauge!("holdline_overload_timer_lag_seconds").set(seconds(load.lag_ns));
-    gauge!("holdline_overload_commit_delay_seconds").set(seconds(load.commit_ns));
+    holdline_metrics::overload_active().set(if rate.is_some() { 1.0 } else { 0.0 });
+    holdline_metrics::overload_cps_limit().set(rate.map_or(0.0, float));
+    holdline_metrics::overload_queue_delay_seconds().set(seconds(load.queue_ns));
+    holdline_metrics::overload_timer_lag_seconds().set(seconds(load.lag_ns));
+    holdline_metrics::overload_commit_delay_seconds().set(seconds(load.commit_ns));
     match (before, after) {
         (OverloadState::Open, OverloadState::Limited { per_second }) => warn!(
-            event = "overload.began",
+            event = "overload.started",
             per_second,
             queue_ms = load.queue_ns / 1_000_000,
             dropped = load.dropped,

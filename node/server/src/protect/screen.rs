@@ -10,7 +10,6 @@ use holdline_guard::{
 };
 use holdline_model::{Millis, Transport};
 use holdline_sip::message::Message;
-use metrics::counter;
 
 use super::ban_sync::BanNews;
 use super::shields::Shields;
@@ -109,13 +108,13 @@ impl DatagramScreen<'_> {
         let passes = protection.is_registered(call.from().uri, source)
             && if is_there() { screen } else { &protection.asked }.take(*now_ns, source);
         if passes {
-            counter!("holdline_shield_exempted_total").increment(1);
+            holdline_metrics::source_limit_exempted_total().increment(1);
         }
         passes
     }
 
     fn refused(&self, reason: &'static str) -> bool {
-        counter!("holdline_shield_dropped_total", "reason" => reason).increment(1);
+        holdline_metrics::source_limit_dropped_total(reason).increment(1);
         self.protection.dropped.fetch_add(1, Ordering::Relaxed);
         false
     }
@@ -129,7 +128,7 @@ impl DatagramScreen<'_> {
         if self.refusal(source, Traffic::Exempt).is_some() {
             return self.refused(ShieldCause::Exempt.as_str());
         }
-        counter!("holdline_shield_exempted_total").increment(1);
+        holdline_metrics::source_limit_exempted_total().increment(1);
         true
     }
 }

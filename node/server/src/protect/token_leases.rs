@@ -14,7 +14,6 @@ use holdline_guard::{
 use holdline_model::limit::{LeaseTokens, TokenGrant};
 use holdline_model::{Command, Incarnation, Name, NodeId, Rejection, Reply};
 use holdline_raft::{DecidedProposal, RaftHandle, ReplyTo};
-use metrics::{counter, gauge};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -187,11 +186,11 @@ impl LeaseKeeper {
             all.refused.0 += refused.0;
             all.left.0 += left.0;
         }
-        counter!("holdline_limit_tokens_leased_total").absolute(all.granted.floor());
-        counter!("holdline_limit_tokens_spent_total").absolute(all.taken.floor());
-        counter!("holdline_limit_tokens_returned_total").absolute(all.returned.floor());
+        holdline_metrics::limit_tokens_leased_total().absolute(all.granted.floor());
+        holdline_metrics::limit_tokens_spent_total().absolute(all.taken.floor());
+        holdline_metrics::limit_tokens_returned_total().absolute(all.returned.floor());
         let held = u32::try_from(all.left.floor()).unwrap_or(u32::MAX);
-        gauge!("holdline_limit_tokens_held").set(f64::from(held));
+        holdline_metrics::limit_tokens_held().set(f64::from(held));
     }
 }
 

@@ -6,7 +6,6 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdline_call::Input;
-use metrics::{counter, gauge};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Sender};
 
@@ -57,14 +56,14 @@ impl BackpressureQueue {
             && let Some((_, input)) = held.pop_front()
         {
             drop(held);
-            gauge!("holdline_waiting", "reason" => "shard").decrement(1.0);
+            holdline_metrics::sip_queued_messages("shard").decrement(1.0);
             permit.send(ToShard::Engine(input));
         }
     }
 
     fn wait(&self, shard: usize, input: Input) {
-        counter!("holdline_sip_held_total").increment(1);
-        gauge!("holdline_waiting", "reason" => "shard").increment(1.0);
+        holdline_metrics::sip_backpressure_total().increment(1);
+        holdline_metrics::sip_queued_messages("shard").increment(1.0);
         self.lock().push_back((shard, input));
     }
 

@@ -13,7 +13,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use holdline_call::Input;
 use holdline_raft::RaftHandle;
-use metrics::counter;
 
 /// What waits in one shard.
 pub(crate) struct CatchUp {
@@ -58,8 +57,8 @@ impl CatchUp {
 /// Waits until this node has applied everything that is committed by now; false if it does not get to it.
 pub(crate) async fn caught_up(raft: &RaftHandle, within: Duration) -> bool {
     let is_current = raft.linearize(within).await.is_ok();
-    let outcome = if is_current { "current" } else { "in_vain" };
-    counter!("holdline_catch_ups_total", "outcome" => outcome).increment(1);
+    let outcome = if is_current { "ok" } else { "failed" };
+    holdline_metrics::read_barriers_total(outcome).increment(1);
     is_current
 }
 

@@ -14,7 +14,6 @@ use std::time::Duration;
 use holdline_model::Hop;
 use holdline_raft::RaftHandle;
 use holdline_sip::message::Message;
-use metrics::gauge;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -41,7 +40,7 @@ impl DeferredSends {
     pub(crate) fn put(&self, hop: Hop, message: &Message) -> bool {
         let is_put = self.to.try_send((hop, message.clone())).is_ok();
         if is_put {
-            gauge!("holdline_waiting", "reason" => "device").increment(1.0);
+            holdline_metrics::sip_queued_messages("device").increment(1.0);
         }
         is_put
     }
@@ -73,7 +72,7 @@ pub(crate) async fn run(
         }
         for (hop, message) in messages.drain(..) {
             egress.send_again(hop, &message);
-            gauge!("holdline_waiting", "reason" => "device").decrement(1.0);
+            holdline_metrics::sip_queued_messages("device").decrement(1.0);
         }
     }
 }

@@ -23,7 +23,6 @@ use holdline_model::{CallToken, Hop, Millis, NodeId, Transport};
 use holdline_routing::ProbeId;
 use holdline_sip::message::{Message, Method, ParseErrorKind, quoted_invite};
 use holdline_transport::{Datagram, Packet, StreamEvents, UnsentMessage};
-use metrics::counter;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -200,11 +199,11 @@ impl Dispatcher {
         match Message::parse(bytes.clone()) {
             Ok(message) => self.message(table, hop, message, bytes, hops),
             Err(error) if error.kind == ParseErrorKind::KeepAlive => {
-                counter!("holdline_sip_keepalives_total").increment(1);
+                holdline_metrics::sip_keepalives_total().increment(1);
             }
             Err(error) => {
                 let reason = error.kind.as_str();
-                counter!("holdline_sip_malformed_total", "reason" => reason).increment(1);
+                holdline_metrics::sip_malformed_total(reason).increment(1);
                 self.to_shard(0, Input::Malformed { hop, error });
             }
         }
@@ -248,7 +247,7 @@ impl Dispatcher {
                 // Its slot, and with it the address that it came to, has just moved: the connection is about
                 // to be closed, and whoever called says it again over the next one. The owner would take it
                 // for a stranger's.
-                dropped("proved_elsewhere");
+                dropped("slot_moved");
             }
             Some(owner) => {
                 // What cannot be forwarded is counted by the forwarder.
@@ -287,5 +286,5 @@ impl Dispatcher {
 }
 
 pub(super) fn dropped(reason: &'static str) {
-    counter!("holdline_sip_dropped_total", "reason" => reason).increment(1);
+    holdline_metrics::sip_dropped_total(reason).increment(1);
 }

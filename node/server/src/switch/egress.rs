@@ -9,7 +9,6 @@ use holdline_cluster::forward::Forwarder;
 use holdline_model::{Hop, Millis, NodeId, Transport};
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
-use metrics::counter;
 
 use super::deferred_sends::DeferredSends;
 use super::flows::{FlowLookup, KnownFlow};
@@ -149,7 +148,7 @@ impl Egress {
                 self.forwarder.egress(holder, hop, bytes, hops);
             }
             Some(_) if hop.transport.is_reliable() && self.resting.put(hop, bytes) => {}
-            Some(_) | None => counter!("holdline_egress_homeless_total").increment(1),
+            Some(_) | None => holdline_metrics::sip_no_source_address_total().increment(1),
         }
     }
 }

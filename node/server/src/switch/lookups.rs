@@ -19,7 +19,6 @@ use holdline_call::{Input, next_hop_name};
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::Message;
 use holdline_transport::dns::Locator;
-use metrics::counter;
 use tokio::time::timeout;
 
 /// What waits in one shard.
@@ -63,7 +62,7 @@ impl PendingLookups {
             _ => false,
         };
         if !self.waiting.iter().any(repeats) {
-            counter!("holdline_dns_waits_total", "outcome" => "waited").increment(1);
+            holdline_metrics::dns_waits_total("waited").increment(1);
             self.waiting.push_back((asked, input));
         }
         None
@@ -90,7 +89,7 @@ impl PendingLookups {
     fn ask(&mut self, asked: &LocateRequest) -> bool {
         let is_asked = self.waiting.iter().any(|(known, _)| known == asked);
         if self.waiting.len() >= MAX_WAITING || self.asking.len() >= MAX_WAITING {
-            counter!("holdline_dns_waits_total", "outcome" => "full").increment(1);
+            holdline_metrics::dns_waits_total("queue_full").increment(1);
             return false;
         }
         if !is_asked {

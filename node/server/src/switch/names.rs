@@ -11,7 +11,6 @@ use holdline_model::{Listener, Name};
 use holdline_routing::Names;
 use holdline_sip::locate::{LocateError, LocateMeans, LocateRequest, Location};
 use holdline_transport::dns::Locator;
-use metrics::gauge;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -66,8 +65,7 @@ pub(crate) async fn follow(
         };
         for (name, asked, outcome) in found {
             let addresses = outcome.as_ref().map_or(0, |location| location.places().count());
-            gauge!("holdline_trunk_addresses", "trunk" => name.to_string())
-                .set(u32::try_from(addresses).unwrap_or(u32::MAX));
+            holdline_metrics::trunk_resolved_addresses(name.to_string()).set(u32::try_from(addresses).unwrap_or(u32::MAX));
             if told.get(name) == Some(&outcome) {
                 continue;
             }

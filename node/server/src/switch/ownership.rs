@@ -22,7 +22,6 @@ use holdline_routing::Listeners;
 use holdline_storage::StateReader;
 use holdline_transport::floating::FloatingAddresses;
 use holdline_transport::{ListenerTransports, Ports};
-use metrics::{counter, gauge};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -171,7 +170,7 @@ impl SlotReconciler {
         }
         match fault {
             Some(error) => {
-                error!(event = "node.unfit", %error, "this node leaves its slots to others")
+                error!(event = "node.unhealthy", %error, "this node leaves its slots to others")
             }
             None => info!(event = "interface.recovered", "the interface for SIP works again"),
         }
@@ -303,7 +302,7 @@ impl SlotReconciler {
         if tokio::time::timeout(ADDRESS_WAIT, arrived).await.is_err() {
             let missing: Vec<_> = wanted.iter().map(SocketAddr::to_string).collect();
             warn!(
-                event = "address.late",
+                event = "virtual_ip.acquire_timed_out",
                 ?missing,
                 "addresses are not here yet; going on without them"
             );
@@ -328,9 +327,9 @@ impl SlotReconciler {
         });
         let totals = self.state.registrar_totals();
         let count = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        gauge!("holdline_registrar_users").set(count(totals.users));
-        gauge!("holdline_registrar_bindings").set(count(totals.bindings));
-        gauge!("holdline_lease_held").set(if may { 1.0 } else { 0.0 });
+        holdline_metrics::registrar_users().set(count(totals.users));
+        holdline_metrics::registrar_bindings().set(count(totals.bindings));
+        holdline_metrics::lease_held().set(if may { 1.0 } else { 0.0 });
         wanted
     }
 
@@ -343,7 +342,7 @@ impl SlotReconciler {
     }
 
     fn publish(&self, is_live: bool, slots: usize, recovering: usize) {
-        gauge!("holdline_slots_owned").set(u32::try_from(slots).unwrap_or(u32::MAX));
+        holdline_metrics::slots_owned().set(u32::try_from(slots).unwrap_or(u32::MAX));
         self.progress.send_modify(|progress| {
             progress.is_live = is_live;
             progress.slots = slots;
@@ -386,7 +385,7 @@ impl AppliedConcerns {
 }
 
 fn count_change(slot: SlotId, epoch: Epoch, reason: TransferReason) {
-    counter!("holdline_ownership_changes_total", "reason" => reason.as_str()).increment(1);
+    holdline_metrics::slots_gained_total(reason.as_str()).increment(1);
     info!(event = "slot.gained", %slot, %epoch, reason = reason.as_str(), "owner of the slot");
 }
 

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use holdline_call::Input;
 use holdline_model::SlotId;
-use metrics::counter;
 
 use super::dispatcher::dropped;
 
@@ -47,10 +46,10 @@ impl RecoveringSlots {
         let Some(waiting) = self.waiting.get_mut(&slot) else { return Some(input) };
         if self.held < MOST {
             self.held += 1;
-            counter!("holdline_sip_awaited_calls_total").increment(1);
+            holdline_metrics::sip_takeover_queued_total().increment(1);
             waiting.push(input);
         } else {
-            dropped("awaiting_calls");
+            dropped("takeover_queue_full");
         }
         None
     }

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
 use holdline_model::{Epoch, Name, SlotId};
-use holdline_routing::{InviteOutcome, TrunkEvent, TrunkGate, TrunksView};
-use metrics::{counter, gauge, histogram};
+use holdline_routing::{InviteOutcome, TrunkEvent, TrunkGate, TrunkStanding, TrunksView};
 use tracing::{debug, error, info, warn};
 
 use crate::protect::allowances;
@@ -15,17 +14,15 @@ use crate::protect::allowances;
 pub(crate) fn event(event: &Event) {
     match event {
         Event::Request { method } => {
-            counter!("holdline_sip_requests_total", "method" => *method).increment(1);
+            holdline_metrics::sip_requests_received_total(*method).increment(1);
         }
         Event::ResponseReceived { method, class } => {
             let class = class_label(*class);
-            counter!("holdline_sip_responses_received_total", "method" => *method, "class" => class)
-                .increment(1);
+            holdline_metrics::sip_responses_received_total(*method, class).increment(1);
         }
         Event::ResponseSent { method, class } => {
             let class = class_label(*class);
-            counter!("holdline_sip_responses_sent_total", "method" => *method, "class" => class)
-                .increment(1);
+            holdline_metrics::sip_responses_sent_total(*method, class).increment(1);
         }
         Event::Admitted { .. }
         | Event::Limited { .. }
@@ -38,41 +35,40 @@ pub(crate) fn event(event: &Event) {
             debug!(%class, operation = operation.as_str(), status, "no tokens for a request");
         }
         Event::Recovered { call, resent } => {
-            counter!("holdline_calls_recovered_total").increment(1);
+            holdline_metrics::calls_recovered_total().increment(1);
             debug!(%call, resent, "recovered");
         }
         Event::Authenticated { outcome } => {
-            counter!("holdline_sip_authentications_total", "outcome" => outcome.as_str())
-                .increment(1);
+            holdline_metrics::sip_authentications_total(outcome.as_str()).increment(1);
         }
         Event::Registered { outcome } => {
-            counter!("holdline_registrations_total", "outcome" => outcome.as_str()).increment(1);
+            holdline_metrics::registrations_total(outcome.as_str()).increment(1);
         }
         Event::Refused { reason, .. } => {
-            counter!("holdline_sip_refused_total", "reason" => reason.as_str()).increment(1);
+            holdline_metrics::sip_requests_rejected_total(reason.as_str()).increment(1);
         }
         Event::Unreadable { trunk, why } => {
             warn!(
-                event = "message.malformed", %trunk, why,
+                event = "sip.malformed", %trunk, why,
                 "a message of a trunk cannot be read, and was refused or dropped"
             );
         }
         Event::Dropped { reason } => dropped(*reason),
         Event::Undecided { call } => {
-            counter!("holdline_calls_undecided_total").increment(1);
+            holdline_metrics::call_proposals_undecided_total().increment(1);
             debug!(%call, "the outcome of a proposal is unknown; proposing it again");
         }
         Event::Rejected { call, reason } => {
-            counter!("holdline_calls_rejected_total").increment(1);
+            holdline_metrics::call_proposals_rejected_total().increment(1);
             error!(
                 event = "proposal.rejected", %call, reason,
                 "a proposal was rejected that no correct owner makes"
             );
         }
         Event::GaveUp { call, what } => {
-            counter!("holdline_sip_unconfirmed_total", "what" => what.as_str()).increment(1);
+            holdline_metrics::sip_timeouts_total(what.as_str()).increment(1);
             info!(
-                event = "call.unconfirmed", %call, what = what.as_str(),
+                event = "call.peer_timed_out", %call, what = what.as_str(),
                 "the peer never confirmed; gave up"
             );
         }
@@ -85,10 +81,10 @@ pub(crate) fn event(event: &Event) {
 pub(crate) fn refused(trunk: Option<&Name>, from: IpAddr, method: &str, reason: &str) {
     match trunk {
         Some(trunk) => info!(
-            event = "request.refused", %trunk, %from, method, reason,
+            event = "sip.request_rejected", %trunk, %from, method, reason,
             "a trunk's request was refused"
         ),
-        None => info!(event = "request.refused", %from, method, reason, "a request was refused"),
+        None => info!(event = "sip.request_rejected", %from, method, reason, "a request was refused"),
     }
 }
 
@@ -96,32 +92,29 @@ pub(crate) fn refused(trunk: Option<&Name>, from: IpAddr, method: &str, reason: 
 fn progress(event: &Event) {
     match event {
         Event::Admitted { call, trunk } => {
-            counter!("holdline_calls_admitted_total").increment(1);
+            holdline_metrics::calls_admitted_total().increment(1);
             debug!(%call, %trunk, "admitted");
         }
         Event::Limited { class, shortage, status } => {
             let (shortage, status) = (shortage.as_str(), status.to_string());
-            counter!("holdline_limit_refused_total", "shortage" => shortage, "status" => status)
-                .increment(1);
+            holdline_metrics::limit_calls_rejected_total(shortage, status).increment(1);
             debug!(%class, shortage, "a limit refused a call");
         }
         Event::Marked { call } => {
-            counter!("holdline_limit_marked_total").increment(1);
+            holdline_metrics::limit_calls_marked_total().increment(1);
             debug!(%call, "admitted over a limit, and marked");
         }
         Event::Attempted { call, trunk } => {
-            counter!("holdline_calls_failed_over_total").increment(1);
+            holdline_metrics::call_failovers_total().increment(1);
             debug!(%call, %trunk, "trying the next target");
         }
         Event::Answered { call, setup_ms } => {
-            counter!("holdline_calls_answered_total").increment(1);
-            histogram!("holdline_call_setup_seconds")
-                .record(Duration::from_millis(*setup_ms).as_secs_f64());
+            holdline_metrics::calls_answered_total().increment(1);
+            holdline_metrics::call_setup_duration_seconds().record(Duration::from_millis(*setup_ms).as_secs_f64());
             debug!(%call, setup_ms, "answered");
         }
         Event::Ended { call, disposition, by, cdr } => {
-            counter!("holdline_calls_ended_total", "disposition" => disposition.as_str(), "by" => by.as_str())
-                .increment(1);
+            holdline_metrics::calls_ended_total(disposition.as_str(), by.as_str()).increment(1);
             debug!(%call, disposition = disposition.as_str(), by = by.as_str(), ?cdr, "ended");
         }
         _ => {}
@@ -130,7 +123,7 @@ fn progress(event: &Event) {
 
 /// Counts a slot's calls as recovered, and how long it took from seeing the change of owner.
 pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
-    histogram!("holdline_call_recovery_seconds").record(took.as_secs_f64());
+    holdline_metrics::call_recovery_duration_seconds().record(took.as_secs_f64());
     info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "acting for the slot");
 }
 
@@ -138,7 +131,7 @@ pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration
 pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
     if before != now {
         let count = |count| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
-        gauge!("holdline_waiting", "reason" => reason).increment(count(now) - count(before));
+        holdline_metrics::sip_queued_messages(reason).increment(count(now) - count(before));
     }
 }
 
@@ -147,28 +140,26 @@ pub(crate) fn waiting(reason: &'static str, before: usize, now: usize) {
 pub(crate) fn trunk_event(event: &TrunkEvent) {
     match event {
         TrunkEvent::Probed { trunk, is_alive } => {
-            let outcome = if *is_alive { "answered" } else { "missed" };
-            counter!("holdline_trunk_probes_total", "trunk" => trunk.to_string(), "outcome" => outcome)
-                .increment(1);
+            let outcome = if *is_alive { "ok" } else { "failed" };
+            holdline_metrics::trunk_probes_total(trunk.to_string(), outcome).increment(1);
         }
         TrunkEvent::Stands { trunk, standing } => {
             info!(
-                event = "trunk.probed", %trunk, %standing,
+                event = "trunk.reachability_changed", %trunk, %standing,
                 "probing has come to another verdict on a trunk"
             );
         }
         TrunkEvent::Gated { trunk, gate } => gated(trunk, gate),
         TrunkEvent::Failed { trunk, heard } => {
             let reason = match heard {
-                InviteOutcome::Silent => "silent",
+                InviteOutcome::Silent => "timeout",
                 InviteOutcome::Unreachable => "unreachable",
                 InviteOutcome::OtherPlace => "address",
                 InviteOutcome::Failed { .. }
                 | InviteOutcome::First { .. }
                 | InviteOutcome::Progress => "status",
             };
-            counter!("holdline_trunk_failures_total", "trunk" => trunk.to_string(), "reason" => reason)
-                .increment(1);
+            holdline_metrics::trunk_failures_total(trunk.to_string(), reason).increment(1);
         }
     }
 }
@@ -176,9 +167,9 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
 fn gated(trunk: &str, gate: &TrunkGate) {
     match gate {
         TrunkGate::Shut { .. } => {
-            counter!("holdline_trunk_shut_total", "trunk" => trunk.to_owned()).increment(1);
+            holdline_metrics::trunk_outages_total(trunk.to_owned()).increment(1);
             warn!(
-                event = "trunk.shut",
+                event = "trunk.down",
                 trunk, "calls are kept from a trunk that fails; see: holdline trunk show {trunk}"
             );
         }
@@ -186,32 +177,39 @@ fn gated(trunk: &str, gate: &TrunkGate) {
             info!(event = "trunk.disabled", trunk, "a trunk is disabled by an administrator")
         }
         TrunkGate::Trial(_) => {
-            info!(event = "trunk.on_trial", trunk, "a trunk gets calls on trial")
+            info!(event = "trunk.recovering", trunk, "a trunk gets calls on trial")
         }
-        TrunkGate::Open => info!(event = "trunk.opened", trunk, "a trunk gets calls again"),
+        TrunkGate::Open => info!(event = "trunk.up", trunk, "a trunk gets calls again"),
     }
 }
 
 /// Sets the gauges of all trunks.
 pub(crate) fn trunks(view: &TrunksView) {
     for (trunk, health) in &view.trunks {
-        let label = trunk.to_string();
-        let usable = matches!(health.gate, TrunkGate::Open | TrunkGate::Trial(_));
-        gauge!("holdline_trunk_usable", "trunk" => label.clone()).set(f64::from(u8::from(usable)));
-        let standing = health.standing as u8;
-        gauge!("holdline_trunk_standing", "trunk" => label.clone()).set(f64::from(standing));
+        for (state, is_current) in [
+            ("up", matches!(health.gate, TrunkGate::Open)),
+            ("recovering", matches!(health.gate, TrunkGate::Trial(_))),
+            ("down", matches!(health.gate, TrunkGate::Shut { .. })),
+            ("disabled", matches!(health.gate, TrunkGate::Disabled)),
+        ] {
+            holdline_metrics::trunk_state(trunk.to_string(), state).set(u8::from(is_current));
+        }
+        for it in [TrunkStanding::Active, TrunkStanding::Probing, TrunkStanding::Greylisted] {
+            holdline_metrics::trunk_reachability(trunk.to_string(), it.as_str())
+                .set(u8::from(it == health.standing));
+        }
         let calls = u32::try_from(health.calls).unwrap_or(u32::MAX);
-        gauge!("holdline_trunk_calls", "trunk" => label.clone()).set(f64::from(calls));
+        holdline_metrics::trunk_active_calls(trunk.to_string()).set(calls);
         if let Some(ms) = health.latency_ms {
-            gauge!("holdline_trunk_latency_seconds", "trunk" => label).set(f64::from(ms) / 1_000.0);
+            holdline_metrics::trunk_latency_seconds(trunk.to_string()).set(f64::from(ms) / 1_000.0);
         }
     }
 }
 
 fn dropped(reason: DropReason) {
-    counter!("holdline_sip_dropped_total", "reason" => reason.as_str()).increment(1);
+    holdline_metrics::sip_dropped_total(reason.as_str()).increment(1);
     if reason == DropReason::BadRecord {
-        counter!("holdline_calls_lost_total").increment(1);
+        holdline_metrics::calls_lost_total().increment(1);
         error!(
             event = "call.lost",
             "a call's record could not be rebuilt: the call is lost; its tombstone and CDR remain"

@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use holdline_model::{Hop, Millis, Transport};
-use metrics::counter;
 
 use super::report;
 
@@ -67,7 +66,7 @@ impl RestingSends {
             let stays = is_ours(*address) && now.since(*since.get_or_insert(now)) < LONGEST_MS;
             if !stays {
                 report::waiting(REASON, messages.len(), 0);
-                counter!("holdline_egress_homeless_total").increment(messages.len() as u64);
+                holdline_metrics::sip_no_source_address_total().increment(messages.len() as u64);
             }
             stays
         });

@@ -295,7 +295,7 @@ impl Shard {
             self.parts.trunk_calls.send_replace(calls.clone());
         }
         let (takeover, name) = (self.expected.len(), self.parts.lookups.len());
-        let ours = [("takeover", takeover), ("name", name), ("lease", self.unheard.len())];
+        let ours = [("takeover", takeover), ("dns", name), ("lease", self.unheard.len())];
         let waiting = self.parts.engine.waiting().into_iter().chain(ours);
         for ((reason, count), told) in waiting.zip(&mut self.waiting) {
             report::waiting(reason, std::mem::replace(told, count), count);

@@ -19,7 +19,6 @@ use holdline_routing::{
 };
 use holdline_storage::StateReader;
 use holdline_transport::dns::Locator;
-use metrics::counter;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -90,7 +89,7 @@ impl TellTrunks {
     /// Tells; see [`TellTrunks`].
     pub(crate) fn tell(&self, what: ToTrunks) {
         if self.0.try_send(what).is_err() {
-            counter!("holdline_trunk_news_dropped_total").increment(1);
+            holdline_metrics::trunk_events_dropped_total().increment(1);
         }
     }
 }

@@ -17,7 +17,6 @@ use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     NonInviteClient, NonInviteClientInput, NonInviteClientOutput, NonInviteClientState, TimerConfig,
 };
-use metrics::counter;
 
 /// What is not answered. Clones share it; a field lock.
 #[derive(Clone, Debug, Default)]
@@ -97,7 +96,7 @@ impl UnansweredRequests {
             stays
         });
         if !due.is_empty() {
-            counter!("holdline_sip_repeated_for_peers_total").increment(due.len() as u64);
+            holdline_metrics::sip_requests_redelivered_total().increment(due.len() as u64);
         }
         due
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdline_model::NodeId;
 use holdline_trace::{HepCollector, HepEncoder, HepTransport, TraceBatch};
-use metrics::{Counter, counter};
+use holdline_metrics::Counter;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -36,7 +36,7 @@ enum HepSocket {
 impl CollectorLink {
     pub(super) fn start(to: HepCollector, me: NodeId, tasks: &TaskTracker) -> Self {
         let (queue, batches) = mpsc::channel(QUEUE);
-        let dropped = counter!("holdline_hep_dropped_total", "collector" => to.name.to_string());
+        let dropped = holdline_metrics::hep_dropped_total(to.name.to_string());
         let task = tasks.spawn(run(to.clone(), me, batches, dropped.clone()));
         Self { to, queue, dropped, _task: AbortOnDropHandle::new(task) }
     }
@@ -55,7 +55,7 @@ async fn run(
     mut batches: mpsc::Receiver<Arc<TraceBatch>>,
     dropped: Counter,
 ) {
-    let sent = counter!("holdline_hep_sent_total", "collector" => to.name.to_string());
+    let sent = holdline_metrics::hep_sent_total(to.name.to_string());
     let mut encoder = HepEncoder::new(to.clone(), me);
     let (mut open, mut warn_at) = (None, Instant::now());
     while let Some(batch) = batches.recv().await {

@@ -6,7 +6,6 @@ use std::sync::mpsc::{self, TrySendError};
 
 use holdline_model::Millis;
 use holdline_trace::{TraceBatch, TraceLoss, TraceReader, TraceWriter, count_dropped};
-use metrics::gauge;
 use tokio::sync::oneshot;
 use tracing::{error, warn};
 
@@ -69,7 +68,7 @@ fn run(mut writer: TraceWriter, jobs: &mpsc::Receiver<RingJob>, loss: &Unwritten
                 continue;
             }
         };
-        gauge!("holdline_trace_bytes").set(writer.bytes() as f64);
+        holdline_metrics::trace_disk_bytes().set(writer.bytes() as f64);
         if let Err(error) = done
             && !std::mem::replace(&mut has_warned, true)
         {

@@ -54,7 +54,7 @@ impl FailureLog {
         };
         let Some(Ok(line)) = may_tell.then(|| self.lines.try_reserve()) else {
             self.suppressed += 1;
-            metrics::counter!("holdline_calls_unlogged_total").increment(1);
+            holdline_metrics::call_failure_logs_suppressed_total().increment(1);
             return;
         };
         self.recent.truncate(RECENT - 1);

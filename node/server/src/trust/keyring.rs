@@ -101,7 +101,7 @@ impl ClusterKeyring {
 }
 
 fn tell_count(ring: &ClusterKeys) {
-    metrics::gauge!("holdline_cluster_keys").set(ring.taken().count() as f64);
+    holdline_metrics::cluster_keys().set(ring.taken().count() as f64);
 }
 
 impl fmt::Debug for ClusterKeyring {

@@ -88,7 +88,7 @@ impl PeerRefusal {
     const fn as_str(&self) -> &'static str {
         match self {
             Self::Handshake(_) | Self::Silent => "certificate",
-            Self::Nameless => "nameless",
+            Self::Nameless => "no_identity",
             Self::OtherCluster => "cluster",
             Self::Removed(_) | Self::Revoked => "removed",
         }
@@ -113,7 +113,7 @@ impl NodeTls {
     /// he likes.
     fn tell(&self, stranger: &PeerRefusal, peer: Option<SocketAddr>) {
         let reason = stranger.as_str();
-        metrics::counter!("holdline_peer_refused_total", "reason" => reason).increment(1);
+        holdline_metrics::peer_connections_rejected_total(reason).increment(1);
         let now = Instant::now();
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.is_some_and(|at| now < at + Duration::from_secs(1)) {
@@ -121,7 +121,7 @@ impl NodeTls {
         }
         *told = Some(now);
         let peer = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
-        tracing::warn!(event = "stranger.refused", %peer, reason, "a stranger is refused: {stranger}");
+        tracing::warn!(event = "peer.rejected", %peer, reason, "a stranger is refused: {stranger}");
     }
 
     /// What the certificate of whoever is connected to must be for.

@@ -44,14 +44,14 @@ fn files(folder: &Path, ca: &Path, node: u64) -> TlsFiles {
 
 /// What node `node` with a certificate from `folder` trusts, if it trusts the authority of `ca`.
 fn trust(folder: &Path, ca: &Path, node: u64) -> NodeTls {
-    let trust = NodeTls::new(Some(CLUSTER), Tls::told_as("holdline_test_expiry_seconds"));
+    let trust = NodeTls::new(Some(CLUSTER), Tls::for_port("cluster"));
     trust.tls.load(&files(folder, ca, node)).unwrap();
     trust
 }
 
 /// What node `node` trusts that has nothing but a key.
 fn kin(key: ClusterKey, node: u64) -> NodeTls {
-    let trust = NodeTls::new(None, Tls::told_as("holdline_test_expiry_seconds"));
+    let trust = NodeTls::new(None, Tls::for_port("cluster"));
     trust.renew(&ClusterKeys::new(key), CLUSTER, NodeId(node)).unwrap();
     trust
 }

@@ -154,7 +154,7 @@ impl<'a> LadderBuilder<'a> {
                 self.note(RowKind::Gap, "this INVITE is from the call's replicated record: its first owner's trace is missing");
             }
             TraceEvent::Ignored(reason) => self.decision(&match &**reason {
-                "suspended" => "not acted upon: the node has no lease".to_owned(),
+                "no_lease" => "not acted upon: the node has no lease".to_owned(),
                 other => format!("not acted upon: {}", other.replace('_', " ")),
             }),
             TraceEvent::Routed(route) => self.routed(route),

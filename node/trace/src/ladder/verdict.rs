@@ -132,7 +132,7 @@ fn refused(cause: &str) -> (Blame, &'static str) {
             (Caller, "its user name or password is wrong; correct them in the device")
         }
         "unknown_user" => (Caller, "there is no such user (404); see `holdline user list`"),
-        "absent" => (Callee, "it is not registered (480); see `holdline registration list`"),
+        "not_registered" => (Callee, "it is not registered (480); see `holdline registration list`"),
         "transit" => (
             Configuration,
             "its trunk may not reach that tenant (403); name the tenant in the trunk's `transit`",
@@ -153,11 +153,11 @@ fn refused(cause: &str) -> (Blame, &'static str) {
         "overload" => {
             (Switch, "the node was overloaded or its disk full (503); see `holdline protection`")
         }
-        "too_many_calls" | "no_room" => (
+        "too_many_calls" | "no_capacity" => (
             Switch,
             "the node had no room for another call (503); raise `sip.max_calls`, or spread the calls",
         ),
-        "not_current" | "not_admitted" | "old_format" => {
+        "stale_state" | "not_admitted" | "old_format" => {
             (Switch, "it could not admit the call ({status}, {cause}); see `holdline status`")
         }
         _ => (

@@ -117,7 +117,7 @@ impl OpenTrace {
         {
             TraceFate::Kept
         } else {
-            count_dropped("strangers", usize::from(is_known));
+            count_dropped("unknown_source", usize::from(is_known));
             unwanted
         };
         true

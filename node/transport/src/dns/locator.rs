@@ -12,7 +12,6 @@ use holdline_sip::locate::{
     CacheOptions, DnsCache, DnsKnowledge, DnsQuestion, DnsReply, KnownAnswer, LocateError,
     LocateMeans, LocateRequest, LocateStep, Location, locate,
 };
-use metrics::{counter, gauge};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -183,8 +182,7 @@ impl Locator {
             return Some(end.clone());
         }
         if state.asking.len() >= self.inner.options.waiting {
-            counter!(QUERIES, "kind" => question.kind.as_str(), "outcome" => "refused")
-                .increment(1);
+            holdline_metrics::dns_queries_total(question.kind.as_str(), "rejected").increment(1);
             return None;
         }
         let (told, end) = watch::channel(());
@@ -194,16 +192,16 @@ impl Locator {
         self.inner.tasks.spawn(async move {
             let reply = inner.reply(&question).await;
             let outcome = match &reply {
-                DnsReply::Answer { .. } => "answer",
-                DnsReply::Nothing { .. } => "nothing",
+                DnsReply::Answer { .. } => "ok",
+                DnsReply::Nothing { .. } => "no_records",
                 DnsReply::Failed { .. } => "failed",
             };
-            counter!(QUERIES, "kind" => question.kind.as_str(), "outcome" => outcome).increment(1);
+            holdline_metrics::dns_queries_total(question.kind.as_str(), outcome).increment(1);
             let now = inner.now();
             let mut state = inner.lock();
             state.asking.remove(&question);
             state.cache.insert(now, question, reply);
-            gauge!(ENTRIES).set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
+            holdline_metrics::dns_cache_entries().set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
             drop(state);
             drop(told);
         });
@@ -297,6 +295,3 @@ impl fmt::Debug for Locator {
 
 /// NAPTR, SRV, addresses; each may have expired meanwhile.
 const MAX_ROUNDS: usize = 8;
-
-const QUERIES: &str = "holdline_dns_queries_total";
-const ENTRIES: &str = "holdline_dns_entries";

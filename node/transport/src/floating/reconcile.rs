@@ -12,7 +12,6 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use metrics::{counter, gauge};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -186,8 +185,8 @@ impl Reconciler {
 
     fn moved(&mut self, moved: MovedAddress) {
         let MovedAddress { addr, action, result } = moved;
-        let outcome = if result.is_ok() { "done" } else { "failed" };
-        counter!(MOVES, "action" => action.as_str(), "outcome" => outcome).increment(1);
+        let outcome = if result.is_ok() { "ok" } else { "failed" };
+        holdline_metrics::virtual_ip_operations_total(action.as_str(), outcome).increment(1);
         let now = Instant::now();
         let renew_at = self.mover.renew_every().map(|every| now + every);
         let Some(address) = self.addresses.get_mut(&addr) else { return };
@@ -197,7 +196,7 @@ impl Reconciler {
                 address.renew_at = renew_at;
                 if is_elsewhere && !address.is_elsewhere {
                     warn!(
-                        event = "address.duplicate", %addr,
+                        event = "virtual_ip.conflict", %addr,
                         "another host has this address, too: remove it there"
                     );
                 }
@@ -208,7 +207,7 @@ impl Reconciler {
                 address.is_elsewhere = is_elsewhere;
             }
             Ok(_) => {
-                info!(event = "address.moved", %addr, action = action.as_str(), "moved");
+                info!(event = "virtual_ip.moved", %addr, action = action.as_str(), "moved");
                 (address.renew_at, address.is_elsewhere) = (renew_at, false);
                 address.place = match action {
                     AddressAction::Acquire | AddressAction::Renew => AddressPlace::Here,
@@ -223,7 +222,7 @@ impl Reconciler {
                 let pause = address.failed(&self.options, now);
                 let error = &error as &dyn std::error::Error;
                 warn!(
-                    event = "address.move_failed", %addr, action = action.as_str(), error, ?pause,
+                    event = "virtual_ip.move_failed", %addr, action = action.as_str(), error, ?pause,
                     "not moved; trying again"
                 );
             }
@@ -244,9 +243,9 @@ impl Reconciler {
                 Ok(_) => newly_bound = true,
                 Err(error) => {
                     failed = true;
-                    counter!(BIND_FAILURES).increment(1);
+                    holdline_metrics::virtual_ip_bind_failures_total().increment(1);
                     warn!(
-                        event = "address.bind_failed", %socket, error = &error as &dyn std::error::Error,
+                        event = "virtual_ip.bind_failed", %socket, error = &error as &dyn std::error::Error,
                         "not bound; trying again"
                     );
                 }
@@ -277,11 +276,11 @@ impl Reconciler {
             return;
         }
         let result = self.mover.announce(addr);
-        let outcome = if result.is_ok() { "done" } else { "failed" };
-        counter!(ANNOUNCEMENTS, "outcome" => outcome).increment(1);
+        let outcome = if result.is_ok() { "ok" } else { "failed" };
+        holdline_metrics::virtual_ip_announcements_total(outcome).increment(1);
         if let Err(error) = result {
             warn!(
-                event = "address.announce_failed", %addr, error = &error as &dyn std::error::Error,
+                event = "virtual_ip.announce_failed", %addr, error = &error as &dyn std::error::Error,
                 "not announced"
             );
         }
@@ -332,7 +331,7 @@ impl Reconciler {
         };
         if tokio::time::timeout_at(deadline, all).await.is_err() {
             warn!(
-                event = "address.release_failed", timeout = ?self.options.release_timeout,
+                event = "virtual_ip.release_failed", timeout = ?self.options.release_timeout,
                 "stopping with addresses not given up"
             );
         }
@@ -357,7 +356,7 @@ impl Reconciler {
             *told = elsewhere;
             changed
         });
-        gauge!(HELD).set(u32::try_from(held.len()).unwrap_or(u32::MAX));
+        holdline_metrics::virtual_ips_held().set(u32::try_from(held.len()).unwrap_or(u32::MAX));
         self.publish.send_if_modified(|published| {
             let changed = *published != held;
             *published = held;
@@ -411,8 +410,3 @@ async fn sleep_until(at: Option<Instant>) {
         None => std::future::pending().await,
     }
 }
-
-const MOVES: &str = "holdline_transport_floating_moves_total";
-const ANNOUNCEMENTS: &str = "holdline_transport_floating_announcements_total";
-const BIND_FAILURES: &str = "holdline_transport_floating_bind_failures_total";
-const HELD: &str = "holdline_transport_floating_held";

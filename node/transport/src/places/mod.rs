@@ -25,7 +25,6 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdline_model::Cidr;
-use metrics::counter;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -180,7 +179,7 @@ impl ConnectionPlaces {
         let taken = book.take(&self.shared.options, source, stranger);
         let turned_out = book.turned_out();
         drop(book);
-        (0..turned_out).for_each(|_| self.shared.turned_away("crowded"));
+        (0..turned_out).for_each(|_| self.shared.turned_away("evicted"));
         let id = taken.inspect_err(|full| {
             self.shared.turned_away(match full {
                 NoPlace::Total => "total",
@@ -200,8 +199,7 @@ impl PlacesShared {
     }
 
     fn turned_away(&self, reason: &'static str) {
-        counter!("holdline_connections_turned_away_total", "port" => self.options.name, "reason" => reason)
-            .increment(1);
+        holdline_metrics::connections_rejected_total(self.options.name, reason).increment(1);
     }
 }
 
@@ -227,7 +225,7 @@ impl ConnectionPlace {
                 () = sleep_until(self.until) => {}
             }
             if !self.is_kept() {
-                self.shared.turned_away("silent");
+                self.shared.turned_away("timeout");
                 return;
             }
         }

@@ -71,7 +71,7 @@ fn start(
     socket: PlacedStream<TcpStream>,
 ) {
     let (handle, mut queue) = inner.admit(hop, Arc::clone(socket.place()), listener);
-    StreamCounters::opened(hop.transport, "peer");
+    StreamCounters::opened(hop.transport, "inbound");
     tune(socket.socket());
     let inner = Arc::clone(inner);
     let tasks = inner.tasks.clone();

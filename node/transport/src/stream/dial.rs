@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::{Hop, Transport};
-use metrics::counter;
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
@@ -44,7 +43,7 @@ pub(super) fn start(
         return StreamOutcome::Refused;
     };
     let (handle, mut queue) = inner.admit(hop, place, &listener);
-    StreamCounters::opened(hop.transport, "us");
+    StreamCounters::opened(hop.transport, "outbound");
     let outcome = inner.enqueue(hop, &handle, first);
     let inner = Arc::clone(inner);
     let tasks = inner.tasks.clone();
@@ -87,7 +86,7 @@ async fn serve(
             connection.run_bytes(stream, queue).await
         }
         Ok(Err(error)) => {
-            counter!("holdline_tls_refused_total").increment(1);
+            holdline_metrics::tls_handshake_failures_total().increment(1);
             warn!(event = "tls.handshake_failed", %hop, %error, "no TLS with a peer that we connected to");
             ConnectionEnd::Handshake
         }

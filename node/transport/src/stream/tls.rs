@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwapOption;
-use metrics::{counter, gauge};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -95,14 +94,14 @@ pub struct Tls {
     current: Arc<ArcSwapOption<LoadedTls>>,
     /// The trunk that it is shown to; `None`: ours.
     trunk: Option<Arc<str>>,
-    expiry: &'static str,
+    port: &'static str,
     is_revoked: Option<IsRevoked>,
 }
 
 impl Default for Tls {
     /// For connections with SIP peers.
     fn default() -> Self {
-        Self::told_as(EXPIRY)
+        Self::for_port("sip")
     }
 }
 
@@ -123,10 +122,10 @@ impl Tls {
         Self { trunk: Some(trunk.into()), ..Self::default() }
     }
 
-    /// The end of whose certificate's validity is told as this gauge.
+    /// Creates an empty TLS configuration. `port` labels the gauge of its certificate's expiry.
     #[must_use]
-    pub fn told_as(expiry: &'static str) -> Self {
-        Self { current: Arc::default(), trunk: None, expiry, is_revoked: None }
+    pub fn for_port(port: &'static str) -> Self {
+        Self { current: Arc::default(), trunk: None, port, is_revoked: None }
     }
 
     /// Refuses clients whose certificates were revoked; asked in each handshake that is not the
@@ -163,7 +162,8 @@ impl Tls {
         let unusable = |source| TlsError::Unusable { path: files.certificate.clone(), source };
         let loaded = load(read(files)?, self.is_revoked.as_ref()).map_err(unusable)?;
         let of = self.trunk.as_deref().unwrap_or_default().to_owned();
-        gauge!(self.expiry, "trunk" => of).set(loaded.not_after.as_secs() as f64);
+        holdline_metrics::tls_certificate_expiry_timestamp_seconds(self.port, of)
+            .set(loaded.not_after.as_secs() as f64);
         self.current.store(Some(Arc::new(loaded)));
         Ok(())
     }
@@ -210,14 +210,14 @@ impl Tls {
             known = found;
             match self.load(&files) {
                 Ok(()) => {
-                    counter!(RELOADS, "outcome" => "done").increment(1);
+                    holdline_metrics::tls_reloads_total("ok").increment(1);
                     info!(
                         event = "certificate.reloaded", certificate = %files.certificate.display(),
                         "certificate read again"
                     );
                 }
                 Err(error) => {
-                    counter!(RELOADS, "outcome" => "failed").increment(1);
+                    holdline_metrics::tls_reloads_total("failed").increment(1);
                     warn!(event = "certificate.reload_failed", %error, "the certificate stays as it was");
                 }
             }
@@ -338,8 +338,6 @@ impl fmt::Debug for Tls {
 }
 
 const CERTIFICATES: &str = "certificates";
-const EXPIRY: &str = "holdline_tls_certificate_expiry_seconds";
-const RELOADS: &str = "holdline_tls_reloads_total";
 
 #[cfg(test)]
 mod tests {
@@ -360,7 +358,7 @@ mod tests {
             ca: Some(file("ca.pem", "CERTIFICATE")),
             clients: ClientCertificates::Required,
         };
-        let error = Tls::told_as("holdline_test_expiry_seconds").load(&files).unwrap_err();
+        let error = Tls::default().load(&files).unwrap_err();
         assert!(error.to_string().contains("ca.pem"), "{error}");
     }
 }

@@ -74,7 +74,7 @@ pub async fn join(
             let turned_away = |refusal| JoinError { seed, refusal };
             match callers.join(seed, ask(joining, now())).await {
                 Ok(JoinAnswer::Welcome { cluster, node, gossip }) => {
-                    tracing::info!(event = "join.admitted", %node, %cluster, "this node is let in");
+                    tracing::info!(event = "join.accepted", %node, %cluster, "this node is let in");
                     return Ok(Joined { cluster, node, gossip });
                 }
                 Ok(JoinAnswer::AskLeader(leader)) => {

@@ -98,7 +98,7 @@ pub(crate) async fn recall(bootstrap: &Bootstrap) {
         if rounds.is_multiple_of(LOG_EVERY) {
             let answered = answers.len();
             tracing::info!(
-                event = "recall.waiting",
+                event = "storage.rollback_check_waiting",
                 voters = voters.len(),
                 answered,
                 "waiting until a majority answers"
@@ -165,12 +165,12 @@ impl Bootstrap {
     /// The store is older than it was. It is kept until the leader has taken this node's vote away: if most nodes were
     /// set back, nobody leads, and what they have may be all there is.
     async fn lose_store(&self, by: NodeId) {
-        metrics::counter!("holdline_storage_set_back_total").increment(1);
+        holdline_metrics::storage_rollbacks_total().increment(1);
         let what = format!(
             "it is older than node {by} remembers it: this machine was set back to a snapshot, or an older copy was put back"
         );
         tracing::error!(
-            event = "recall.log_lost",
+            event = "storage.rollback_detected",
             store = what,
             "this node has lost what it had promised to keep, and waits to come back as a learner; if all machines were set back, restart all nodes"
         );

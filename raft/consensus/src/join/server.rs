@@ -91,10 +91,10 @@ impl JoinServer {
         match let_in {
             Ok(node) => {
                 tracing::info!(
-                    event = "member.admitted", %node, rpc = %ask.rpc, again = ask.again,
+                    event = "member.joined", %node, rpc = %ask.rpc, again = ask.again,
                     "a node is let in"
                 );
-                metrics::counter!("holdline_joins_total", "outcome" => "welcome").increment(1);
+                holdline_metrics::join_requests_total("accepted").increment(1);
                 self.welcome(node)
             }
             Err(answer) => match answer {
@@ -190,8 +190,8 @@ fn later(error: &ChangeError) -> JoinAnswer {
 
 fn refused(refusal: JoinRefusal, ask: &JoinAsk) -> JoinAnswer {
     let reason = refusal.as_str();
-    metrics::counter!("holdline_joins_total", "outcome" => reason).increment(1);
-    tracing::warn!(event = "member.refused", rpc = %ask.rpc, reason, %refusal, "a node is turned away");
+    holdline_metrics::join_requests_total(reason).increment(1);
+    tracing::warn!(event = "member.rejected", rpc = %ask.rpc, reason, %refusal, "a node is turned away");
     JoinAnswer::Refused(refusal)
 }
 

@@ -83,9 +83,9 @@ async fn probe(
         matches!(timeout(limit, client.probe(peers.envelope(node, ()))).await, Ok(Ok(_)))
     };
     let (outcome, word) = match answered {
-        true => (ProbeOutcome::Answered, "answered"),
+        true => (ProbeOutcome::Answered, "ok"),
         false => (ProbeOutcome::Failed, "failed"),
     };
     failure_detector.probed(node, sent, outcome);
-    metrics::counter!("holdline_probes_total", "outcome" => word).increment(1);
+    holdline_metrics::leader_probes_total(word).increment(1);
 }

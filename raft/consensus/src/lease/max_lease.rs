@@ -170,7 +170,7 @@ impl LeaseHeard {
     pub(crate) fn again(&self) -> Result<(), Status> {
         self.longest.note(self.lease, clock::now()).map_err(|error| {
             tracing::error!(
-                event = "lease.entries_refused", %error,
+                event = "lease.entries_rejected", %error,
                 "a leader's entries are refused: how long its leases are cannot be written to the data folder"
             );
             Status::unavailable(format!("how long the leader's leases are cannot be kept: {error}"))

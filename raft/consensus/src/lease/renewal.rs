@@ -143,12 +143,12 @@ async fn ask(
                 granted = Some(time);
                 "granted"
             }
-            LeaseAnswer::Refused => "refused",
+            LeaseAnswer::Refused => "rejected",
         },
         Ok(Err(_)) => "unreachable",
         Err(_) => "timeout",
     };
-    metrics::counter!("holdline_lease_requests_total", "outcome" => outcome).increment(1);
+    holdline_metrics::lease_requests_total(outcome).increment(1);
     granted
 }
 

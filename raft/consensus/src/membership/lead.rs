@@ -58,7 +58,7 @@ impl MembershipLeader {
         let turn = turn.map_err(|_| ChangeError::Busy)?;
         if gone.is_cancelled() {
             tracing::info!(
-                event = "members.change_abandoned",
+                event = "membership.change_abandoned",
                 ?change,
                 "a change of the members is not begun: nobody waits for it"
             );
@@ -77,20 +77,20 @@ impl MembershipLeader {
         let word = match &outcome {
             Ok(done) => {
                 tracing::info!(
-                    event = "members.changed", ?change, node = %done.node,
+                    event = "membership.changed", ?change, node = %done.node,
                     "the members were changed"
                 );
-                "made"
+                "ok"
             }
             Err(error) => {
                 tracing::info!(
-                    event = "members.change_failed", ?change, %error,
+                    event = "membership.change_failed", ?change, %error,
                     "a change of the members was not made"
                 );
-                "refused"
+                "rejected"
             }
         };
-        metrics::counter!("holdline_member_changes_total", "outcome" => word).increment(1);
+        holdline_metrics::membership_changes_total(word).increment(1);
         outcome
     }
 
@@ -514,7 +514,7 @@ fn refused(error: ClientWriteError<TypeConfig>) -> ChangeError {
         )) => ChangeError::UnknownNode { node: not_found.node_id },
         ClientWriteError::ChangeMembershipError(error) => {
             tracing::warn!(
-                event = "members.change_refused", %error,
+                event = "membership.change_rejected", %error,
                 "a change of the members was refused by Raft"
             );
             ChangeError::Busy

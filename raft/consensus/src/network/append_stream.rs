@@ -174,7 +174,7 @@ impl<S> OutgoingAppends<S> {
                 return;
             }
             if !pace.followers.is_spare(pace.target, now) {
-                metrics::counter!("holdline_raft_appends_hurried_total").increment(1);
+                holdline_metrics::raft_appends_expedited_total().increment(1);
                 return;
             }
             // That a prompt follower is late is nothing that happens, so it has to be looked for.

@@ -88,7 +88,7 @@ impl RaftService {
         let inner =
             RaftServer::new(self).max_decoding_message_size(limit).max_encoding_message_size(limit);
         let door = DoorServer::new(door).max_decoding_message_size(DOOR_BYTES);
-        let check = TokenCheck::new(token, spoken, REFUSED);
+        let check = TokenCheck::new(token, spoken, "raft");
         Routes::new(InterceptedService::new(inner, check.clone()))
             .add_service(InterceptedService::new(door, check))
     }
@@ -115,7 +115,7 @@ impl RaftService {
             return Ok(ProposeAnswer::NotLeader);
         }
         let Ok(_permit) = self.remote.try_acquire() else {
-            metrics::counter!("holdline_propose_remote_busy_total").increment(1);
+            holdline_metrics::proposal_forwards_rejected_total().increment(1);
             return Ok(ProposeAnswer::Busy);
         };
         let longest = self.peers.tuning().propose_timeout;
@@ -155,9 +155,9 @@ pub(crate) fn open<T>(
 ) -> Result<T, Status> {
     if let Some(node) = Certified::other_than(shown, envelope.from) {
         let from = envelope.from;
-        metrics::counter!("holdline_rpc_refused_total", "reason" => "impostor").increment(1);
+        holdline_metrics::rpc_rejected_total("raft", "identity").increment(1);
         tracing::warn!(
-            event = "peer.refused", %node, %from,
+            event = "peer.identity_mismatch", %node, %from,
             "a node is refused: it speaks as another than its certificate"
         );
         let text =
@@ -168,7 +168,7 @@ pub(crate) fn open<T>(
         return Err(Status::unavailable("this node has no log, and was not let in yet"));
     }
     if let Some(what) = peers.misaddressed(&envelope) {
-        metrics::counter!("holdline_rpc_refused_total", "reason" => what).increment(1);
+        holdline_metrics::rpc_rejected_total("raft", what).increment(1);
         let text = format!("the message is for another {what}");
         return Err(Status::failed_precondition(text));
     }
@@ -190,10 +190,10 @@ fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status
     let ours = handle.applied_index().map(generation_of);
     let both = ours.zip(index.map(generation_of));
     let Some((ours, theirs)) = both.filter(|(ours, theirs)| ours != theirs) else { return Ok(()) };
-    metrics::counter!("holdline_rpc_refused_total", "reason" => "generation").increment(1);
+    holdline_metrics::rpc_rejected_total("raft", "generation").increment(1);
     SAID.call_once(|| {
         tracing::error!(
-            event = "member.other_generation", ours, theirs,
+            event = "member.generation_mismatch", ours, theirs,
             "a member was restored otherwise and is refused: restore all from one backup, with one --generation"
         );
     });
@@ -346,4 +346,3 @@ impl Raft for RaftService {
     }
 }
 
-const REFUSED: &str = "holdline_rpc_refused_total";

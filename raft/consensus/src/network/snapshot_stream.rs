@@ -99,7 +99,7 @@ async fn has_room(snapshots: &Snapshots, bytes: u64) -> Result<(), Status> {
     let room = snapshots.blocking(move |store, _| store.has_room(bytes)).await;
     room.map_err(|error| {
         tracing::error!(
-            event = "snapshot.no_room", %error, bytes,
+            event = "snapshot.no_space", %error, bytes,
             "a snapshot is not taken: make room on the disk"
         );
         Status::resource_exhausted(format!("the snapshot is not taken: {error}"))

@@ -68,7 +68,7 @@ impl Decider {
             if batch.is_empty() {
                 return;
             }
-            metrics::counter!("holdline_propose_retries_total").increment(batch.len() as u64);
+            holdline_metrics::proposal_retries_total().increment(batch.len() as u64);
             // An error means that there are no more changes; then the pause is all there is.
             let _ = timeout(RETRY_PAUSE, self.leadership.changed()).await;
         }

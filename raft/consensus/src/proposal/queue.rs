@@ -88,7 +88,7 @@ impl Proposals {
     fn push(&self, pending: PendingProposal) -> Result<(), SubmitError> {
         self.queue.try_send(pending).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => {
-                metrics::counter!("holdline_propose_queue_full_total").increment(1);
+                holdline_metrics::proposal_queue_full_total().increment(1);
                 SubmitError::QueueFull { limit: self.limit }
             }
             mpsc::error::TrySendError::Closed(_) => SubmitError::Stopped,
@@ -101,14 +101,14 @@ impl PendingProposal {
     pub(super) async fn tell(self, outcome: Result<Reply, UnknownOutcome>) {
         let waited = clock::now().saturating_duration_since(self.submitted);
         match &outcome {
-            Ok(_) => metrics::histogram!("holdline_commit_seconds").record(waited),
-            Err(_) => metrics::counter!("holdline_propose_undecided_total").increment(1),
+            Ok(_) => holdline_metrics::commit_duration_seconds().record(waited),
+            Err(_) => holdline_metrics::proposals_undecided_total().increment(1),
         }
         let ReplyTo { token, to } = self.reply_to;
         let Err(unsent) = to.try_send(DecidedProposal { token, outcome }) else { return };
         match unsent {
             mpsc::error::TrySendError::Full(decided) => {
-                metrics::counter!("holdline_propose_reply_waits_total").increment(1);
+                holdline_metrics::proposal_reply_waits_total().increment(1);
                 if to.send(decided).await.is_ok() {
                     return;
                 }
@@ -116,6 +116,6 @@ impl PendingProposal {
             mpsc::error::TrySendError::Closed(_) => {}
         }
         // The proposer has gone; the outcome is in the state all the same.
-        metrics::counter!("holdline_propose_replies_dropped_total").increment(1);
+        holdline_metrics::proposal_replies_dropped_total().increment(1);
     }
 }

@@ -36,6 +36,6 @@ pub(super) async fn send(
         }
         Err(_) => (CommitAttempt::Unknown, "timeout"),
     };
-    metrics::counter!("holdline_propose_forwards_total", "outcome" => word).increment(1);
+    holdline_metrics::proposal_forwards_total(word).increment(1);
     attempt
 }

@@ -85,7 +85,7 @@ impl ProposalWriter {
         let now = Instant::now();
         self.interval.wrote(batch.len(), now - self.began, self.came_in_flight);
         self.began = now;
-        metrics::histogram!("holdline_propose_batch_commands").record(batch.len() as f64);
+        holdline_metrics::proposal_batch_commands().record(batch.len() as f64);
         Some(batch)
     }
 

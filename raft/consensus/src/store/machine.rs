@@ -17,7 +17,7 @@ use holdline_apply::{Action, LogPosition, apply};
 use holdline_codec as codec;
 use holdline_model::{Rejection, Reply, limits};
 use holdline_storage::{StateBatch, StateStore};
-use metrics::{Counter, Histogram};
+use holdline_metrics::{Counter, Histogram};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
@@ -83,9 +83,9 @@ impl StateMachine {
         applied: mpsc::Sender<AppliedEffect>,
         live: Arc<AtomicBool>,
     ) -> Self {
-        let entries = metrics::counter!("holdline_applied_entries_total");
-        let commands = metrics::counter!("holdline_applied_commands_total");
-        let seconds = metrics::histogram!("holdline_apply_seconds");
+        let entries = holdline_metrics::applied_entries_total();
+        let commands = holdline_metrics::applied_commands_total();
+        let seconds = holdline_metrics::apply_duration_seconds();
         Self { state, snapshots, applied, live, entries, commands, seconds }
     }
 
@@ -153,7 +153,7 @@ impl ApplyWork {
             return Ok(out_of_bounds("the number of commands in an entry"));
         }
         let Ok(command) = codec::decode_command(command) else {
-            metrics::counter!("holdline_applied_undecodable_total").increment(1);
+            holdline_metrics::applied_undecodable_total().increment(1);
             return Ok(out_of_bounds("the encoding of a command"));
         };
         let position = LogPosition { index: self.last.index, position };

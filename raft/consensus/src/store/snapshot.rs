@@ -174,10 +174,10 @@ impl Snapshots {
             let missing_bytes = missing.unwrap_or(last).max(1);
             self.missing_bytes.store(missing_bytes, Ordering::Relaxed);
             tracing::error!(
-                event = "snapshot.no_room", %error, missing_bytes,
+                event = "snapshot.no_space", %error, missing_bytes,
                 "there is no room for a snapshot, and the log grows: free some space"
             );
-            metrics::counter!("holdline_snapshots_postponed_total").increment(1);
+            holdline_metrics::snapshots_postponed_total().increment(1);
             tokio::time::sleep(AGAIN_AFTER).await;
         }
     }

@@ -182,7 +182,7 @@ impl ClusterTime {
         self.wall.keeper().set(now, leapt_ms);
         if by_ms.abs() > OFF_MS {
             tracing::warn!(
-                event = "clock.set",
+                event = "clock.adjusted",
                 by_ms,
                 "this node's clock was set by the cluster's"
             );
@@ -190,7 +190,7 @@ impl ClusterTime {
         let mut notes = self.lock();
         if leapt_ms > notes.leapt_ms {
             tracing::warn!(
-                event = "clock.leapt",
+                event = "clock.stepped",
                 leapt_ms,
                 "time has leapt since the last entry: nothing old is removed for as much longer; if the machines' clocks are wrong, set them (NTP) and restart"
             );
@@ -232,12 +232,12 @@ impl ClusterTime {
 
     fn look_at_machine(&self, off_ms: i64) {
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
-        metrics::gauge!("holdline_clock_off_seconds").set(off_ms as f64 / 1_000.0);
+        holdline_metrics::clock_offset_seconds().set(off_ms as f64 / 1_000.0);
         let is_off = off_ms.abs() > OFF_MS;
         let mut notes = self.lock();
         if is_off && !notes.warned {
             tracing::warn!(
-                event = "clock.wrong",
+                event = "clock.skewed",
                 off_ms,
                 "this machine's clock is wrong, and the cluster's time is used: set it (NTP)"
             );

@@ -149,7 +149,7 @@ pub(super) fn close(path: &Path) -> Result<(), DataDirError> {
         // Another user's folder that we may use: its owner decides.
         Err(cause) if cause.kind() == std::io::ErrorKind::PermissionDenied => {
             tracing::warn!(
-                event = "storage.folder_open",
+                event = "storage.insecure_permissions",
                 folder = %path.display(),
                 "other users may open the data folder, and it is not this user's: chmod 700 it"
             );

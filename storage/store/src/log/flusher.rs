@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdline_model::GroupId;
-use metrics::{Counter, Histogram};
+use holdline_metrics::{Counter, Histogram};
 
 use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
 use crate::log::job::{LogChange, LogJob};
@@ -162,10 +162,10 @@ impl LogShared {
         let SyncedWrites { store, count } = synced;
         let synced = AtomicU64::new(count);
         let meters = LogMeters {
-            bytes: metrics::counter!("holdline_log_written_bytes_total"),
-            seconds: metrics::histogram!("holdline_log_sync_seconds"),
-            entries: metrics::histogram!("holdline_log_batch_entries"),
-            jobs: metrics::histogram!("holdline_log_batch_jobs"),
+            bytes: holdline_metrics::log_written_bytes_total(),
+            seconds: holdline_metrics::log_sync_duration_seconds(),
+            entries: holdline_metrics::log_batch_entries(),
+            jobs: holdline_metrics::log_batch_writes(),
         };
         Self { engine, group, options, inner, work, room, wake, store, synced, mark: None, meters }
     }
@@ -202,7 +202,7 @@ impl LogShared {
                 return Ok(inner);
             }
             if !counted {
-                metrics::counter!("holdline_log_queue_full_total").increment(1);
+                holdline_metrics::log_queue_full_total().increment(1);
                 counted = true;
             }
             if self.wake.is_some() {
@@ -326,7 +326,7 @@ impl LogShared {
     }
 
     fn report_failed(&self, jobs: VecDeque<LogJob>, cause: EngineError) {
-        metrics::counter!("holdline_log_failures_total").increment(1);
+        holdline_metrics::log_write_failures_total().increment(1);
         let mut inner = self.lock();
         inner.failed = Some(cause.clone());
         inner.queued_bytes = 0;

@@ -54,7 +54,7 @@ impl SyncMark {
         };
         if known.is_none() {
             tracing::warn!(
-                event = "log.mark_damaged", path = %path.display(),
+                event = "log.sync_marker_damaged", path = %path.display(),
                 "the mark of synced writes is damaged, and written anew"
             );
         }
@@ -71,7 +71,7 @@ impl SyncMark {
         if let Err(error) = self.file.write_all_at(&encoded(number), 0) {
             // It is behind then, and proves less; the database is what counts.
             tracing::warn!(
-                event = "log.mark_failed", path = %self.path.display(), %error,
+                event = "log.sync_marker_failed", path = %self.path.display(), %error,
                 "the mark of synced writes is not written"
             );
         }

@@ -228,7 +228,7 @@ impl SnapshotStore {
                         event = "snapshot.damaged", %error,
                         "a damaged snapshot is passed over, and replaced"
                     );
-                    metrics::counter!("holdline_snapshots_damaged_total").increment(1);
+                    holdline_metrics::snapshots_damaged_total().increment(1);
                     self.lock().damaged = true;
                 }
                 // Sealed with a key that is no longer configured: the next one is built soon.

@@ -89,7 +89,7 @@ impl StateBatch {
             self.writes.limits =
                 self.shared.limits(LimitTable::take_changes)?.into_iter().collect();
         }
-        metrics::counter!("holdline_cdrs_written_total").increment(self.writes.cdrs.len() as u64);
+        holdline_metrics::cdrs_written_total().increment(self.writes.cdrs.len() as u64);
         self.move_floor();
         let mut urgent = self.urgent()?;
         let purging = match self.purge {

@@ -103,7 +103,7 @@ async fn one(much: Much, options: &ClusterOptions, plan: &Plan) -> Result<Join> 
         placed += ended.failed + ended.successful;
     }
     stand.end_now()?;
-    let commit = |from, to| Quantiles::between("holdline_commit_seconds", from, to);
+    let commit = |from, to| Quantiles::between("holdline_commit_duration_seconds", from, to);
     Ok(Join {
         records: much.records,
         calls: much.calls,

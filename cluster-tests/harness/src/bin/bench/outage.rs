@@ -178,7 +178,7 @@ impl Twins {
         let to = self.read().await?;
         let commits = |which: usize| {
             let (from, to) = (&from.metrics[which..=which], &to.metrics[which..=which]);
-            Quantiles::between("holdline_commit_seconds", from, to).context("nothing was committed")
+            Quantiles::between("holdline_commit_duration_seconds", from, to).context("nothing was committed")
         };
         let (commit, control) = (commits(0)?, commits(1)?);
         let seconds = round((to.at - from.at).as_secs_f64());

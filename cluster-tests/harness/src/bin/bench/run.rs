@@ -297,7 +297,7 @@ fn sum_up(
         a.sum("holdline_cdrs_written_total", &[]) - b.sum("holdline_cdrs_written_total", &[])
     };
     let cdrs = after.metrics.iter().zip(&before.metrics).map(written).fold(0.0, f64::max);
-    let syncs = quantiles("holdline_log_sync_seconds").map_or(0.0, |sync| sync.count);
+    let syncs = quantiles("holdline_log_sync_duration_seconds").map_or(0.0, |sync| sync.count);
     let commands = grown("holdline_applied_commands_total");
     Run {
         system,
@@ -320,8 +320,8 @@ fn sum_up(
         ring: Times::of(probed.ring.iter().copied()),
         invite: Times::of(probed.invite.iter().copied()),
         bye: Times::of(probed.bye.iter().copied()),
-        commit: quantiles("holdline_commit_seconds"),
-        sync: quantiles("holdline_log_sync_seconds"),
+        commit: quantiles("holdline_commit_duration_seconds"),
+        sync: quantiles("holdline_log_sync_duration_seconds"),
         commands_per_sync: (holdline && syncs > 0.0).then(|| round(commands / syncs)),
         memory_mib: Vec::new(),
         disk_bytes: per_call(servers.disk_bytes),

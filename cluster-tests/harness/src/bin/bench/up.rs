@@ -42,7 +42,7 @@ const RESTART_LIMIT: Duration = Duration::from_secs(120);
 /// The time over which a burst is averaged: shorter ones, a network's queues level out.
 const BURST: Duration = Duration::from_millis(200);
 
-const SENT: &str = "holdline_transport_sent_total";
+const SENT: &str = "holdline_udp_sent_total";
 const RECOVERED: &str = "holdline_calls_recovered_total";
 const LOST: &str = "holdline_calls_lost_total";
 
@@ -159,7 +159,7 @@ pub(crate) async fn hold(stand: &Stand, calls: u32, rate: u32) -> Result<Sipp> {
     let deadline = Instant::now() + limit;
     let wanted = f64::from(calls);
     loop {
-        let up: f64 = system.metrics().await?.iter().map(|m| m.sum("holdline_calls_up", &[])).sum();
+        let up: f64 = system.metrics().await?.iter().map(|m| m.sum("holdline_calls_active", &[])).sum();
         if up >= wanted {
             return Ok(held);
         }
@@ -290,7 +290,7 @@ impl CountedCalls {
 }
 
 fn up(nodes: &[Metrics]) -> f64 {
-    nodes.iter().map(|node| node.sum("holdline_calls_up", &[])).sum()
+    nodes.iter().map(|node| node.sum("holdline_calls_active", &[])).sum()
 }
 
 /// Scrapes the survivors until they have rebuilt nearly as many calls as were up, and then until

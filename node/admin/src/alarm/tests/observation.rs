@@ -25,31 +25,31 @@ fn each_trouble_is_found_with_its_subject() {
         (|it, _, _| it.members[1].record.as_mut().unwrap().draining = true, ""),
         (
             |it, _, _| it.members[2].alive = false,
-            "no_spare cluster, node_down node-3, slots_of_dead_nodes cluster",
+            "node_down node-3, quorum_at_risk cluster, takeover_stalled cluster",
         ),
-        (|it, _, _| it.members[1].log_lag = Some(10_001), "lag node-2"),
-        (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_lost node-2"),
-        (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_lost node-2"),
-        (|it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'), "versions cluster"),
-        (|it, _, _| it.refused_moves = Some(String::new()), "moves_refused cluster"),
-        (|it, _, _| it.slots += 1, "slots_without_member cluster"),
+        (|it, _, _| it.members[1].log_lag = Some(10_001), "replication_lag node-2"),
+        (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_unreachable node-2"),
+        (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable node-2"),
+        (|it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'), "version_mismatch cluster"),
+        (|it, _, _| it.refused_moves = Some(String::new()), "slot_moves_rejected cluster"),
+        (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
-        (|_, it, _| it.addresses_missing = 1, "address_missing node-1"),
-        (|_, _, it| it.is_disk_filling = true, "disk_filling node-1"),
+        (|_, it, _| it.addresses_missing = 1, "virtual_ip_unavailable node-1"),
+        (|_, _, it| it.is_disk_filling = true, "disk_space_low node-1"),
         (|_, _, it| it.snapshot_missing_bytes = 1, "snapshot_postponed node-1"),
-        (|_, _, it| it.breakaways = Some(vec![("+33".into(), "ASR".into())]), "breakaway +33"),
+        (|_, _, it| it.breakaways = Some(vec![("+33".into(), "ASR".into())]), "anomaly +33"),
         (|_, _, it| it.is_overloaded = true, "overload node-1"),
-        (|_, _, it| it.is_config_behind = true, "configurations node-1"),
-        (|_, _, it| it.clock_ahead_ms = -1_001, "clock node-1"),
+        (|_, _, it| it.is_config_behind = true, "config_mismatch node-1"),
+        (|_, _, it| it.clock_ahead_ms = -1_001, "clock_skew node-1"),
         (|_, _, it| it.dropped_per_s = 100, "flood node-1"),
         (|_, _, it| it.certificates.push(("f".into(), Millis(864_000_000))), ""),
         (
             |_, _, it| it.certificates.push(("f".into(), Millis(863_999_999))),
-            "certificate_expires node-1",
+            "certificate_expiring node-1",
         ),
         (
             |_, _, it| it.certificates.push(("f".into(), Millis(0))),
-            "certificate_expired node-1, certificate_expires node-1",
+            "certificate_expired node-1, certificate_expiring node-1",
         ),
     ];
     for (trouble, expected) in cases {
@@ -66,7 +66,7 @@ fn a_silent_node_and_a_value_near_its_threshold_are_not_well() {
         seen.is_unknown(&AlarmKey { kind: kind.into(), subject: subject.into() })
     };
     assert!(
-        seen.found.is_empty() && is_unknown("clock", "node-1") && !is_unknown("flood", "node-1")
+        seen.found.is_empty() && is_unknown("clock_skew", "node-1") && !is_unknown("flood", "node-1")
     );
     assert!(is_unknown("flood", "node-2") && is_unknown("of_a_newer_program", "cluster"));
     assert!(!is_unknown("flood", "node-9"), "it was removed");

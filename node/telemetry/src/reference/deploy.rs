@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use holdline_metrics::MetricKind;
 use serde_json::Value;
 
-use super::{MetricKind, all};
+use super::all_metrics;
 
 /// Labels, by the name of a series.
 type SeriesLabels = BTreeMap<String, BTreeSet<String>>;
@@ -15,7 +16,7 @@ fn deploy(path: &str) -> PathBuf {
 }
 
 fn scraped() -> SeriesLabels {
-    let series = all().map(|metric| match metric.kind {
+    let series = all_metrics().map(|metric| match metric.kind {
         MetricKind::Histogram(_) => {
             (format!("{}_bucket", metric.name), [metric.labels, &["le"]].concat())
         }
@@ -50,7 +51,7 @@ fn rules_and_dashboards_name_what_there_is() {
         (read(deploy("prometheus/rules.yml")), read(deploy("prometheus/rules_test.yml")));
     let (mut known, mut record, mut queries) = (scraped(), None, 0);
     assert_eq!(labels("rate(holdline_gone_total[5m])", &known), Err("holdline_gone_total".into()));
-    assert_eq!(labels("holdline_bans{trunk=\"a\"}", &known), Err("trunk".into()));
+    assert_eq!(labels("holdline_bans_active{trunk=\"a\"}", &known), Err("trunk".into()));
     for (key, value) in rules.lines().filter_map(|line| line.trim().split_once(": ")) {
         match key {
             "- record" => record = Some(value.to_owned()),
