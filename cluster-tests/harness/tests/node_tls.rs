@@ -55,7 +55,6 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
         stage.cluster.issue(id).unwrap();
     }
     counted(&stage, 1, "holdline_tls_reloads_total", "outcome=\"ok\"", 1.0).await;
-    counted(&stage, 2, "holdline_raft_direct_members", "", 2.0).await;
     stage.cluster.kill(2).unwrap();
     all.extend(traffic(&mut stage, 2, 40).await);
     stage.cluster.restart(2).unwrap();

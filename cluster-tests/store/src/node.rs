@@ -64,7 +64,6 @@ async fn serve(args: &NodeArgs) -> Result<()> {
     let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
     let node = RaftNode::start(options, storage(args)?, tasks.clone(), cancel).await?;
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    let incoming = holdline_rpc::serve_direct(incoming, node.routes.clone());
     let server = Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(1)))
         .add_routes(node.routes)

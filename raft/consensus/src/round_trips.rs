@@ -1,8 +1,8 @@
 //! How far away the other members are: this node asks each of them every two seconds, and keeps the
 //! shortest of the latest answers, because what was longer waited for a processor.
 //!
-//! So it knows by itself who can be reached, too. All of it is told to operators. The answers also say what time it is
-//! (`time`), and who is near (`network::near`).
+//! So it knows by itself who can be reached, too. All of it is told to operators; nothing is decided by it. The answers
+//! also say what time it is (`time`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::leadership::Leadership;
-use crate::network::near;
 use crate::network::peers::Peers;
 use crate::time::ask;
 
@@ -108,16 +107,6 @@ pub(crate) async fn measure(
             round_trips.took(*node, *took);
         }
         peers.time().follow(&seen, &heard);
-        let answered = || {
-            heard
-                .iter()
-                .filter_map(|(node, (_, took))| Some((*node, *seen.members.get(node)?, *took)))
-        };
-        peers.near().retain(|address| answered().any(|(_, at, _)| at == address));
-        let tried =
-            answered().map(|(node, address, took)| near::try_out(&peers, node, address, took));
-        cancel.run_until_cancelled(timeout(WITHIN, join_all(tried))).await;
-        holdline_metrics::raft_direct_members().set(peers.near().count() as f64);
     }
 }
 

@@ -19,7 +19,7 @@ pub struct Connect(Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>);
 type Dialling = BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
 
 /// A connection of any kind.
-pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
@@ -40,16 +40,12 @@ impl Connect {
         let connect = self.clone();
         endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| {
             let address = uri.authority().and_then(|it| it.as_str().parse().ok());
-            let dialling = address.map(|address| connect.dial(address));
+            let dialling = address.map(|address| (connect.0)(address));
             async move {
                 let dialling = dialling.ok_or_else(|| io::Error::other("the address is none"))?;
                 dialling.await.map(TokioIo::new)
             }
         }))
-    }
-
-    pub(crate) fn dial(&self, address: SocketAddr) -> Dialling {
-        (self.0)(address)
     }
 }
 

@@ -1,4 +1,4 @@
-//! What all gRPC between nodes has in common: how messages are encoded, how nodes connect, calls without HTTP/2,
+//! What all gRPC between nodes has in common: how messages are encoded, how nodes connect,
 //! and what each call says of its sender: the cluster's token, the format that it speaks, and its certificate.
 //!
 //! Invariant: no message is looked at before its token was found right.
@@ -6,12 +6,10 @@
 
 mod codec;
 mod connect;
-mod direct;
 mod token;
 
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::Connect;
-pub use direct::{DirectChannel, Http2Connection, serve_direct};
 pub use token::{
     ClusterToken, FORMAT_REFUSED, InvalidToken, SpokenFormat, TokenCheck, TokenSigner,
 };

@@ -12,9 +12,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use futures::Stream;
 use futures::stream::{BoxStream, StreamExt, unfold};
-use holdline_rpc::serve_direct;
 use holdline_transport::{ConnectionPlace, ConnectionPlaces, PlaceOptions, PlacedStream};
-use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -57,17 +55,9 @@ pub(super) async fn listen(
         let (socket, _) = places.accept(&listener).await;
         // On a dead socket the first read says so.
         let _without = socket.socket().set_nodelay(true);
-        let _without = keep_alive(socket.socket());
         Some((Ok(NodeConnection(socket)), (listener, places)))
     });
     Ok(callers.boxed())
-}
-
-/// Direct calls have no pings: the kernel finds out that their caller is gone.
-fn keep_alive(socket: &TcpStream) -> rustix::io::Result<()> {
-    sockopt::set_tcp_keepidle(socket, KEEPALIVE * 5)?;
-    sockopt::set_tcp_keepintvl(socket, KEEPALIVE)?;
-    sockopt::set_socket_keepalive(socket, true)
 }
 
 /// Answers on connections until `stop` is cancelled.
@@ -80,7 +70,6 @@ pub(super) fn serve<C>(
     C: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
 {
     let routes = Routes::from(routes.into_axum_router().layer(from_fn(keep)));
-    let incoming = serve_direct(incoming, routes.clone());
     let server = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
@@ -159,7 +148,7 @@ impl AsyncWrite for NodeConnection {
     }
 }
 
-/// A node has about fifteen connections to each other one.
+/// A node has about ten connections to each other one.
 pub(crate) const PLACES: PlaceOptions = PlaceOptions {
     name: "cluster",
     total: 512,

@@ -8,9 +8,6 @@
 //! A follower that no majority waits for (see `spare`) is not sent entries one by one: after each
 //! append the stream rests for `non_quorum_delay`, and takes what has come meanwhile together.
 //!
-//! A stream begins over HTTP/2: a new leader finds each follower's place by a dozen streams of one append, which are not
-//! worth a handshake. One that has lasted ends if its follower is near (see `near`), and the next is a direct call.
-//!
 //! A follower that could not be reached is left alone for a moment (`reconnect`), here: openraft waits only
 //! when it is asked for the first append, and that is asked for only over a connection.
 //!
@@ -18,7 +15,6 @@
 //! overtaken has none of its own.
 
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -47,9 +43,6 @@ const COMMIT_HOLD: Duration = Duration::from_millis(10);
 /// A follower that was just sent more entries than this has some catching up to do: no rest for it.
 const REST_AFTER: usize = 256;
 
-/// Appends after which a stream is taken to last.
-const LASTS_AFTER: u64 = 32;
-
 /// How often a resting stream looks whether a prompt follower is late.
 const LOOK_EVERY: Duration = Duration::from_millis(8);
 
@@ -65,9 +58,6 @@ where
     Box::pin(async move {
         link.rest_after_failure().await;
         let opened = connect(link, input).await;
-        if opened.is_err() {
-            link.peers.near().remove(link.address);
-        }
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
         let (answers, unanswered) = opened?;
         let limit = link.peers.tuning().append_timeout;
@@ -86,16 +76,10 @@ where
         return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
     }
     let unanswered = UnansweredAppends::default();
-    let is_direct = link.has_moved.swap(false, Ordering::Relaxed);
-    let outgoing = outgoing(link, input, unanswered.clone(), is_direct);
-    let opening = async {
-        match is_direct {
-            true => link.peers.direct(link.address).appends(outgoing).await,
-            false => link.client().appends(outgoing).await,
-        }
-    };
+    let mut client = link.client();
+    let outgoing = outgoing(link, input, unanswered.clone());
     let limit = link.peers.tuning().append_timeout;
-    match timeout(limit, opening).await {
+    match timeout(limit, client.appends(outgoing)).await {
         Ok(Ok(answer)) => Ok((answer.into_inner(), unanswered)),
         Ok(Err(status)) => Err(failure(&status)),
         Err(_) => Err(late(link, limit)),
@@ -111,8 +95,8 @@ struct OutgoingAppends<S> {
     told: Option<LogId>,
     /// Ends when a newer one has to be sent.
     due: Option<Pin<Box<Sleep>>>,
-    /// Appends with entries that were sent on this stream. After one, more may be expected.
-    with_entries: u64,
+    /// Entries were sent on this stream, so more are likely to follow.
+    had_entries: bool,
     ended: bool,
     /// Until when more entries are waited for, if the follower is spare then.
     rest_until: Option<Instant>,
@@ -130,24 +114,17 @@ fn outgoing<S>(
     link: &MemberNetwork,
     input: S,
     unanswered: UnansweredAppends,
-    is_direct: bool,
 ) -> impl Stream<Item = Append> + Send + 'static
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
-    let (peers, target, address) = (link.peers.clone(), link.target, link.address);
+    let (peers, target) = (link.peers.clone(), link.target);
     let hold = peers.tuning().non_quorum_delay;
     let pace = AppendPace { followers: peers.followers().clone(), target, hold };
-    let has_moved = Arc::clone(&link.has_moved);
     // Boxed: it is moved with each append.
-    let start = Box::new((OutgoingAppends::new(input), peers, pace, unanswered, has_moved));
+    let start = Box::new((OutgoingAppends::new(input), peers, pace, unanswered));
     stream::unfold(start, move |mut all| async move {
-        let (state, peers, pace, unanswered, has_moved) = &mut *all;
-        if !is_direct && state.with_entries >= LASTS_AFTER && peers.near().contains(address) {
-            // openraft opens the next stream when all is answered.
-            has_moved.store(true, Ordering::Relaxed);
-            return None;
-        }
+        let (state, peers, pace, unanswered) = &mut *all;
         state.rest(pace).await;
         let request = state.next().await?;
         let (now, count) = (clock::now(), request.entries.len());
@@ -160,7 +137,7 @@ where
 impl<S> OutgoingAppends<S> {
     const fn new(input: S) -> Self {
         let (held, told, due) = (None, None, None);
-        Self { input, held, told, due, with_entries: 0, ended: false, rest_until: None }
+        Self { input, held, told, due, had_entries: false, ended: false, rest_until: None }
     }
 
     /// Lets entries come together while nobody waits for this follower. What comes meanwhile is read
@@ -189,7 +166,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
         if request.leader_commit != self.told {
             (self.told, self.due) = (request.leader_commit, None);
         }
-        self.with_entries += u64::from(!request.entries.is_empty());
+        self.had_entries |= !request.entries.is_empty();
         Some(request)
     }
 
@@ -226,7 +203,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     fn may_keep_commit(&mut self, request: &AppendRequest) -> bool {
         let is_last =
             request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
-        if self.with_entries == 0 || is_last || request.leader_commit == self.told {
+        if !self.had_entries || is_last || request.leader_commit == self.told {
             return false;
         }
         let due = self.due.get_or_insert_with(|| Box::pin(sleep(COMMIT_HOLD)));
@@ -248,9 +225,6 @@ fn incoming(
         let mut state = state?;
         let (answers, unanswered, _open) = &mut *state;
         let outcome = answer(link, answers, unanswered, limit).await.transpose()?;
-        if outcome.is_err() {
-            link.peers.near().remove(link.address);
-        }
         let goes_on = matches!(outcome, Ok(Ok(_)));
         Some((outcome, goes_on.then_some(state)))
     }))

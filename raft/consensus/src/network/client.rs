@@ -7,8 +7,6 @@
 use std::future::Future;
 use std::iter;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -62,7 +60,6 @@ impl Network {
             lane,
             single: ExchangePool::new(),
             failed_at: None,
-            has_moved: Arc::default(),
         }
     }
 }
@@ -89,14 +86,12 @@ pub(crate) struct MemberNetwork {
     pub(super) peers: Peers,
     snapshots: Snapshots,
     pub(super) target: NodeId,
-    pub(super) address: SocketAddr,
+    address: SocketAddr,
     lane: Lane,
     /// For single appends: heartbeats.
     single: ExchangePool<Append, AppendOutcome>,
     /// When the last stream of appends could not be opened; `None` if it could.
     pub(super) failed_at: Option<Instant>,
-    /// The last one has ended so that the next is a direct call.
-    pub(super) has_moved: Arc<AtomicBool>,
 }
 
 impl MemberNetwork {

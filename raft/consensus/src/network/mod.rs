@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `wire` | the messages |
 //! | `peers` | channels to the other nodes |
-//! | `near` | to whom appends and proposals go without HTTP/2 |
 //! | `client` | what openraft sends |
 //! | `append_stream` | replication to one follower |
 //! | `exchange` | questions and answers on a stream that stays open |
@@ -20,7 +19,6 @@ mod append_stream;
 pub(crate) mod client;
 mod delayed_followers;
 pub(crate) mod exchange;
-pub(crate) mod near;
 pub(crate) mod peers;
 pub(crate) mod server;
 pub(crate) mod snapshot_stream;

@@ -7,12 +7,9 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use holdline_model::{ClusterId, GroupId, NodeId};
-use holdline_rpc::{Connect, DirectChannel, SpokenFormat, TokenSigner};
-use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use holdline_rpc::{Connect, SpokenFormat, TokenSigner};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -22,12 +19,12 @@ use crate::join::service::door_client::DoorClient;
 use crate::lease::MaxLease;
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
-use crate::network::near::{NearMembers, ProposalStreams};
 use crate::network::service::raft_client::RaftClient;
 use crate::network::wire::{Envelope, Propose, ProposeAnswer};
 use crate::options::{RaftOptions, RaftTuning};
 use crate::time::ClusterTime;
 
+/// A client for one node.
 /// What each call says of this node: who it is, and how long the leases are that it grants.
 #[derive(Clone, Debug)]
 pub(crate) struct RpcMetadata {
@@ -44,7 +41,6 @@ impl Interceptor for RpcMetadata {
 }
 
 pub(crate) type MemberClient = RaftClient<InterceptedService<Channel, RpcMetadata>>;
-pub(crate) type DirectClient = RaftClient<InterceptedService<DirectChannel, RpcMetadata>>;
 pub(crate) type MemberDoor = DoorClient<InterceptedService<Channel, RpcMetadata>>;
 
 /// What a channel is for.
@@ -77,8 +73,7 @@ struct PeersShared {
     channels: Mutex<HashMap<(SocketAddr, Lane), Channel>>,
     followers: Followers,
     /// As many as there are members.
-    proposals: Mutex<HashMap<SocketAddr, ProposalStreams>>,
-    near: NearMembers,
+    proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeAnswer>>>,
     #[cfg(test)]
     cut: Mutex<std::collections::HashSet<NodeId>>,
 }
@@ -96,7 +91,6 @@ impl Peers {
             channels: Mutex::default(),
             followers: Followers::default(),
             proposals: Mutex::default(),
-            near: NearMembers::default(),
             #[cfg(test)]
             cut: Mutex::default(),
         };
@@ -135,52 +129,23 @@ impl Peers {
             .max_encoding_message_size(limit)
     }
 
-    /// A client whose calls have a connection each.
-    pub(crate) fn direct(&self, address: SocketAddr) -> DirectClient {
-        let PeersShared { connect, tuning, signs, .. } = &*self.shared;
-        let (connect, connect_timeout) = (connect.clone(), tuning.connect_timeout);
-        RaftClient::with_interceptor(
-            DirectChannel { connect, address, connect_timeout },
-            signs.clone(),
-        )
-        .max_decoding_message_size(tuning.message_bytes())
-        .max_encoding_message_size(tuning.message_bytes())
-    }
-
-    /// Who takes such calls.
-    pub(crate) fn near(&self) -> &NearMembers {
-        &self.shared.near
-    }
-
     /// The door of whoever is at `address`.
     pub(crate) fn door(&self, address: SocketAddr) -> MemberDoor {
         DoorClient::with_interceptor(self.channel(address, Lane::Pulse), self.shared.signs.clone())
     }
 
-    /// Sends commands to the leader at `address`, and waits for what becomes of them, for `limit` at most.
+    /// Sends commands to the leader at `address`, and waits for what becomes of them.
     pub(crate) async fn propose(
         &self,
         address: SocketAddr,
         proposal: Propose,
-        limit: Duration,
-    ) -> Result<Result<ProposeAnswer, Status>, Elapsed> {
-        if let Some((streams, _turn)) = self.near().proposals(address) {
-            // It has no pings: it is given up when HTTP/2 would give its connection up.
-            let limit =
-                limit.min(self.tuning().keepalive_interval + self.tuning().keepalive_timeout);
-            let open = |asked| async move { self.direct(address).proposals(asked).await };
-            let answer = timeout(limit, streams.ask(proposal, open)).await;
-            if !matches!(answer, Ok(Ok(_))) {
-                self.near().remove(address);
-            }
-            return answer;
-        }
-        let streams = {
+    ) -> Result<ProposeAnswer, Status> {
+        let pool = {
             let mut all = self.shared.proposals.lock().unwrap_or_else(PoisonError::into_inner);
             all.entry(address).or_insert_with(ExchangePool::new).clone()
         };
         let open = |asked| async move { self.client(address, Lane::Log).proposals(asked).await };
-        timeout(limit, streams.ask(proposal, open)).await
+        pool.ask(proposal, open).await
     }
 
     /// Puts a message into an envelope for `to`.

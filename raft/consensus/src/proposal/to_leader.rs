@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdline_model::NodeId;
+use tokio::time::timeout;
 
 use crate::millis;
 use crate::network::peers::Peers;
@@ -23,8 +24,8 @@ pub(super) async fn send(
         return CommitAttempt::Unknown;
     }
     let proposal = Proposal { budget_ms: millis::whole(limit), commands: batch.commands };
-    let call = peers.propose(address, peers.envelope(leader, proposal), limit);
-    let (attempt, word) = match call.await {
+    let call = peers.propose(address, peers.envelope(leader, proposal));
+    let (attempt, word) = match timeout(limit, call).await {
         Ok(Ok(answer)) => match answer {
             ProposeAnswer::Decided(replies) => (CommitAttempt::Decided(replies), "decided"),
             ProposeAnswer::NotLeader => (CommitAttempt::Unknown, "not_leader"),

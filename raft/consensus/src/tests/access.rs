@@ -27,13 +27,11 @@ async fn probed(
     let mut options = cluster.options(NodeId(2));
     change(&mut options);
     let peers = Peers::new(&options, SpokenFormat::default(), noted(&options));
-    let (address, probe) = (cluster.members[&NodeId(1)].rpc, peers.envelope(to, ()));
-    let shared = peers.client(address, Lane::Pulse).probe(probe.clone()).await;
-    let direct = peers.direct(address).probe(probe).await;
-    let [shared, direct] =
-        [shared, direct].map(|it| it.map_or_else(|why| why.code(), |_| Code::Ok));
-    assert_eq!(shared, direct, "a direct call passes the same checks");
-    shared
+    let mut client = peers.client(cluster.members[&NodeId(1)].rpc, Lane::Pulse);
+    match client.probe(peers.envelope(to, ())).await {
+        Ok(_) => Code::Ok,
+        Err(status) => status.code(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,6 +1,6 @@
 //! Clusters of nodes in this process.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -49,8 +49,6 @@ pub(super) struct Cluster {
     nodes: BTreeMap<NodeId, RaftTestNode>,
     /// Of nodes whose clocks matter.
     pub(super) clocks: BTreeMap<NodeId, Arc<TestClock>>,
-    /// Nodes that take no direct calls when they start, as programs of before.
-    pub(super) only_http2: BTreeSet<NodeId>,
 }
 
 /// What a node leaves when it dies.
@@ -98,11 +96,7 @@ struct RaftTestNode {
     handle: RaftHandle,
     cancel: CancellationToken,
     applied: Arc<Mutex<Vec<AppliedEffect>>>,
-    called: DirectPaths,
 }
-
-/// What a node was asked by direct calls.
-type DirectPaths = Arc<Mutex<Vec<String>>>;
 
 impl Cluster {
     pub(super) fn start(kind: Kind, size: u64, tuning: RaftTuning) -> Self {
@@ -139,8 +133,7 @@ impl Cluster {
             open: Weak::new(),
         };
         let disks = members.keys().map(|id| (*id, disk())).collect();
-        let (nodes, only_http2) = Default::default();
-        let mut cluster = Self { kind, tuning, members, disks, nodes, clocks, only_http2 };
+        let mut cluster = Self { kind, tuning, members, disks, nodes: BTreeMap::new(), clocks };
         for id in cluster.members.keys().copied().collect::<Vec<_>>() {
             cluster.boot(id);
         }
@@ -198,9 +191,7 @@ impl Cluster {
             scope.spawn(run).join().unwrap().unwrap()
         });
         let RaftNode { handle, routes, applied: mut queue } = started;
-        let called = DirectPaths::default();
-        let direct = (!self.only_http2.contains(&id)).then(|| Arc::clone(&called));
-        runtime.spawn(serve(address, routes, direct));
+        runtime.spawn(serve(address, routes));
         let applied = Arc::new(Mutex::new(Vec::new()));
         let seen = Arc::clone(&applied);
         runtime.spawn(async move {
@@ -208,7 +199,7 @@ impl Cluster {
                 seen.lock().unwrap().push(one);
             }
         });
-        self.nodes.insert(id, RaftTestNode { runtime, handle, cancel, applied, called });
+        self.nodes.insert(id, RaftTestNode { runtime, handle, cancel, applied });
     }
 
     pub(super) fn options(&self, node: NodeId) -> RaftOptions {
@@ -273,11 +264,6 @@ impl Cluster {
 
     pub(super) fn applied(&self, id: NodeId) -> Vec<AppliedEffect> {
         self.nodes[&id].applied.lock().unwrap().clone()
-    }
-
-    /// How many direct calls of this method a node has had since it started.
-    pub(super) fn direct_calls(&self, id: NodeId, method: &str) -> usize {
-        self.nodes[&id].called.lock().unwrap().iter().filter(|path| path.ends_with(method)).count()
     }
 
     pub(super) fn running(&self) -> Vec<NodeId> {
@@ -371,7 +357,7 @@ pub(super) fn patient() -> RaftTuning {
     }
 }
 
-async fn serve(address: SocketAddr, routes: tonic::service::Routes, direct: Option<DirectPaths>) {
+async fn serve(address: SocketAddr, routes: tonic::service::Routes) {
     let started = clock::now();
     let listener = loop {
         // The node before may not have closed the port yet.
@@ -382,12 +368,5 @@ async fn serve(address: SocketAddr, routes: tonic::service::Routes, direct: Opti
         tokio::time::sleep(Duration::from_millis(2)).await;
     };
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    let server = Server::builder().add_routes(routes.clone());
-    let Some(called) = direct else { return server.serve_with_incoming(incoming).await.unwrap() };
-    let noting = tower::util::MapRequestLayer::new(move |request: http::Request<_>| {
-        called.lock().unwrap().push(request.uri().path().to_owned());
-        request
-    });
-    let routes = routes.into_axum_router().layer(noting).into();
-    server.serve_with_incoming(holdline_rpc::serve_direct(incoming, routes)).await.unwrap();
+    Server::builder().add_routes(routes).serve_with_incoming(incoming).await.unwrap();
 }

@@ -10,7 +10,6 @@ mod cluster;
 mod latency;
 mod leases;
 mod members;
-mod near;
 mod overlap;
 mod placement;
 mod proposing;
