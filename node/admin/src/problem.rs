@@ -189,7 +189,6 @@ impl Problem {
             KeyError::Changing => {
                 "GET /v1/key says for whom it waits: start those nodes, or remove them"
             }
-            KeyError::Clear => "upgrade all nodes first",
             KeyError::Io(_) => "look at the node's disk, or ask another node",
         };
         KeyNotExchanged::problem(detail, next_step)

@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::metadata::MetadataMap;
-use tonic::{Request, Response, Status};
+use tonic::{Response, Status};
 
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::snapshot_stream::takes;
+use crate::network::wire::CdrFetch;
 use crate::{RaftHandle, aside, clock, paced};
 
 /// What the task needs.
@@ -133,15 +133,9 @@ pub(crate) async fn ask(
     if peers.is_cut(node) {
         return Err(Status::unavailable("the link is cut"));
     }
-    let mut request = Request::new(peers.envelope(node, gap));
-    request.metadata_mut().insert(APPLIED, applied.into());
+    let request = peers.envelope(node, CdrFetch { range: gap, applied });
     let asked = timeout(WITHIN, peers.client(address, Lane::Bulk).cdrs(request)).await;
     asked.map_err(|_| Status::deadline_exceeded("it does not answer"))?.map(Response::into_inner)
-}
-
-/// What [`ask`] has said of its node's last entry; older programs say nothing.
-pub(crate) fn applied_by_sender(request: &MetadataMap) -> Option<u64> {
-    request.get(APPLIED)?.to_str().ok()?.parse().ok()
 }
 
 /// What is sent to a node that lacks these records; see [`StateReader::cdr_lot`].
@@ -155,8 +149,6 @@ pub(crate) async fn answer(
     let lot = lot.map_err(|error| Status::unavailable(error.to_string()))?;
     lot.map_err(|error| Status::internal(error.to_string()))
 }
-
-const APPLIED: &str = "holdline-applied";
 
 /// How often it is looked whether there is a gap.
 const LOOK_EVERY: Duration = Duration::from_millis(100);

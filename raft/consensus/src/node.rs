@@ -342,6 +342,7 @@ impl AtDoor {
                 cluster: Some(options.cluster),
                 node: Some(options.node),
                 again: true,
+                had_store: false,
                 nonce: 1,
                 rpc: options.member.rpc,
                 pop: options.member.pop.clone(),

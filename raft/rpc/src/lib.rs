@@ -20,5 +20,5 @@ use tonic::Request;
 /// Whom the certificate of a request's connection names, if it has any.
 #[must_use]
 pub fn certified<T>(request: &Request<T>) -> Option<Certified> {
-    request.extensions().get::<Option<Certified>>().copied().flatten()
+    request.extensions().get::<Certified>().copied()
 }

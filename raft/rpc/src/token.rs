@@ -33,7 +33,7 @@ const HEADER: &str = "authorization";
 const SCHEME: &str = "Bearer ";
 /// The format that the sender's state has.
 const FORMAT_HEADER: &str = "holdline-format";
-/// The newest format that the sender reads; that of its state if it does not say.
+/// The newest format that the sender reads.
 const READS_HEADER: &str = "holdline-reads-format";
 /// How the refusal of another format begins.
 pub const FORMAT_REFUSED: &str = "the formats differ";
@@ -137,13 +137,10 @@ impl TokenCheck {
 
 /// Why we and the caller do not understand each other, if we do not.
 fn contradiction(request: &Request<()>, ours: Format) -> Option<String> {
-    let theirs = request.metadata().get(FORMAT_HEADER)?;
-    let number = |value: &MetadataValue<Ascii>| value.to_str().ok()?.parse().ok().map(Format);
-    let Some(spoken) = number(theirs) else {
-        let theirs = String::from_utf8_lossy(theirs.as_encoded_bytes());
-        return Some(format!("the caller speaks {theirs:?}, this node {ours}"));
+    let header = |name| request.metadata().get(name)?.to_str().ok()?.parse().ok().map(Format);
+    let (Some(spoken), Some(reads)) = (header(FORMAT_HEADER), header(READS_HEADER)) else {
+        return Some(format!("the {FORMAT_HEADER} or {READS_HEADER} header is missing or invalid"));
     };
-    let reads = request.metadata().get(READS_HEADER).and_then(number).unwrap_or(spoken);
     if Format::known(spoken.0.into()).is_none() {
         let (oldest, newest) = (Format::OLDEST, Format::NEWEST);
         return Some(format!("the caller speaks {spoken}, this node reads {oldest} to {newest}"));
@@ -214,17 +211,17 @@ mod tests {
             }
             contradiction(&request, Format(ours))
         };
-        assert_eq!(why("2", None, 2), None, "a program of before");
+        assert!(why("2", None, 2).is_some(), "both headers are required");
         assert_eq!(why("2", Some("3"), 3), None, "it has not applied the change yet");
         assert_eq!(why("3", Some("3"), 2), None, "we have not applied the change yet");
         assert_eq!(why("2", Some("9"), 3), None, "a later program in this cluster");
         let older = "the caller reads up to 2, this cluster speaks 3: upgrade its program";
-        assert_eq!(why("2", None, 3).as_deref(), Some(older));
+        assert_eq!(why("2", Some("2"), 3).as_deref(), Some(older));
         let newest = Format::NEWEST.0;
         let later = format!("the caller speaks 9, this node reads 2 to {newest}");
         assert_eq!(why("9", Some("10"), 3), Some(later));
-        assert!(why("1", None, 2).is_some());
-        assert!(why("two", None, 2).is_some());
+        assert!(why("1", Some("2"), 2).is_some());
+        assert!(why("two", Some("2"), 2).is_some());
     }
 
     #[test]

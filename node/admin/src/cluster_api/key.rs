@@ -25,9 +25,6 @@ pub enum KeyError {
     /// One is under way.
     #[error("the cluster's key is being exchanged already")]
     Changing,
-    /// Not all connections between nodes are encrypted.
-    #[error("a member runs a program that does not encrypt")]
-    Clear,
     /// The new key could not be made or kept.
     #[error("the new key cannot be kept: {0}")]
     Io(io::Error),

@@ -25,8 +25,6 @@ pub struct NodeFacts {
     pub version: String,
     /// The newest format that it reads, or wants the cluster to have.
     pub reads: Format,
-    /// Others reach it over TLS; programs of before cannot do that, nor reach others so.
-    pub encrypts: bool,
     /// How busy it is.
     pub load: NodeLoad,
     /// What it says of trunks, by name: text that whoever watches trunks understands. At most
@@ -61,7 +59,6 @@ impl NodeFacts {
             (ADMIN.to_owned(), self.admin.to_string()),
             (VERSION.to_owned(), self.version.clone()),
             (READS.to_owned(), self.reads.to_string()),
-            (ENCRYPTS.to_owned(), flag(self.encrypts)),
         ];
         pairs.extend(self.load.to_pairs());
         pairs.extend(self.trunks.iter().map(|(trunk, said)| (trunk_key(trunk), said.clone())));
@@ -78,9 +75,7 @@ impl NodeFacts {
             rpc: value(RPC)?.parse().ok()?,
             admin: value(ADMIN)?.parse().ok()?,
             version: value(VERSION)?.to_owned(),
-            // A program that does not say knows of no other than the oldest.
-            reads: value(READS).and_then(|text| text.parse().ok()).map_or(Format::OLDEST, Format),
-            encrypts: value(ENCRYPTS) == Some("1"),
+            reads: Format(value(READS)?.parse().ok()?),
             load: NodeLoad {
                 calls: value(CALLS).and_then(|text| text.parse().ok()).unwrap_or(0),
                 cpu_percent: value(CPU).and_then(|text| text.parse().ok()),
@@ -136,7 +131,6 @@ const RPC: &str = "rpc";
 const ADMIN: &str = "admin";
 const VERSION: &str = "version";
 const READS: &str = "format";
-const ENCRYPTS: &str = "tls";
 const CALLS: &str = "calls";
 const CPU: &str = "cpu";
 const SAFE: &str = "safe";
@@ -165,7 +159,6 @@ mod tests {
             admin: "127.0.0.1:8001".parse().unwrap(),
             version: "0.1.0".to_owned(),
             reads: Format(3),
-            encrypts: true,
             load: NodeLoad {
                 calls: 17,
                 cpu_percent: Some(40),
@@ -204,22 +197,13 @@ mod tests {
     #[test]
     fn what_cannot_be_read_is_not_there() {
         let pairs: BTreeMap<_, _> = facts().to_pairs().into_iter().collect();
-        for key in [INCARNATION, SIP, RPC, ADMIN] {
+        for key in [INCARNATION, SIP, RPC, ADMIN, READS] {
             let mut broken = pairs.clone();
             broken.insert(key.to_owned(), "nonsense".to_owned());
             assert_eq!(read(&broken), None, "{key}");
             broken.remove(key);
             assert_eq!(read(&broken), None, "{key}");
         }
-        let mut before = pairs.clone();
-        before.remove(READS);
-        assert_eq!(
-            read(&before).map(|facts| facts.reads),
-            Some(Format::OLDEST),
-            "an older program"
-        );
-        before.remove(ENCRYPTS);
-        assert_eq!(read(&before).map(|facts| facts.encrypts), Some(false));
         let mut idle = pairs;
         idle.insert(CALLS.to_owned(), "many".to_owned());
         assert_eq!(read(&idle).map(|facts| facts.load.calls), Some(0));

@@ -258,6 +258,5 @@ fn member(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, GossipMember)> 
     let node = id.node_id.parse().ok()?;
     let facts = NodeFacts::from_lookup(|key| state.get(key))?;
     let facts = facts.with_trunks(state.key_values());
-    let (gossip, generation) = (id.gossip_advertise_addr, id.generation_id);
-    Some((node, GossipMember { gossip, generation, facts }))
+    Some((node, GossipMember { gossip: id.gossip_advertise_addr, facts }))
 }

@@ -28,7 +28,6 @@ fn facts(node: u64) -> NodeFacts {
         admin: SocketAddr::from(([127, 0, 0, 1], 8000)),
         version: "0.1.0".to_owned(),
         reads: holdline_model::Format(3),
-        encrypts: true,
         load: NodeLoad::default(),
     }
 }

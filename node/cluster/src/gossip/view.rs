@@ -22,8 +22,6 @@ pub struct ClusterView {
 pub struct GossipMember {
     /// Where it gossips.
     pub gossip: SocketAddr,
-    /// Which run of its process says so: [`super::GossipOptions::generation`].
-    pub generation: u64,
     /// What it says about itself.
     pub facts: NodeFacts,
 }

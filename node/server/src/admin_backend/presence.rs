@@ -108,11 +108,10 @@ mod tests {
             admin: record.admin,
             version: record.version,
             reads: Format::NEWEST,
-            encrypts: true,
             load: NodeLoad::default(),
             trunks: BTreeMap::new(),
         };
-        GossipMember { gossip: record.gossip, generation: 1, facts }
+        GossipMember { gossip: record.gossip, facts }
     }
 
     #[test]

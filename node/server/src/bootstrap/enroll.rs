@@ -64,6 +64,7 @@ pub(super) async fn enroll<M: Machine>(
         cluster: named.then(|| config.cluster.id()),
         node: (config.node.id != NodeId(0)).then_some(config.node.id),
         again: false,
+        had_store: false,
         nonce: getrandom::u64()?.max(1),
         rpc: config.cluster.advertise,
         pop: config.node.pop.clone(),

@@ -62,7 +62,6 @@ pub(super) async fn start(
         admin: announcement.admin,
         version: announcement.version.clone(),
         reads: config.cluster.format_at_most,
-        encrypts: true,
         load: NodeLoad::default(),
         trunks: BTreeMap::new(),
     };

@@ -142,9 +142,7 @@ impl KeyExchange {
         keys: &[ClusterKey],
     ) -> (NodeId, Option<RingFacts>) {
         let said = self.ask(node, &[]).await;
-        // Over a connection that is not encrypted whoever answers may be anybody.
-        let lacks = said.as_ref().is_some_and(|said| !said.taken.contains(newest))
-            && !self.book.takes_clear();
+        let lacks = said.as_ref().is_some_and(|said| !said.taken.contains(newest));
         let said = if lacks && !keys.is_empty() { self.ask(node, keys).await } else { said };
         (node, said)
     }
@@ -192,9 +190,6 @@ impl KeyApi for NodeApi {
         let keys = &self.peer_service.keys;
         if !self.raft.lease().is_valid(self.clock.monotonic()) {
             return Err(ClusterApiError::NoMajority);
-        }
-        if keys.book.takes_clear() {
-            return Err(KeyError::Clear.into());
         }
         if keys.keyring.ring().is_changing() {
             return Err(KeyError::Changing.into());

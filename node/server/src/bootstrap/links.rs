@@ -103,8 +103,7 @@ pub(super) fn serve<M: Machine>(
     if let Some(files) = files {
         tasks.spawn(trust.tls.clone().follow(files, CERTIFICATES_EVERY, halt.clone()));
     }
-    let look =
-        ConnectionInspector { peer_of: M::peer_of, is_clear: M::is_clear, place_of: M::place_of };
+    let look = ConnectionInspector { peer_of: M::peer_of, place_of: M::place_of };
     let incoming = secure(incoming, trust, look);
     rpc::serve(Box::pin(incoming), routes, tasks, halt.clone());
 }

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::Stream;
-use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use holdline_admin::ClusterApi;
 use holdline_cluster::gossip::GossipNetwork;
@@ -39,7 +38,6 @@ use tonic::transport::server::Connected;
 
 use super::{NodeError, raft_timing, rpc, sip_probe, store};
 use crate::alarms::{AlarmSender, HttpSender};
-use crate::trust::is_clear;
 
 /// What a node runs on.
 #[async_trait]
@@ -84,11 +82,6 @@ pub trait Machine: Debug + Send + Sync + 'static {
     /// How far away the farthest of these nodes is, on a machine that can find out before it runs.
     async fn distance(&self, _to: &[SocketAddr]) -> Option<Duration> {
         None
-    }
-
-    /// Whether a connection that has just come begins otherwise than with a handshake of TLS.
-    fn is_clear(_connection: &Self::Connection) -> BoxFuture<'_, bool> {
-        Box::pin(std::future::ready(false))
     }
 
     /// How Raft and the forwarder connect to other nodes over a network that is not real: in clear.
@@ -235,10 +228,6 @@ impl Machine for RealMachine {
 
     async fn distance(&self, to: &[SocketAddr]) -> Option<Duration> {
         raft_timing::by_connecting(to).await
-    }
-
-    fn is_clear(connection: &Self::Connection) -> BoxFuture<'_, bool> {
-        Box::pin(is_clear(connection.socket()))
     }
 
     fn alarm_sender(&self) -> Arc<dyn AlarmSender> {

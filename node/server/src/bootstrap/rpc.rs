@@ -7,9 +7,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::extract::Request;
-use axum::middleware::{Next, from_fn};
-use axum::response::Response;
 use futures::Stream;
 use futures::stream::{BoxStream, StreamExt, unfold};
 use holdline_transport::{ConnectionPlace, ConnectionPlaces, PlaceOptions, PlacedStream};
@@ -23,7 +20,6 @@ use tonic::transport::server::Connected;
 use tracing::error;
 
 use super::NodeError;
-use crate::trust::ConnectionFacts;
 
 /// A connection from another node, or from whoever else found the port.
 #[derive(Debug)]
@@ -33,10 +29,6 @@ impl NodeConnection {
     /// Where it comes from.
     pub(super) fn peer_addr(&self) -> Option<SocketAddr> {
         self.0.peer_addr()
-    }
-
-    pub(super) fn socket(&self) -> &TcpStream {
-        self.0.socket()
     }
 
     pub(super) fn place(&self) -> Arc<ConnectionPlace> {
@@ -69,7 +61,6 @@ pub(super) fn serve<C>(
 ) where
     C: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
 {
-    let routes = Routes::from(routes.into_axum_router().layer(from_fn(keep)));
     let server = Server::builder()
         .http2_keepalive_interval(Some(KEEPALIVE))
         .http2_keepalive_timeout(Some(KEEPALIVE))
@@ -85,21 +76,6 @@ pub(super) fn serve<C>(
             error!(event = "rpc.server_failed", %error, "the server for other nodes has ended");
         }
     });
-}
-
-/// Tells services who asks, and has whoever gets an answer keep its place: it has the cluster's token. gRPC says a
-/// refusal in the head, and all else later.
-async fn keep(mut request: Request, next: Next) -> Response {
-    let link = request.extensions_mut().remove::<ConnectionFacts>();
-    let place = link.and_then(|ConnectionFacts { peer, place }| {
-        request.extensions_mut().insert(peer);
-        place
-    });
-    let response = next.run(request).await;
-    if let Some(place) = place.filter(|_| !response.headers().contains_key("grpc-status")) {
-        place.keep();
-    }
-    response
 }
 
 impl Connected for NodeConnection {

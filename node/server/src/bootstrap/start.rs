@@ -309,10 +309,7 @@ impl NodeShared<'_> {
     /// Tells the forwarder who the others are.
     fn start_peers(&self, view: watch::Receiver<ClusterView>) {
         let (forwarder, leadership) = (self.forwarder.clone(), self.raft.leadership());
-        // With an operator's certificates nobody was ever spoken to in clear.
-        let upgrades = self.config().cluster.tls.is_none();
-        let upgrades = upgrades.then(|| (self.keys.book.clone(), self.raft.clone()));
-        let follow = peers::follow(forwarder, leadership, view, upgrades, self.halt.clone());
+        let follow = peers::follow(forwarder, leadership, view, self.halt.clone());
         self.context.tasks.spawn(follow);
     }
 

@@ -1,5 +1,5 @@
-//! Connections from other nodes: each shows its certificate before anything else is read, unless there are
-//! members that cannot.
+//! Accepts connections from other nodes. Every connection must complete a mutual TLS handshake
+//! before any request is read from it.
 
 use std::future::ready;
 use std::io;
@@ -7,14 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use holdline_transport::ConnectionPlace;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
-use tokio_util::either::Either;
 
 use super::guarded::GuardedConnection;
 use super::{NodeTls, PeerRefusal};
@@ -54,15 +51,13 @@ where
 }
 
 /// A connection that another node has opened.
-pub(crate) type Accepted<C> = GuardedConnection<Either<TlsStream<C>, C>>;
+pub(crate) type Accepted<C> = GuardedConnection<TlsStream<C>>;
 
 /// What a connection tells before anything is read from it.
 #[derive(Debug)]
 pub(crate) struct ConnectionInspector<C> {
     /// Where it comes from, for words about it.
     pub(crate) peer_of: fn(&C) -> Option<SocketAddr>,
-    /// Whether it begins otherwise than with a handshake of TLS.
-    pub(crate) is_clear: for<'a> fn(&'a C) -> BoxFuture<'a, bool>,
     /// Its place, which is its own once it has shown that it belongs to the cluster.
     pub(crate) place_of: fn(&C) -> Option<Arc<ConnectionPlace>>,
 }
@@ -78,17 +73,6 @@ impl NodeTls {
     {
         let failed = |text: &str| PeerRefusal::Handshake(text.to_owned());
         let age = self.book.age();
-        if self.book.takes_clear() {
-            let is_clear = tokio::time::timeout(WITHIN, (look.is_clear)(&connection)).await;
-            if is_clear.map_err(|_| failed("it says nothing"))? {
-                // Its token is looked at with each request.
-                let place = (look.place_of)(&connection);
-                let mut guarded =
-                    GuardedConnection::new(Either::Right(connection), None, self.book.clone(), age);
-                guarded.place = place;
-                return Ok(guarded);
-            }
-        }
         let server = self.tls.server().ok_or_else(|| failed("this node has no certificate"))?;
         let handshake = TlsAcceptor::from(server).accept(connection);
         let stream = match tokio::time::timeout(WITHIN, handshake).await {
@@ -105,19 +89,9 @@ impl NodeTls {
         if let Some(place) = (look.place_of)(stream.get_ref().0) {
             place.keep();
         }
-        Ok(GuardedConnection::new(Either::Left(stream), Some(peer), self.book.clone(), age))
+        Ok(GuardedConnection::new(stream, peer, self.book.clone(), age))
     }
 }
-
-/// Whether a connection that has just come begins otherwise than with a handshake of TLS.
-pub(crate) async fn is_clear(socket: &TcpStream) -> bool {
-    let mut first = [0];
-    let looked = socket.peek(&mut first).await;
-    looked.is_ok_and(|length| length == 1) && first != [TLS_HANDSHAKE]
-}
-
-/// The first byte of a connection over TLS (RFC 8446, section 5.1).
-const TLS_HANDSHAKE: u8 = 22;
 
 /// Whether a handshake failed because the certificate was revoked.
 fn is_revoked(error: &io::Error) -> bool {

@@ -1,5 +1,4 @@
-//! Connections to other nodes: over TLS, to whoever shows a certificate of the cluster; in clear to members
-//! that cannot do else yet.
+//! Opens connections to other nodes. The peer must present a certificate of this cluster.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,13 +9,12 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_util::either::Either;
 
 use super::guarded::GuardedConnection;
 use super::{NodeTls, PeerRefusal};
 
 /// A connection that this node has opened.
-type DialledConnection = GuardedConnection<Either<TlsStream<TcpStream>, TcpStream>>;
+type DialledConnection = GuardedConnection<TlsStream<TcpStream>>;
 
 impl NodeTls {
     /// How this node connects to others.
@@ -35,9 +33,6 @@ impl NodeTls {
         let name = ServerName::try_from(self.asked_for()).map_err(io::Error::other)?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        if self.book.is_clear(&address) {
-            return Ok(GuardedConnection::new(Either::Right(stream), None, self.book.clone(), age));
-        }
         let secured = TlsConnector::from(client).connect(name, stream).await.map_err(|error| {
             // A refused or broken connection is no stranger's doing.
             if error.kind() == io::ErrorKind::InvalidData {
@@ -50,12 +45,7 @@ impl NodeTls {
         })?;
         let shown = secured.get_ref().1.peer_certificates().and_then(<[_]>::first);
         match self.judge(shown.map(AsRef::as_ref)) {
-            Ok(peer) => Ok(GuardedConnection::new(
-                Either::Left(secured),
-                Some(peer),
-                self.book.clone(),
-                age,
-            )),
+            Ok(peer) => Ok(GuardedConnection::new(secured, peer, self.book.clone(), age)),
             Err(stranger) => {
                 self.tell(&stranger, Some(address));
                 Err(io::Error::new(io::ErrorKind::PermissionDenied, stranger.to_string()))

@@ -3,11 +3,9 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use holdline_model::{Certified, NodeId};
-use holdline_transport::ConnectionPlace;
 use rustls::AlertDescription;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
@@ -18,38 +16,25 @@ use super::Revocations;
 #[derive(Debug)]
 pub(crate) struct GuardedConnection<S> {
     stream: S,
-    /// As its certificate says; `None`: it has none, because its program is of before there were any.
-    peer: Option<NodeId>,
+    /// The node that the peer's certificate names.
+    peer: NodeId,
     book: Revocations,
     /// [`Revocations::age`] before it was opened.
     age: u64,
-    /// Its place, while it has shown nothing.
-    pub(super) place: Option<Arc<ConnectionPlace>>,
-}
-
-/// What a connection's requests know of it.
-#[derive(Clone, Debug)]
-pub(crate) struct ConnectionFacts {
-    pub(crate) peer: Option<Certified>,
-    /// To be kept once a request has shown that its sender belongs to the cluster.
-    pub(crate) place: Option<Arc<ConnectionPlace>>,
 }
 
 impl<S> GuardedConnection<S> {
-    pub(super) const fn new(stream: S, peer: Option<NodeId>, book: Revocations, age: u64) -> Self {
-        Self { stream, peer, book, age, place: None }
+    pub(super) const fn new(stream: S, peer: NodeId, book: Revocations, age: u64) -> Self {
+        Self { stream, peer, book, age }
     }
 
     fn check(&self) -> io::Result<()> {
-        let why = match self.peer {
-            Some(peer) if self.book.is_removed(peer) => {
-                format!("node {peer} was removed from the cluster")
-            }
-            None if !self.book.takes_clear() => "every member encrypts by now".to_owned(),
-            Some(_) | None if self.book.age() != self.age => {
-                "the cluster's key was exchanged".to_owned()
-            }
-            Some(_) | None => return Ok(()),
+        let why = if self.book.is_removed(self.peer) {
+            format!("node {} was removed from the cluster", self.peer)
+        } else if self.book.age() != self.age {
+            "the cluster key was rotated".to_owned()
+        } else {
+            return Ok(());
         };
         Err(io::Error::new(io::ErrorKind::ConnectionAborted, why))
     }
@@ -65,9 +50,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedConnection<S> {
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(Err(error)) = &read
             && says_revoked(error)
-            && let Some(peer) = self.peer
         {
-            self.book.told_by(peer);
+            self.book.told_by(self.peer);
         }
         read
     }
@@ -112,9 +96,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedConnection<S> {
 }
 
 impl<S> Connected for GuardedConnection<S> {
-    type ConnectInfo = ConnectionFacts;
+    /// tonic adds this to the extensions of each request, where `holdline_rpc::certified` reads it.
+    type ConnectInfo = Certified;
 
-    fn connect_info(&self) -> ConnectionFacts {
-        ConnectionFacts { peer: self.peer.map(Certified), place: self.place.clone() }
+    fn connect_info(&self) -> Certified {
+        Certified(self.peer)
     }
 }

@@ -19,8 +19,7 @@
 //!
 //! Gossip is not here: its datagrams are encrypted and authenticated with the cluster's key.
 //!
-//! Invariant: no byte of a node without a certificate of the cluster's is read but those of its handshake,
-//! unless a member runs a program that has none.
+//! Invariant: nothing but the TLS handshake is read from a peer that has no certificate of this cluster.
 
 mod accept;
 pub mod authority;
@@ -42,8 +41,7 @@ use holdline_model::ClusterId;
 use holdline_transport::Tls;
 use tokio::time::Instant;
 
-pub(crate) use accept::{ConnectionInspector, is_clear, secure};
-pub(crate) use guarded::ConnectionFacts;
+pub(crate) use accept::{ConnectionInspector, secure};
 pub(crate) use keyring::ClusterKeyring;
 pub use keyring::ClusterKeyringError;
 pub(crate) use kin::admin_identity;

@@ -1,11 +1,10 @@
-//! Who was removed, who cannot encrypt yet, and whether the key was exchanged. Asked for every read of
+//! Who was removed, and whether the key was exchanged. Asked for every read of
 //! every connection, so it is a load or two.
 //!
 //! A removal counts here some seconds after it was decided: the removed node, which nobody tells, can
 //! ask meanwhile, and end by itself.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,14 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 
-/// What ends connections, and what they begin with. Clones are the same.
+/// What ends connections. Clones are the same.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Revocations {
     removed: Arc<ArcSwap<BTreeSet<NodeId>>>,
     /// Who has told this node that its own certificate is revoked.
     told: Arc<watch::Sender<Option<NodeId>>>,
-    /// Where members are whose programs are of before connections were encrypted.
-    clear: Arc<ArcSwap<BTreeSet<SocketAddr>>>,
     /// How often one of the cluster's keys was dropped.
     dropped: Arc<AtomicU64>,
 }
@@ -33,36 +30,6 @@ pub(crate) struct Revocations {
 impl Revocations {
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         self.removed.load().contains(&node)
-    }
-
-    /// Whether the member at an address can only be spoken to in clear.
-    pub(super) fn is_clear(&self, rpc: &SocketAddr) -> bool {
-        self.clear.load().contains(rpc)
-    }
-
-    /// Whether there is any such member.
-    pub(crate) fn takes_clear(&self) -> bool {
-        !self.clear.load().is_empty()
-    }
-
-    /// These are all such members now.
-    pub(crate) fn set_clear(&self, members: BTreeSet<SocketAddr>) {
-        if **self.clear.load() == members {
-            return;
-        }
-        if members.is_empty() {
-            tracing::info!(
-                event = "cluster.encrypted",
-                "all members encrypt: nothing is said in clear any more"
-            );
-        } else {
-            tracing::warn!(
-                event = "cluster.unencrypted",
-                ?members,
-                "these members run a program that does not encrypt: until they are upgraded, what is said to them is said in clear"
-            );
-        }
-        self.clear.store(Arc::new(members));
     }
 
     /// Connections that were begun before the last key was dropped have another number.

@@ -66,7 +66,6 @@ async fn listening(
     let address = listener.local_addr().unwrap();
     let look = ConnectionInspector {
         peer_of: |it: &TcpStream| it.peer_addr().ok(),
-        is_clear: |it| Box::pin(is_clear(it)),
         place_of: |_| None,
     };
     let accepted = secure(TcpIncoming::from(listener), trust, look);
@@ -89,8 +88,8 @@ async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
     let (address, mut accepted) = listening(one).await;
     let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
     let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
-    assert_eq!(met.connect_info().peer, Some(Certified(NodeId(2))));
-    assert_eq!(dialled.connect_info().peer, Some(Certified(NodeId(1))));
+    assert_eq!(met.connect_info(), Certified(NodeId(2)));
+    assert_eq!(dialled.connect_info(), Certified(NodeId(1)));
     let mut read = [0; 5];
     dialled.write_all(b"hello").await.unwrap();
     dialled.flush().await.unwrap();
@@ -176,7 +175,7 @@ async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
     let two = kin(old, 2);
     let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
     let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
-    assert_eq!(met.connect_info().peer, Some(Certified(NodeId(2))));
+    assert_eq!(met.connect_info(), Certified(NodeId(2)));
     assert!(arrives(&mut dialled, &mut met).await);
     // Node 1 takes a new key, too, then speaks it, then drops the old one.
     let mut ring = ClusterKeys::new(old);
@@ -196,24 +195,29 @@ async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
 }
 
 #[tokio::test]
-async fn clear_words_are_heard_only_while_a_member_knows_no_others() {
-    let one = kin(ClusterKey::first([1; 32]), 1);
-    let (address, mut accepted) = listening(one.clone()).await;
-    let speak = async || {
-        let mut clear = TcpStream::connect(address).await.unwrap();
-        clear.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
-        clear
-    };
-    let _refused = speak().await;
+async fn a_plaintext_client_is_rejected() {
+    let (address, mut accepted) = listening(kin(ClusterKey::first([1; 32]), 1)).await;
+    let mut plaintext = TcpStream::connect(address).await.unwrap();
+    plaintext.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     assert!(next(&mut accepted).await.is_none());
-    one.book.set_clear([SocketAddr::from(([127, 0, 0, 9], 7060))].into());
-    let _heard = speak().await;
-    let mut met = next(&mut accepted).await.unwrap();
-    assert_eq!(met.connect_info().peer, None);
-    let mut read = [0; 3];
-    met.read_exact(&mut read).await.unwrap();
-    assert_eq!(&read, b"PRI");
-    // It is upgraded.
-    one.book.set_clear([].into());
-    assert!(met.read_exact(&mut read).await.is_err());
+    let mut received = Vec::new();
+    let closed = tokio::time::timeout(Duration::from_secs(10), plaintext.read_to_end(&mut received));
+    let _closed_or_reset = closed.await.expect("the node closes the connection");
+    // 21 is the content type of a TLS alert (RFC 8446, section 5.1).
+    assert!(received.first().is_none_or(|first| *first == 21), "{received:?}");
+}
+
+#[tokio::test]
+async fn dialling_a_plaintext_server_fails() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        // An empty SETTINGS frame, which is how an HTTP/2 server opens a connection.
+        stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
+        stream
+    };
+    let node = kin(ClusterKey::first([1; 32]), 1);
+    let (dialled, _stream) = tokio::join!(node.dial(address), server);
+    assert_eq!(dialled.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
 }

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, watch};
 use crate::RaftInstance;
 use crate::join::ask::refusal;
 use crate::join::{
-    Dismissal, GreetingAnswer, JoinAsk, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining,
+    Dismissal, GreetingAnswer, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining,
     join,
 };
 use crate::leadership::RaftObserver;
@@ -197,8 +197,7 @@ impl Bootstrap {
         let mut seeds = self.seeds.clone();
         seeds.extend(self.members.iter().filter(|(id, _)| **id != self.me).map(|(_, m)| m.rpc));
         let wall = self.wall.clone();
-        let nonce = if had_store { JoinAsk::HAD_STORE } else { self.joining.nonce };
-        let joining = Joining { nonce, ..self.joining.clone() };
+        let joining = Joining { had_store, ..self.joining.clone() };
         join(&self.callers, &seeds, &joining, move || wall.now()).await.map(drop)
     }
 }

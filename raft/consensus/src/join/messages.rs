@@ -49,6 +49,8 @@ pub(crate) struct JoinAsk {
     pub(crate) node: Option<NodeId>,
     /// It is a member that lost its data.
     pub(crate) again: bool,
+    /// The node knows that it once had a store. A newly started leader may have no record of that.
+    pub(crate) had_store: bool,
     /// Tells one attempt from another; not 0.
     pub(crate) nonce: u64,
     /// Where other nodes reach it.
@@ -59,11 +61,6 @@ pub(crate) struct JoinAsk {
     pub(crate) role: NodeRole,
     /// The time by its clock.
     pub(crate) at: Millis,
-}
-
-impl JoinAsk {
-    /// The nonce of a member that knows that it had a store: a leader that has just started may not.
-    pub(crate) const HAD_STORE: u64 = 2;
 }
 
 /// The answer to one who asks to be let in.

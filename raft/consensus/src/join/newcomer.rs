@@ -18,6 +18,8 @@ pub struct Joining {
     pub node: Option<NodeId>,
     /// It is a member that lost its data.
     pub again: bool,
+    /// The node knows that it once had a store, which was quarantined or rolled back.
+    pub had_store: bool,
     /// Tells this attempt from others; not 0.
     pub nonce: u64,
     /// Where other nodes reach it.
@@ -99,8 +101,8 @@ pub async fn join(
 }
 
 fn ask(joining: &Joining, at: Millis) -> JoinAsk {
-    let Joining { cluster, node, again, nonce, rpc, pop, role } = joining.clone();
-    JoinAsk { cluster, node, again, nonce, rpc, pop, role, at }
+    let Joining { cluster, node, again, had_store, nonce, rpc, pop, role } = joining.clone();
+    JoinAsk { cluster, node, again, had_store, nonce, rpc, pop, role, at }
 }
 
 const PAUSE: Duration = Duration::from_millis(200);

@@ -8,8 +8,6 @@
 //! It waits for a majority, which nothing is decided without anyway, or for the leader. Others answer before they
 //! take part themselves, so that nodes that start together do not wait for each other. If all of them were set back
 //! and started, nobody remembers anything, and they go on with what they have.
-//!
-//! Programs before this do not answer: they remember nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,7 +18,6 @@ use futures::future::join_all;
 use holdline_model::NodeId;
 use holdline_storage::SyncedWrites;
 use tokio::time::{sleep, timeout};
-use tonic::Code;
 
 use crate::join::{Bootstrap, Dismissal, RecallAnswer, RecallAsk};
 
@@ -151,13 +148,7 @@ impl Bootstrap {
             }
             let ask = RecallAsk { cluster: self.cluster, from: self.me, synced };
             let mut door = self.peers.door(address);
-            match timeout(limit, door.recall(ask)).await.ok()? {
-                Ok(answer) => Some(answer.into_inner()),
-                Err(status) if status.code() == Code::Unimplemented => {
-                    Some(RecallAnswer { node: node?, leads: false, remembers_more: false })
-                }
-                Err(_) => None,
-            }
+            Some(timeout(limit, door.recall(ask)).await.ok()?.ok()?.into_inner())
         });
         join_all(asked).await.into_iter().flatten().collect()
     }

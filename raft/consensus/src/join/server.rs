@@ -147,7 +147,7 @@ impl JoinServer {
         }
         // One of the first members that comes late: it has never been there, and so forgot nothing.
         let is_known = shared.reader.node(node).is_some() || shared.memory.knows(node);
-        if !is_known && ask.nonce != JoinAsk::HAD_STORE {
+        if !is_known && !ask.had_store {
             return Ok(node);
         }
         let contacts = self.handle.contacts();

@@ -33,8 +33,7 @@ use crate::millis;
 use crate::offload::offload;
 
 /// Of a request: how long the leases are that its sender grants. Of an answer to a vote: the longest
-/// lease that the voter has noted. In milliseconds. Programs before this did not say, and all nodes
-/// had the same.
+/// lease that the voter has noted. In milliseconds.
 const HEADER: &str = "holdline-lease-ms";
 
 /// Longer leases than any configuration asks for are not believed.
@@ -125,7 +124,7 @@ impl MaxLease {
 
     /// Notes what a message says.
     pub(crate) fn heard(&self, message: &MetadataMap) -> Result<LeaseHeard, Status> {
-        let heard = LeaseHeard { lease: said(message), longest: self.clone() };
+        let heard = LeaseHeard { lease: said(message)?, longest: self.clone() };
         heard.again()?;
         Ok(heard)
     }
@@ -152,10 +151,10 @@ pub(crate) async fn tidy(longest: MaxLease, tasks: TaskTracker, cancel: Cancella
     }
 }
 
-fn said(message: &MetadataMap) -> Duration {
-    let text = message.get(HEADER).and_then(|value| value.to_str().ok());
-    let ms = text.and_then(|text| text.parse().ok()).unwrap_or_default();
-    Duration::from_millis(ms).min(LONGEST)
+fn said(message: &MetadataMap) -> Result<Duration, Status> {
+    let ms = message.get(HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+    let invalid = || Status::invalid_argument(format!("the {HEADER} header is missing or invalid"));
+    Ok(Duration::from_millis(ms.ok_or_else(invalid)?).min(LONGEST))
 }
 
 /// What the first message of a stream said of leases.
@@ -229,14 +228,14 @@ mod tests {
     }
 
     #[test]
-    fn a_header_says_it_and_nonsense_says_nothing() {
+    fn the_lease_header_is_required_and_bounded() {
         let folder = tempfile::tempdir().unwrap();
         let now = clock::now();
         let longest = open(&folder, 300 * MS, now);
         let mut message = MetadataMap::new();
-        longest.heard(&message).unwrap();
+        assert!(longest.heard(&message).is_err());
         message.insert(HEADER, "long".parse().unwrap());
-        longest.heard(&message).unwrap();
+        assert!(longest.heard(&message).is_err());
         assert_eq!(longest.excess(now), Duration::ZERO);
         let other = tempfile::tempdir().unwrap();
         open(&other, 800 * MS, now).sign(&mut message);
@@ -244,8 +243,8 @@ mod tests {
         assert_eq!(longest.excess(now), 500 * MS);
         let mut answer = MetadataMap::new();
         longest.tell(&mut answer);
-        assert_eq!(said(&answer), 800 * MS);
+        assert_eq!(said(&answer).unwrap(), 800 * MS);
         message.insert(HEADER, u64::MAX.into());
-        assert_eq!(said(&message), LONGEST);
+        assert_eq!(said(&message).unwrap(), LONGEST);
     }
 }

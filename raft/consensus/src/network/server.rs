@@ -21,7 +21,7 @@ use crate::handle::RaftHandle;
 use crate::join::service::door_server::DoorServer;
 use crate::join::{JoinServer, Participation};
 use crate::leadership::RaftObserver;
-use crate::lease::{FailureDetector, Lease, grant};
+use crate::lease::{FailureDetector, grant};
 use crate::membership::ready;
 use crate::network::append_stream;
 use crate::network::exchange;
@@ -47,7 +47,6 @@ pub(crate) struct RaftService {
     pub(crate) raft: RaftInstance,
     pub(crate) peers: Peers,
     pub(crate) observer: RaftObserver,
-    pub(crate) held: Lease,
     pub(crate) failure_detector: FailureDetector,
     pub(crate) origins: ProposalOrigins,
     pub(crate) snapshots: Snapshots,
@@ -66,7 +65,6 @@ impl RaftService {
             raft: shared.raft.clone(),
             peers: shared.peers.clone(),
             observer: shared.observer.clone(),
-            held: shared.lease.clone(),
             failure_detector: shared.failure_detector.clone(),
             origins,
             snapshots: shared.snapshots.clone(),
@@ -316,11 +314,10 @@ impl Raft for RaftService {
     }
 
     async fn cdrs(&self, request: Request<CdrAsk>) -> Result<Response<CdrAnswer>, Status> {
-        let applied = cdr_gaps::applied_by_sender(request.metadata());
-        let wanted = self.take(request)?;
-        same_generation(&self.handle, applied)?;
+        let wire::CdrFetch { range, applied } = self.take(request)?;
+        same_generation(&self.handle, Some(applied))?;
         let max_bytes = self.peers.tuning().snapshot_chunk_bytes.get();
-        let lot = cdr_gaps::answer(self.handle.state(), &self.tasks, wanted, max_bytes).await;
+        let lot = cdr_gaps::answer(self.handle.state(), &self.tasks, range, max_bytes).await;
         lot.map(Response::new)
     }
 
@@ -340,9 +337,7 @@ impl Raft for RaftService {
 
     async fn probe(&self, request: Request<Probe>) -> Result<Response<ProbeAnswer>, Status> {
         self.take(request)?;
-        let mut answer = Response::new(ProbeAnswer { leased: self.held.is_valid(clock::now()) });
-        self.peers.time().tell(answer.metadata_mut());
-        Ok(answer)
+        Ok(Response::new(self.peers.time().tell()))
     }
 }
 

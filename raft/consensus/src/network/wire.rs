@@ -5,12 +5,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::{ClusterId, GroupId, NodeId, Reply};
+use holdline_model::{ClusterId, GroupId, Millis, NodeId, Reply};
 use holdline_storage::{CdrLot, CdrRange};
 use openraft::raft;
 use serde::{Deserialize, Serialize};
 
 use crate::membership::{ChangeError, ChangedMembership, MemberChange};
+use crate::time::TimeCertainty;
 use crate::types::{self, TypeConfig};
 
 /// A message with the cluster, the group and the nodes that it is for.
@@ -37,7 +38,7 @@ pub(crate) type Probe = Envelope<()>;
 pub(crate) type ChangeAsk = Envelope<MemberChange>;
 pub(crate) type ChangeAnswer = Result<ChangedMembership, ChangeError>;
 /// Since format 5.
-pub(crate) type CdrAsk = Envelope<CdrRange>;
+pub(crate) type CdrAsk = Envelope<CdrFetch>;
 pub(crate) type CdrAnswer = Option<CdrLot>;
 /// Since format 5.
 pub(crate) type CdrGaps = Vec<CdrRange>;
@@ -132,8 +133,22 @@ pub(crate) enum LeaseAnswer {
 /// The answer to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProbeAnswer {
-    /// Whether the node holds a lease.
-    pub(crate) leased: bool,
+    /// How sure the node is of the cluster time.
+    pub(crate) certainty: TimeCertainty,
+    /// The cluster time according to the node.
+    pub(crate) now: Millis,
+    /// The node's system clock.
+    pub(crate) machine: Millis,
+    /// See [`crate::Timekeeper::set`].
+    pub(crate) leapt_ms: u64,
+}
+
+/// A request for the first CDRs of a range.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct CdrFetch {
+    pub(crate) range: CdrRange,
+    /// The sender's applied index, which identifies its restore generation.
+    pub(crate) applied: u64,
 }
 
 /// A node wants to read what is committed.

@@ -1,7 +1,9 @@
 //! Which time it is, by what the nodes say. PURE.
 
+use serde::{Deserialize, Serialize};
+
 /// How well a node knows the cluster's time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum TimeCertainty {
     /// It has just started, and knows what its machine shows.
     Nothing,

@@ -7,8 +7,6 @@
 //! to the middle one of the machines' clocks.
 //!
 //! Invariant: a node that holds a lease stamps by the cluster's time, whatever its machine's clock shows.
-//!
-//! Programs before this told nothing: who says nothing agrees with whoever asks.
 
 mod agree;
 
@@ -21,18 +19,14 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use holdline_model::{Millis, NodeId};
 use tokio::time::timeout;
-use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::clock::{self, AwakeSince};
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
+use crate::network::wire::ProbeAnswer;
 use crate::options::WallClock;
-pub(crate) use agree::TimeReport;
-use agree::{AgreedTime, OFF_MS, TimeCertainty, TimePoll, agree, middle};
-
-/// Of an answer to a probe: what its sender knows of the time (0 to 2), the cluster's time as it knows it, what its
-/// machine shows, and what the cluster's time has leapt by. In milliseconds since 1970.
-const HEADER: &str = "holdline-time";
+pub(crate) use agree::{TimeCertainty, TimeReport};
+use agree::{AgreedTime, OFF_MS, TimePoll, agree, middle};
 
 /// What this node knows of the cluster's time. Clones share it. A field lock.
 #[derive(Clone, Debug)]
@@ -92,35 +86,18 @@ impl ClusterTime {
     }
 
     /// Says on an answer what is known here.
-    pub(crate) fn tell(&self, answer: &mut MetadataMap) {
-        let (knows, leapt_ms) = self.knowledge();
+    pub(crate) fn tell(&self) -> ProbeAnswer {
+        let (certainty, leapt_ms) = self.knowledge();
         let (now, machine) = (self.wall.now(), self.wall.keeper().machine());
-        let text = format!("{} {now} {machine} {leapt_ms}", knows as u8);
-        if let Ok(value) = MetadataValue::try_from(text) {
-            answer.insert(HEADER, value);
-        }
+        ProbeAnswer { certainty, now, machine, leapt_ms }
     }
 
     /// What an answer says that took so long.
-    pub(crate) fn heard(&self, answer: &MetadataMap, took: Duration) -> TimeReport {
-        let text = answer.get(HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let numbers: Vec<u64> = text.split(' ').filter_map(|word| word.parse().ok()).collect();
-        let [knows, now, machine, leapt_ms] = numbers[..] else {
-            return TimeReport {
-                knows: TimeCertainty::Nothing,
-                now: 0,
-                machine: self.machine(),
-                leapt_ms: 0,
-            };
-        };
+    pub(crate) fn heard(&self, answer: &ProbeAnswer, took: Duration) -> TimeReport {
+        let ProbeAnswer { certainty: knows, now, machine, leapt_ms } = *answer;
         let ours = self.wall.now();
         let way_ms = i64::try_from(took.as_millis() / 2).unwrap_or(0);
-        let knows = match knows {
-            0 => TimeCertainty::Nothing,
-            1 => TimeCertainty::Doubtful,
-            _ => TimeCertainty::Certain,
-        };
-        let ahead = |theirs| ahead(Millis(theirs), ours).saturating_add(way_ms);
+        let ahead = |theirs| ahead(theirs, ours).saturating_add(way_ms);
         TimeReport { knows, now: ahead(now), machine: ahead(machine), leapt_ms }
     }
 
@@ -263,7 +240,7 @@ pub(crate) async fn ask(
     let sent = clock::now();
     let answer = client.probe(peers.envelope(node, ())).await.ok()?;
     let took = clock::now().saturating_duration_since(sent);
-    Some((peers.time().heard(answer.metadata(), took), took))
+    Some((peers.time().heard(answer.get_ref(), took), took))
 }
 
 fn ahead(theirs: Millis, ours: Millis) -> i64 {
