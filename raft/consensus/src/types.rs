@@ -22,8 +22,8 @@ openraft::declare_raft_types!(
 
 /// What a log entry carries: commands as encoded bytes.
 ///
-/// Only apply decodes them, so that neither the leader nor a follower spends time on it before the
-/// entry is committed, and so that bytes which nobody can decode are rejected on every replica alike.
+/// The leader checks that each command decodes before it appends the entry. Followers decode the
+/// commands only when they apply it.
 /// Bounded by [`holdline_model::limits::MAX_BATCH_COMMANDS`] and
 /// [`holdline_model::limits::MAX_BATCH_BYTES`] where it is put together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -350,8 +350,6 @@ declare_metrics! {
         /// Appends that were sent to a non-quorum follower without the usual delay because a quorum
         /// follower was slow or down.
         raft_appends_expedited_total(): Counter;
-        /// Nearby members that receive appends and proposals without HTTP/2.
-        raft_direct_members(): Gauge;
         /// Time from submitting a command on this node until its result is available.
         commit_duration_seconds(): Histogram(COMMIT_BUCKETS);
         /// Commands per Raft log entry.
@@ -376,8 +374,6 @@ declare_metrics! {
         applied_entries_total(): Counter;
         /// Commands applied.
         applied_commands_total(): Counter;
-        /// Commands that could not be decoded.
-        applied_undecodable_total(): Counter;
     }
 
     "Cluster" {

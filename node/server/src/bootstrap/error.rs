@@ -182,7 +182,7 @@ pub enum NodeError {
     },
     /// Raft has stopped by itself.
     #[error(
-        "{0}; this node stops so that another takes over: see the system's log for the disk's health, then start it again"
+        "{0}. The node exits so that another node can take over. After an I/O error, check the disk in the system log before you restart it"
     )]
     Stopped(RaftStopped),
     /// Some other part cannot go on.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use holdline_codec::decode_command;
+use holdline_model::{Rejection, Reply};
 use openraft::errors::{ClientWriteError, RaftError};
 use tokio::time::timeout;
 
@@ -18,6 +20,9 @@ pub(super) async fn write(
     batch: CommandBatch,
     limit: Duration,
 ) -> CommitAttempt {
+    if let Some(replies) = reject_malformed(&batch) {
+        return CommitAttempt::Decided(replies);
+    }
     let Ok(written) = timeout(limit, raft.client_write(batch)).await else {
         return CommitAttempt::Unknown;
     };
@@ -33,4 +38,21 @@ pub(super) async fn write(
             | ClientWriteError::PreconditionFailed(_) => CommitAttempt::Unknown,
         },
     }
+}
+
+/// Returns `None` if every command decodes. Otherwise returns a rejection for each command that
+/// does not, and no reply for the others, which makes their proposer retry them.
+///
+/// A committed entry that cannot be decoded would stop every replica, so this check covers the
+/// leader's own commands as well as those from peers.
+fn reject_malformed(batch: &CommandBatch) -> Option<Vec<Option<Reply>>> {
+    let error = batch.commands.iter().find_map(|bytes| decode_command(bytes).err())?;
+    tracing::error!(
+        event = "proposal.malformed", %error,
+        "rejected a proposed command that this node cannot decode: check that all nodes run compatible versions"
+    );
+    let what = "the encoding of a command".to_owned();
+    let rejection = Reply::Rejected(Rejection::OutOfBounds { what });
+    let replies = batch.commands.iter().map(|bytes| decode_command(bytes).err());
+    Some(replies.map(|error| error.map(|_| rejection.clone())).collect())
 }

@@ -4,18 +4,16 @@
 //! the last of them. Only then are proposers answered, and only then are the actions sent on: in
 //! log order, over one bounded channel; apply waits while it is full.
 //!
-//! Invariant: an error of the state ends apply for good (openraft stops, see
-//! [`crate::RaftHandle::fatal`]); whatever is wrong with a command is a reply.
+//! Invariant: a storage error or an undecodable entry stops Raft (see [`crate::RaftHandle::fatal`])
+//! and leaves the applied index before that entry. A command that decodes but is invalid gets a
+//! rejection as its reply.
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use holdline_apply::{Action, LogPosition, apply};
-use holdline_codec as codec;
-use holdline_model::{Rejection, Reply, limits};
 use holdline_storage::{StateBatch, StateStore};
 use holdline_metrics::{Counter, Histogram};
 use openraft::entry::RaftEntry;
@@ -24,6 +22,7 @@ use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::mpsc;
 
 use crate::clock;
+use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::store::snapshot::{SnapshotBuilder, SnapshotData, Snapshots};
 use crate::types::{
@@ -140,29 +139,16 @@ impl ApplyWork {
     }
 
     fn apply(&mut self, batch: &CommandBatch) -> io::Result<Replies> {
+        let index = self.last.index;
         let mut replies = Vec::with_capacity(batch.commands.len());
-        for (position, command) in (0_u32..).zip(&batch.commands) {
-            replies.push(self.apply_one(position, command)?);
+        for (position, command) in (0_u32..).zip(&decode::commands(index, batch)?) {
+            let position = LogPosition { index, position };
+            let reply = apply(&mut self.batch, position, command, &mut self.actions);
+            replies.push(reply.map_err(io::Error::other)?);
         }
         self.commands += replies.len();
         Ok(Replies(replies))
     }
-
-    fn apply_one(&mut self, position: u32, command: &Bytes) -> io::Result<Reply> {
-        if usize::try_from(position).is_ok_and(|at| at >= limits::MAX_BATCH_COMMANDS) {
-            return Ok(out_of_bounds("the number of commands in an entry"));
-        }
-        let Ok(command) = codec::decode_command(command) else {
-            holdline_metrics::applied_undecodable_total().increment(1);
-            return Ok(out_of_bounds("the encoding of a command"));
-        };
-        let position = LogPosition { index: self.last.index, position };
-        apply(&mut self.batch, position, &command, &mut self.actions).map_err(io::Error::other)
-    }
-}
-
-fn out_of_bounds(what: &str) -> Reply {
-    Reply::Rejected(Rejection::OutOfBounds { what: what.to_owned() })
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

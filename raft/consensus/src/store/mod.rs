@@ -5,12 +5,14 @@
 //! | `log` | entries, vote and marks as bytes of the log store |
 //! | `newest` | the last entries, decoded |
 //! | `machine` | applies entries to the state |
+//! | `decode` | decodes the commands of an entry |
 //! | `snapshot` | builds and names snapshots |
 //! | `replay` | applies entries outside Raft, for checkers |
 //! | `mark` | the applied mark and the membership as bytes |
 //!
 //! It decides nothing and stores nothing by itself.
 
+mod decode;
 mod log;
 mod machine;
 pub(crate) mod mark;

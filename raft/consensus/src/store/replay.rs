@@ -3,12 +3,12 @@
 use std::io;
 
 use holdline_apply::{LogPosition, apply};
-use holdline_codec as codec;
-use holdline_model::{Command, Reply, limits};
+use holdline_model::{Command, Reply};
 use holdline_storage::{StateReader, StateStore};
 use openraft::EntryPayload;
 use openraft::entry::RaftEntry;
 
+use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::types::{LogEntry, StoredMembership};
 
@@ -23,7 +23,7 @@ pub struct Replay {
 pub struct ReplayedEntry {
     /// Its index.
     pub index: u64,
-    /// The commands that could be decoded, each with its reply.
+    /// The entry's commands, each with its reply.
     pub commands: Vec<(Command, Reply)>,
 }
 
@@ -52,9 +52,7 @@ impl Replay {
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(entries) => {
-                let known = entries.commands.iter().take(limits::MAX_BATCH_COMMANDS);
-                for (position, command) in (0_u32..).zip(known) {
-                    let Ok(command) = codec::decode_command(command) else { continue };
+                for (position, command) in (0_u32..).zip(decode::commands(id.index, &entries)?) {
                     let position = LogPosition { index: id.index, position };
                     let reply = apply(&mut batch, position, &command, &mut Vec::new());
                     commands.push((command, reply.map_err(io::Error::other)?));

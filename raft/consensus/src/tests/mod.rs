@@ -19,3 +19,4 @@ mod set_back;
 mod snapshots;
 mod suite;
 mod times;
+mod undecodable;

@@ -161,19 +161,3 @@ async fn leadership_is_handed_over_when_the_leader_stops() {
     let next = cluster.leader().await;
     assert_eq!(cluster.handle(next).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_cannot_be_decoded_is_rejected_on_every_replica() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
-    let leader = cluster.leader().await;
-    let command = bytes::Bytes::from_static(&[250, 1, 2, 3]);
-    let batch = crate::CommandBatch { commands: vec![command] };
-    let written = cluster.handle(leader).shared.raft.client_write(batch).await.unwrap();
-    let what = "the encoding of a command".to_owned();
-    let rejection = holdline_model::Rejection::OutOfBounds { what };
-    assert_eq!(written.data.0, [Reply::Rejected(rejection)]);
-    assert_eq!(cluster.handle(leader).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
-    for id in cluster.running() {
-        cluster.has_call(id, 1).await;
-    }
-}

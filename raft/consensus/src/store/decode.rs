@@ -1,0 +1,43 @@
+//! Decodes the commands of a committed log entry.
+//!
+//! An undecodable entry is fatal. Another binary may be able to decode it, so a replica that
+//! skipped it would silently diverge from the others. The leader keeps malformed commands out of
+//! the log (`proposal::local`).
+
+use std::io;
+
+use holdline_codec::{CodecError, decode_command};
+use holdline_model::{Command, limits};
+
+use crate::types::CommandBatch;
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "cannot decode Raft log entry {index}: {defect}. Either a newer version of Holdline wrote it \
+     (upgrade this node, see docs/how-to/upgrade.md), or this node's log is corrupt (replace the \
+     node, see docs/how-to/replace-a-node.md). The entry was not applied"
+)]
+struct UndecodableEntry {
+    index: u64,
+    defect: Defect,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Defect {
+    #[error("it holds {0} commands, and the limit is {limit}", limit = limits::MAX_BATCH_COMMANDS)]
+    TooManyCommands(usize),
+    #[error("command {position}: {error}")]
+    Command { position: usize, error: CodecError },
+}
+
+/// Decodes all commands of the entry at `index`, or fails with [`io::ErrorKind::InvalidData`].
+pub(super) fn commands(index: u64, batch: &CommandBatch) -> io::Result<Vec<Command>> {
+    let fail = |defect| io::Error::new(io::ErrorKind::InvalidData, UndecodableEntry { index, defect });
+    if batch.commands.len() > limits::MAX_BATCH_COMMANDS {
+        return Err(fail(Defect::TooManyCommands(batch.commands.len())));
+    }
+    let decoded = batch.commands.iter().enumerate().map(|(position, bytes)| {
+        decode_command(bytes).map_err(|error| fail(Defect::Command { position, error }))
+    });
+    decoded.collect()
+}

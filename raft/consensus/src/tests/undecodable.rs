@@ -1,0 +1,78 @@
+//! Commands that cannot be decoded: the leader keeps them out of the log, and a node that finds one
+//! in its log stops.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use holdline_model::{NodeId, Rejection, Reply, limits};
+use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
+use openraft::EntryPayload;
+use openraft::entry::RaftEntry;
+use openraft::impls::leader_id_adv::LeaderId;
+use tokio::time::timeout;
+
+use super::calls;
+use super::cluster::{Cluster, GROUP, Kind, PATIENCE, patient};
+use crate::network::wire::{Proposal, ProposeAnswer};
+use crate::store::mark::to_bytes;
+use crate::types::{LogEntry, LogId};
+use crate::{CommandBatch, Replay};
+
+/// Starts with a format version that does not exist.
+const MALFORMED: &[u8] = &[250, 1, 2, 3];
+
+fn admit(number: u64) -> Bytes {
+    holdline_codec::encode_command(&calls::admit(number)).unwrap().into()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_undecodable_entry_stops_the_node_without_being_applied() {
+    let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
+    let node = cluster.handle(cluster.leader().await);
+    let before = node.applied_index().unwrap();
+    // Writing to openraft directly bypasses the leader's validation.
+    let batch = CommandBatch { commands: vec![admit(1), Bytes::from_static(MALFORMED)] };
+    let written = timeout(PATIENCE, node.shared.raft.client_write(batch)).await.unwrap();
+    assert!(written.is_err(), "{written:?}");
+    let stopped = timeout(PATIENCE, node.fatal()).await.unwrap().to_string();
+    let expected = format!("cannot decode Raft log entry {}: command 1", before + 1);
+    assert!(stopped.contains(&expected) && stopped.contains("upgrade this node"), "{stopped}");
+    assert_eq!(node.applied_index(), Some(before));
+    assert!(node.state().call(calls::call(1)).unwrap().is_none(), "no part of the entry is applied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
+    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let peers = &cluster.handle(follower).shared.peers;
+    let commands = vec![admit(1), Bytes::from_static(MALFORMED)];
+    let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, commands });
+    let response = peers.propose(cluster.members[&leader].rpc, proposal).await.unwrap();
+    let ProposeAnswer::Decided(replies) = response else { panic!("{response:?}") };
+    let what = "the encoding of a command".to_owned();
+    assert_eq!(replies, [None, Some(Reply::Rejected(Rejection::OutOfBounds { what }))]);
+    assert_eq!(cluster.handle(follower).propose(&calls::admit(2)).await.unwrap(), Reply::Done);
+    for id in cluster.running() {
+        cluster.has_call(id, 2).await;
+        assert!(cluster.handle(id).state().call(calls::call(1)).unwrap().is_none());
+    }
+}
+
+#[test]
+fn replay_fails_on_an_undecodable_or_oversized_entry() {
+    let directory = tempfile::TempDir::new().unwrap();
+    let snapshots = SnapshotStore::open(directory.path()).unwrap();
+    let state = StateStore::open(Arc::new(MemoryEngine::new()), GROUP, &snapshots).unwrap();
+    let mut replay = Replay::new(state);
+    let oversized = vec![admit(1); limits::MAX_BATCH_COMMANDS + 1];
+    for commands in [vec![Bytes::from_static(MALFORMED)], oversized] {
+        let id = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, 7);
+        let entry = LogEntry::new(id, EntryPayload::Normal(CommandBatch { commands }));
+        let error = replay.apply(&to_bytes(&entry).unwrap()).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::InvalidData);
+        assert!(error.to_string().contains("cannot decode Raft log entry 7"), "{error}");
+        assert!(replay.reader().applied().is_none());
+    }
+}
