@@ -18,7 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Connected, TcpIncoming};
 
 use super::authority::CertificateAuthority;
-use super::{ClusterKeys, ConnectionInspector, NodeTls, accept, is_clear, secure};
+use super::{ClusterKeys, ConnectionInspector, NodeTls, accept, secure};
 
 const CLUSTER: ClusterId = ClusterId(7);
 
