@@ -1,4 +1,4 @@
-//! Messages as tonic sends them: the storage codec's bytes, version in front, in one gRPC frame.
+//! A tonic codec that encodes each gRPC message with `holdline-codec` instead of Protocol Buffers.
 
 use std::any::type_name;
 use std::marker::PhantomData;
@@ -39,7 +39,7 @@ where
     }
 }
 
-/// See [`WireCodec`].
+/// The encoder of [`WireCodec`].
 #[derive(Debug)]
 pub struct WireEncoder<T>(PhantomData<T>);
 
@@ -55,7 +55,7 @@ impl<T: Serialize> Encoder for WireEncoder<T> {
     }
 }
 
-/// See [`WireCodec`].
+/// The decoder of [`WireCodec`].
 #[derive(Debug)]
 pub struct WireDecoder<U>(PhantomData<U>);
 

@@ -1,4 +1,5 @@
-//! How a node connects to another: over TCP, unless TLS or a simulation says otherwise.
+//! The connector for gRPC channels. A node supplies one that uses TLS; the simulation supplies its
+//! own.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,19 +13,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 
-/// Opens connections.
+/// Opens connections to other nodes.
 #[derive(Clone)]
 pub struct Connect(Arc<dyn Fn(SocketAddr) -> Dialling + Send + Sync>);
 
 type Dialling = BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
 
-/// A connection of any kind.
+/// A bidirectional byte stream.
 trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 impl Connect {
-    /// Connections are opened by `dial`.
+    /// Returns a connector that opens connections with `dial`.
     pub fn new<F, S>(dial: impl Fn(SocketAddr) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = io::Result<S>> + Send + 'static,
@@ -34,7 +35,8 @@ impl Connect {
         Self(Arc::new(move |address| dial(address).map_ok(erased).boxed()))
     }
 
-    /// The channel to an endpoint that names an address and a port. It connects when it is first used.
+    /// Returns a channel that connects on first use. The endpoint must name an IP address and a
+    /// port.
     #[must_use]
     pub fn channel(&self, endpoint: Endpoint) -> Channel {
         let connect = self.clone();
@@ -42,7 +44,7 @@ impl Connect {
             let address = uri.authority().and_then(|it| it.as_str().parse().ok());
             let dialling = address.map(|address| (connect.0)(address));
             async move {
-                let dialling = dialling.ok_or_else(|| io::Error::other("the address is none"))?;
+                let dialling = dialling.ok_or_else(|| io::Error::other("the endpoint is not an IP address and port"))?;
                 dialling.await.map(TokioIo::new)
             }
         }))
@@ -50,7 +52,7 @@ impl Connect {
 }
 
 impl Default for Connect {
-    /// TCP, in clear.
+    /// Returns a plaintext TCP connector, for tests and benchmarks.
     fn default() -> Self {
         Self::new(|address| async move {
             let stream = TcpStream::connect(address).await?;

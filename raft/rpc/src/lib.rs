@@ -1,7 +1,7 @@
-//! What all gRPC between nodes has in common: how messages are encoded, how nodes connect,
-//! and what each call says of its sender: the cluster's token, the format that it speaks, and its certificate.
+//! Shared parts of all gRPC services between nodes: the message codec, the connector, and
+//! authentication by cluster secret, format version and certificate.
 //!
-//! Invariant: no message is looked at before its token was found right.
+//! Invariant: no message is decoded before the request's cluster secret has been verified.
 #![warn(missing_docs)]
 
 mod codec;
@@ -17,7 +17,8 @@ pub use token::{
 use holdline_model::Certified;
 use tonic::Request;
 
-/// Whom the certificate of a request's connection names, if it has any.
+/// Returns the node named by the client certificate of the request's connection, or `None` without
+/// TLS (in tests and the simulation).
 #[must_use]
 pub fn certified<T>(request: &Request<T>) -> Option<Certified> {
     request.extensions().get::<Certified>().copied()

@@ -1,6 +1,8 @@
-//! The secret that the nodes of a cluster share, carried by every call as a bearer token.
+//! Authentication of RPCs between nodes. Every request carries the cluster secret as a bearer
+//! token, and the sender's format versions.
 //!
-//! It keeps strangers and the nodes of other clusters out. It does not encrypt.
+//! The secret keeps out unauthenticated peers and nodes of other clusters. TLS provides the
+//! encryption.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,17 +14,17 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// The secret, as hexadecimal digits. Not shown in logs.
+/// The secret that all nodes of a cluster share, in hexadecimal. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterToken(Arc<str>);
 
-/// The text is not a token.
+/// The text is not a valid cluster secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a cluster token is {MIN_DIGITS} to {MAX_DIGITS} hexadecimal digits; this text has {length} characters"
+    "a cluster secret must be {MIN_DIGITS} to {MAX_DIGITS} hexadecimal digits; this one has {length} characters"
 )]
 pub struct InvalidToken {
-    /// Length of the text.
+    /// The length of the rejected text, in bytes.
     pub length: usize,
 }
 
@@ -31,12 +33,12 @@ const MIN_DIGITS: usize = 32;
 const MAX_DIGITS: usize = 256;
 const HEADER: &str = "authorization";
 const SCHEME: &str = "Bearer ";
-/// The format that the sender's state has.
+/// Carries the format version of the sender's replicated state.
 const FORMAT_HEADER: &str = "holdline-format";
-/// The newest format that the sender reads.
+/// Carries the newest format version that the sender supports.
 const READS_HEADER: &str = "holdline-reads-format";
-/// How the refusal of another format begins.
-pub const FORMAT_REFUSED: &str = "the formats differ";
+/// The prefix of the error message for incompatible format versions.
+pub const FORMAT_REFUSED: &str = "incompatible format versions";
 
 impl FromStr for ClusterToken {
     type Err = InvalidToken;
@@ -56,19 +58,19 @@ impl fmt::Debug for ClusterToken {
     }
 }
 
-/// Which format this node's state has, as it is now.
+/// Provides the current format version of this node's replicated state.
 #[derive(Clone)]
 pub struct SpokenFormat(Arc<dyn Fn() -> Format + Send + Sync>);
 
 impl SpokenFormat {
-    /// Asked for every call: it must not wait.
+    /// Wraps `format`, which is called for every RPC and must not block.
     pub fn new(format: impl Fn() -> Format + Send + Sync + 'static) -> Self {
         Self(Arc::new(format))
     }
 }
 
 impl Default for SpokenFormat {
-    /// That of a node that has no state yet.
+    /// Reports the oldest format, as a node without state does.
     fn default() -> Self {
         Self::new(|| Format::OLDEST)
     }
@@ -80,7 +82,7 @@ impl fmt::Debug for SpokenFormat {
     }
 }
 
-/// Puts the token on every call that leaves, and which formats this node speaks and reads.
+/// Adds the cluster secret and this node's format versions to every outgoing request.
 #[derive(Clone, Debug)]
 pub struct TokenSigner {
     value: MetadataValue<Ascii>,
@@ -88,11 +90,11 @@ pub struct TokenSigner {
 }
 
 impl TokenSigner {
-    /// What calls of a node with this token say.
+    /// Returns an interceptor that sends `secret` and the given format version.
     #[must_use]
     pub fn new(token: &ClusterToken, spoken: SpokenFormat) -> Self {
         let mut value = MetadataValue::try_from(format!("{SCHEME}{}", token.0))
-            .expect("hexadecimal digits are a header value");
+            .expect("hexadecimal digits are a valid header value");
         value.set_sensitive(true);
         Self { value, spoken }
     }
@@ -109,8 +111,8 @@ impl Interceptor for TokenSigner {
     }
 }
 
-/// Refuses every call that comes without the token, or from a node that this one has no format in common
-/// with.
+/// Rejects requests that lack the cluster secret or come from a node with no format version in
+/// common with this one.
 #[derive(Clone, Debug)]
 pub struct TokenCheck {
     token: ClusterToken,
@@ -130,12 +132,12 @@ impl TokenCheck {
         let Some(shown) = value.and_then(|value| value.strip_prefix(SCHEME.as_bytes())) else {
             return false;
         };
-        // Takes as long for a wrong token as for the right one.
+        // Compare in constant time, so that timing does not reveal the secret.
         shown.ct_eq(self.token.0.as_bytes()).into()
     }
 }
 
-/// Why we and the caller do not understand each other, if we do not.
+/// Returns the reason why the caller's format versions are incompatible with ours, if they are.
 fn contradiction(request: &Request<()>, ours: Format) -> Option<String> {
     let header = |name| request.metadata().get(name)?.to_str().ok()?.parse().ok().map(Format);
     let (Some(spoken), Some(reads)) = (header(FORMAT_HEADER), header(READS_HEADER)) else {
@@ -143,10 +145,10 @@ fn contradiction(request: &Request<()>, ours: Format) -> Option<String> {
     };
     if Format::known(spoken.0.into()).is_none() {
         let (oldest, newest) = (Format::OLDEST, Format::NEWEST);
-        return Some(format!("the caller speaks {spoken}, this node reads {oldest} to {newest}"));
+        return Some(format!("the caller uses format {spoken}, but this node supports only {oldest} to {newest}"));
     }
     (reads < ours).then(|| {
-        format!("the caller reads up to {reads}, this cluster speaks {ours}: upgrade its program")
+        format!("the caller supports formats up to {reads}, but this cluster uses {ours}: upgrade the caller")
     })
 }
 
@@ -160,7 +162,7 @@ impl Interceptor for TokenCheck {
             return Err(Status::failed_precondition(format!("{FORMAT_REFUSED}: {why}")));
         }
         holdline_metrics::rpc_rejected_total(self.service, "secret").increment(1);
-        Err(Status::unauthenticated("this call does not carry the cluster's token"))
+        Err(Status::unauthenticated("the request does not carry this cluster's secret"))
     }
 }
 
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_only_long_hexadecimal_text() {
+    fn a_secret_must_be_long_and_hexadecimal() {
         assert!(TOKEN.parse::<ClusterToken>().is_ok());
         assert_eq!("00".parse::<ClusterToken>(), Err(InvalidToken { length: 2 }));
         let other = TOKEN.replace('0', "g");
@@ -185,13 +187,13 @@ mod tests {
     }
 
     #[test]
-    fn is_not_shown_by_debug() {
+    fn debug_output_hides_the_secret() {
         let text = format!("{:?}", TOKEN.parse::<ClusterToken>().unwrap());
         assert!(!text.contains("0a0b"), "{text}");
     }
 
     #[test]
-    fn refuses_a_missing_a_wrong_and_a_shortened_token() {
+    fn rejects_a_missing_wrong_or_truncated_secret() {
         let token: ClusterToken = TOKEN.parse().unwrap();
         let check = TokenCheck::new(&token, SpokenFormat::default(), "raft");
         assert!(check.is_right(&shown(&format!("Bearer {TOKEN}"))));
@@ -202,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn formats_that_have_nothing_in_common_are_named() {
+    fn reports_incompatible_format_versions() {
         let why = |spoken: &str, reads: Option<&str>, ours: u8| {
             let mut request = Request::new(());
             request.metadata_mut().insert(FORMAT_HEADER, spoken.parse().unwrap());
@@ -212,32 +214,32 @@ mod tests {
             contradiction(&request, Format(ours))
         };
         assert!(why("2", None, 2).is_some(), "both headers are required");
-        assert_eq!(why("2", Some("3"), 3), None, "it has not applied the change yet");
-        assert_eq!(why("3", Some("3"), 2), None, "we have not applied the change yet");
-        assert_eq!(why("2", Some("9"), 3), None, "a later program in this cluster");
-        let older = "the caller reads up to 2, this cluster speaks 3: upgrade its program";
+        assert_eq!(why("2", Some("3"), 3), None, "the caller has not applied the upgrade yet");
+        assert_eq!(why("3", Some("3"), 2), None, "this node has not applied the upgrade yet");
+        assert_eq!(why("2", Some("9"), 3), None, "the caller runs a newer binary");
+        let older = "the caller supports formats up to 2, but this cluster uses 3: upgrade the caller";
         assert_eq!(why("2", Some("2"), 3).as_deref(), Some(older));
         let newest = Format::NEWEST.0;
-        let later = format!("the caller speaks 9, this node reads 2 to {newest}");
+        let later = format!("the caller uses format 9, but this node supports only 2 to {newest}");
         assert_eq!(why("9", Some("10"), 3), Some(later));
         assert!(why("1", Some("2"), 2).is_some());
         assert!(why("two", Some("2"), 2).is_some());
     }
 
     #[test]
-    fn a_caller_of_another_format_is_refused_by_name() {
+    fn rejects_a_caller_with_an_unsupported_format() {
         let token: ClusterToken = TOKEN.parse().unwrap();
         let mut request =
             TokenSigner::new(&token, SpokenFormat::default()).call(Request::new(())).unwrap();
         request.metadata_mut().insert(FORMAT_HEADER, "9".parse().unwrap());
         let refused =
             TokenCheck::new(&token, SpokenFormat::default(), "raft").call(request).unwrap_err();
-        let text = "the formats differ: the caller speaks 9, this node reads 2 to ";
+        let text = "incompatible format versions: the caller uses format 9, but this node supports only 2 to ";
         assert!(refused.message().starts_with(text), "{}", refused.message());
     }
 
     #[test]
-    fn a_call_that_leaves_passes_the_check() {
+    fn accepts_a_request_with_our_credentials() {
         let token: ClusterToken = TOKEN.to_ascii_uppercase().parse().unwrap();
         let request =
             TokenSigner::new(&token, SpokenFormat::default()).call(Request::new(())).unwrap();
