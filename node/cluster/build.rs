@@ -1,6 +1,6 @@
-//! Generates the gRPC service from this description; there is no `.proto` file and no `protoc`.
+//! Generates the forwarding gRPC service. No `.proto` file or `protoc` is needed.
 //!
-//! Messages are the Rust types of `src/forward/wire.rs`, encoded by `raft/rpc`.
+//! The messages are the Rust types in `src/forward/wire.rs`, encoded by `holdline-rpc`.
 
 use tonic_build::manual::{Builder, Method, Service};
 
@@ -15,17 +15,17 @@ fn main() {
             .codec_path("holdline_rpc::WireCodec")
     };
     let datagrams =
-        method("datagrams", "Datagrams", "DatagramBatch", "StreamHello", "Datagrams, one way.")
+        method("datagrams", "Datagrams", "DatagramBatch", "StreamHello", "Streams forwarded SIP messages in one direction.")
             .client_streaming()
             .server_streaming()
             .build();
-    let hang_up = method("hang_up", "HangUp", "HangUp", "HangUpAnswer", "Hang up a call.").build();
+    let hang_up = method("hang_up", "HangUp", "HangUp", "HangUpAnswer", "Hangs up a call.").build();
     let ask =
-        method("ask", "Ask", "PeerQuestion", "PeerAnswer", "A question of the admin API.").build();
+        method("ask", "Ask", "PeerQuestion", "PeerAnswer", "Sends an opaque query, such as one from the admin API.").build();
     let service = Service::builder()
         .name("Forward")
         .package("holdline.forward.v1")
-        .comment("What reached the wrong node goes to the right one.")
+        .comment("Forwards SIP messages and requests to the responsible node.")
         .method(datagrams)
         .method(hang_up)
         .method(ask)

@@ -1,8 +1,8 @@
-//! What a node knows of the other nodes, and how it reaches them: gossip, the planning of slot
-//! ownership, and the forwarding of datagrams to whom they belong.
+//! Communication between nodes outside Raft: gossip, the planning of slot ownership, and the
+//! forwarding of SIP messages to their owners.
 //!
-//! This crate decides nothing about a call, and no death: gossip discovers and informs; the Raft
-//! leader detects and decides, with the help of [`ownership`].
+//! This crate makes no decisions about calls and declares no node dead. Gossip only discovers and
+//! informs; the Raft leader detects failures and moves slots, using [`ownership`].
 
 pub mod forward;
 pub mod gossip;

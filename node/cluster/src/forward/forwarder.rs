@@ -1,4 +1,4 @@
-//! What the node calls to reach other nodes.
+//! The client side of forwarding.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,7 +20,7 @@ use super::link::{PeerChannels, PeerStream, QueuedDatagram, dropped};
 use super::wire::{HangUp, PeerQuestion, SenderAndReceiver};
 use super::{Direction, ForwardOptions, ForwardedDatagram, HangUpOutcome, MAX_HOPS};
 
-/// The other nodes. Cloning gives another handle.
+/// Sends SIP messages and requests to other nodes. Clones share state.
 #[derive(Clone)]
 pub struct Forwarder {
     inner: Arc<ForwarderShared>,
@@ -28,7 +28,7 @@ pub struct Forwarder {
 
 struct ForwarderShared {
     options: ForwardOptions,
-    /// Read for every forwarded datagram, without a lock; replaced as a whole.
+    /// Read without a lock for every forwarded datagram, and replaced as a whole.
     links: ArcSwap<BTreeMap<NodeId, PeerLink>>,
     change: Mutex<()>,
     tasks: TaskTracker,
@@ -36,16 +36,17 @@ struct ForwarderShared {
     unknown_node: Counter,
 }
 
-/// Where a node is, and whether it is thought to be alive.
+/// A peer's address and presumed liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardPeer {
-    /// The address of its RPC server.
+    /// The peer's RPC address.
     pub rpc: SocketAddr,
-    /// Gossip or the leader says that it is alive. It is tried in any case; this only ends pauses.
+    /// Whether gossip reports the peer as alive. Connections are attempted either way; this only
+    /// ends a backoff early.
     pub alive: bool,
 }
 
-/// One other node.
+/// The sending side of the link to one peer.
 #[derive(Clone)]
 pub struct PeerLink {
     queue: mpsc::Sender<QueuedDatagram>,
@@ -56,53 +57,45 @@ pub struct PeerLink {
     too_many_hops: Counter,
 }
 
-/// What became of a datagram that was to be forwarded. All but `Queued` mean that it was dropped
-/// and counted.
+/// The result of forwarding a datagram. Anything but `Queued` means that it was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
-    /// It is on its way; it may still be lost.
+    /// The datagram was queued. It may still be lost.
     Queued,
-    /// The queue for this node is full.
+    /// The queue for the peer is full.
     QueueFull,
-    /// It was forwarded [`MAX_HOPS`] times already.
+    /// The datagram has already been forwarded [`MAX_HOPS`] times.
     TooManyHops,
-    /// No such node is known, or this node is stopping.
+    /// The peer is unknown, or this node is stopping.
     UnknownNode,
 }
 
-/// Why another node did not answer.
+/// A request to another node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
-    /// No address of it is known.
-    #[error("node {node} is not known here")]
+    /// The node's address is unknown.
+    #[error("node {node} is not a known peer")]
     UnknownNode {
-        /// The node.
         node: NodeId,
     },
-    /// It could not be reached, or took too long. What was asked may have been done.
-    #[error("node {node} at {rpc} does not answer: {reason}")]
+    /// The node is unreachable or timed out. The request may have been executed.
+    #[error("node {node} at {rpc} did not respond: {reason}")]
     Unreachable {
-        /// The node.
         node: NodeId,
-        /// Its address.
         rpc: SocketAddr,
-        /// What the connection said.
         reason: String,
     },
-    /// It refused.
-    #[error("node {node} at {rpc} refuses: {reason}")]
+    /// The node rejected the request.
+    #[error("node {node} at {rpc} rejected the request: {reason}")]
     Refused {
-        /// The node.
         node: NodeId,
-        /// Its address.
         rpc: SocketAddr,
-        /// What it said.
         reason: String,
     },
 }
 
 impl Forwarder {
-    /// Makes a forwarder that knows no other node yet. Streams run on `tasks` until `stop`.
+    /// Returns a forwarder without peers. Its streams run on `tasks` until `stop` is cancelled.
     #[must_use]
     pub fn new(options: ForwardOptions, tasks: TaskTracker, stop: CancellationToken) -> Self {
         let inner = ForwarderShared {
@@ -116,9 +109,8 @@ impl Forwarder {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Says which other nodes there are; replaces what was said before. Streams to nodes that are
-    /// no longer there end; others go on, and are reopened if the address changed. This node itself
-    /// is left out. Must be called within a tokio runtime.
+    /// Replaces the set of peers, ignoring this node itself. Streams to removed peers are closed,
+    /// and streams to peers with a new address are reopened. Must be called within a tokio runtime.
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, ForwardPeer>) {
         let _ordered = self.inner.change.lock().unwrap_or_else(PoisonError::into_inner);
         let old = self.inner.links.load();
@@ -141,7 +133,8 @@ impl Forwarder {
         self.inner.links.store(Arc::new(links));
     }
 
-    /// The link to a node; `None` if it is not known.
+    /// Returns the link to `node`. If the node is unknown, counts a dropped datagram and returns
+    /// `None`.
     #[must_use]
     pub fn to(&self, node: NodeId) -> Option<PeerLink> {
         let link = self.inner.links.load().get(&node).cloned();
@@ -151,13 +144,14 @@ impl Forwarder {
         link
     }
 
-    /// Gives a datagram that arrived here to the node that owns its slot. `hops` is how often it
-    /// was forwarded before: 0 if it came from the network.
+    /// Forwards a received datagram to the node that owns its slot. `hops` is the number of times
+    /// that it has already been forwarded, which is 0 if it came directly from the network.
     pub fn ingress(&self, node: NodeId, hop: Hop, bytes: Bytes, hops: u8) -> ForwardOutcome {
         self.forward(node, Direction::Ingress, hop, bytes, hops)
     }
 
-    /// Has a message sent by the node that holds the hop's local address. `hops` as above.
+    /// Forwards an outgoing message to the node that holds the flow's local address. `hops` is as
+    /// for [`Self::ingress`].
     pub fn egress(&self, node: NodeId, hop: Hop, bytes: Bytes, hops: u8) -> ForwardOutcome {
         self.forward(node, Direction::Egress, hop, bytes, hops)
     }
@@ -174,12 +168,12 @@ impl Forwarder {
         link.forward(ForwardedDatagram { direction, hop, bytes, hops: hops.saturating_add(1) })
     }
 
-    /// Asks a node to hang up a call of its.
+    /// Requests that `node` hang up one of its calls.
     ///
-    /// Dropping the future gives up waiting; the call may be hung up all the same.
+    /// The call may still be hung up if the future is dropped.
     ///
     /// # Errors
-    /// See [`AskError`].
+    /// See [`PeerRequestError`].
     pub async fn hang_up(&self, node: NodeId, call: CallId) -> Result<HangUpOutcome, AskError> {
         let (link, route) = self.route(node)?;
         let rpc = link.peer.borrow().rpc;
@@ -191,10 +185,10 @@ impl Forwarder {
         Ok(answer.into_inner().outcome)
     }
 
-    /// Asks a node something that is none of this module's business.
+    /// Sends an opaque query to `node` and returns the response.
     ///
     /// # Errors
-    /// See [`AskError`].
+    /// See [`PeerRequestError`].
     pub async fn ask(&self, node: NodeId, question: Bytes) -> Result<Bytes, AskError> {
         let (link, route) = self.route(node)?;
         let rpc = link.peer.borrow().rpc;
@@ -235,13 +229,13 @@ impl Forwarder {
 }
 
 impl PeerLink {
-    /// Datagrams that wait for this peer.
+    /// Returns the number of datagrams queued for this peer.
     #[must_use]
     pub fn backlog(&self) -> usize {
         self.queue.max_capacity().saturating_sub(self.queue.capacity())
     }
 
-    /// Puts a datagram on its way. Its `hops` counts this time, too. Never waits.
+    /// Queues a datagram without waiting. Its `hops` must already include this hop.
     pub fn forward(&self, datagram: ForwardedDatagram) -> ForwardOutcome {
         if datagram.hops > MAX_HOPS {
             self.too_many_hops.increment(1);
@@ -277,7 +271,7 @@ async fn within<T>(
 ) -> Result<T, Status> {
     match tokio::time::timeout(limit, call).await {
         Ok(answer) => answer,
-        Err(_) => Err(Status::deadline_exceeded(format!("no answer within {limit:?}"))),
+        Err(_) => Err(Status::deadline_exceeded(format!("no response within {limit:?}"))),
     }
 }
 

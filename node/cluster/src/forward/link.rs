@@ -1,7 +1,8 @@
-//! The task that keeps the stream to one peer: opened when there is something to send, opened again
-//! after it broke, with growing pauses that end at once when the peer is said to be alive.
+//! The task that maintains the stream to one peer. It opens the stream when there is something to
+//! send, and reopens it after a failure with exponential backoff. The backoff ends early when
+//! gossip reports the peer as alive.
 //!
-//! What a stream had taken when it broke is lost; it counts as sent, as it does with UDP.
+//! Datagrams that the stream had accepted when it failed are lost. They count as sent, as with UDP.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,17 +23,17 @@ use super::generated::forward_client::ForwardClient;
 use super::wire::{DatagramBatch, SenderAndReceiver, StreamHello};
 use super::{ForwardOptions, ForwardPeer, ForwardedDatagram};
 
-/// A client for one node.
+/// A gRPC client for one peer.
 pub(super) type PeerClient = ForwardClient<InterceptedService<Channel, TokenSigner>>;
 
-/// A datagram that waits for its peer.
+/// A datagram in a peer's queue.
 pub(super) struct QueuedDatagram {
     pub(super) datagram: ForwardedDatagram,
     pub(super) since: Instant,
 }
 
-/// The connection to one peer, for its stream and for questions. It connects when it is used, and
-/// again when it is used after it broke.
+/// The channel to one peer, shared by the stream and unary requests. It connects on first use, and
+/// reconnects on the first use after a failure.
 pub(super) struct PeerChannels {
     options: ForwardOptions,
     current: Mutex<Option<(SocketAddr, Channel)>>,
@@ -46,20 +47,20 @@ pub(super) struct PeerStream {
     peer: watch::Receiver<ForwardPeer>,
     channels: Arc<PeerChannels>,
     stop: CancellationToken,
-    /// The datagram for which the stream is opened.
+    /// The datagram that caused the stream to be opened.
     first: Option<QueuedDatagram>,
     failures: u32,
     sent: Counter,
     stale: Counter,
 }
 
-/// Why a stream ended.
+/// The reason why a stream ended.
 enum StreamEnd {
-    /// This node does not want it any more.
+    /// This node closed it.
     Stopped,
     /// The peer's address changed.
     Moved,
-    /// The peer or the network broke it.
+    /// The peer or the network closed it.
     Broken(Status),
 }
 
@@ -68,7 +69,7 @@ impl PeerChannels {
         Self { options, current: Mutex::default() }
     }
 
-    /// A client for the peer at `rpc`. Does not connect.
+    /// Returns a client for the peer at `rpc`, without connecting.
     pub(super) fn client(&self, rpc: SocketAddr) -> PeerClient {
         let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let channel = match &*current {
@@ -88,7 +89,7 @@ impl PeerChannels {
 
     fn channel(&self, rpc: SocketAddr) -> Channel {
         let endpoint = Endpoint::from_shared(format!("http://{rpc}"))
-            .expect("a socket address makes a valid authority")
+            .expect("a socket address is a valid URI authority")
             .connect_timeout(self.options.connect_timeout)
             .tcp_nodelay(true)
             .http2_keep_alive_interval(self.options.keepalive)
@@ -121,7 +122,7 @@ impl PeerStream {
         }
     }
 
-    /// Runs until told to stop.
+    /// Runs until `stop` is cancelled.
     pub(super) async fn run(mut self) {
         let stop = self.stop.clone();
         loop {
@@ -159,13 +160,13 @@ impl PeerStream {
             Ok(Ok(answer)) => answer.into_inner(),
             Ok(Err(status)) => return StreamEnd::Broken(status),
             Err(_) => {
-                return StreamEnd::Broken(Status::deadline_exceeded("the stream does not open"));
+                return StreamEnd::Broken(Status::deadline_exceeded("timed out opening the stream"));
             }
         };
         match tokio::time::timeout(limit, incoming.message()).await {
             Ok(Ok(Some(hello))) if hello.node == self.route.to => {}
             Ok(Ok(Some(hello))) => {
-                let reason = format!("node {} answers there", hello.node);
+                let reason = format!("the address belongs to node {}", hello.node);
                 return StreamEnd::Broken(Status::failed_precondition(reason));
             }
             Ok(Ok(None)) => {
@@ -173,10 +174,10 @@ impl PeerStream {
             }
             Ok(Err(status)) => return StreamEnd::Broken(status),
             Err(_) => {
-                return StreamEnd::Broken(Status::deadline_exceeded("the peer says no hello"));
+                return StreamEnd::Broken(Status::deadline_exceeded("timed out waiting for the peer's hello"));
             }
         }
-        info!(event = "forward.opened", node = %self.route.to, %rpc, "forwarding stream open");
+        info!(event = "forward.opened", node = %self.route.to, %rpc, "opened the forwarding stream");
         holdline_metrics::forward_streams_total("opened").increment(1);
         self.failures = 0;
         self.pump(rpc, &batches, &mut incoming).await
@@ -204,14 +205,14 @@ impl PeerStream {
         let factor = 1u32 << self.failures.min(16);
         let pause = self.options.retry_pause.saturating_mul(factor);
         let pause = pause.min(self.options.retry_pause_max);
-        // One line for the first failure; the repetitions are only counted.
+        // Warn about the first failure only. Later ones are counted and logged at debug level.
         if self.failures == 0 {
             warn!(
                 event = "forward.broken", node = %self.route.to, reason = %status.message(),
-                "forwarding stream broken"
+                "the forwarding stream failed"
             );
         } else {
-            debug!(node = %self.route.to, reason = %status.message(), ?pause, "no stream");
+            debug!(node = %self.route.to, reason = %status.message(), ?pause, "failed to reopen the forwarding stream");
         }
         self.failures = self.failures.saturating_add(1);
         let stop = self.stop.clone();
@@ -223,7 +224,7 @@ impl PeerStream {
         self.drop_stale();
     }
 
-    /// After a pause, only what is still of use is sent.
+    /// Drops the pending datagram if it became stale during the backoff.
     fn drop_stale(&mut self) {
         if self.first.as_ref().is_some_and(|queued| is_stale(queued, self.options.stale_after)) {
             self.stale.increment(1);
@@ -232,7 +233,7 @@ impl PeerStream {
     }
 }
 
-/// Takes what is queued, in batches, and gives it to the stream.
+/// Moves datagrams from the queue to the stream, in batches.
 async fn send_all(
     queue: &mut mpsc::Receiver<QueuedDatagram>,
     first: &mut Option<QueuedDatagram>,
@@ -243,7 +244,8 @@ async fn send_all(
     stale: &Counter,
 ) -> StreamEnd {
     loop {
-        // Room first: what waits in the queue is still there when the stream breaks meanwhile.
+        // Reserve capacity before dequeuing, so that queued datagrams survive if the stream fails
+        // meanwhile.
         let Ok(room) = batches.reserve().await else {
             return StreamEnd::Broken(Status::unavailable("the stream ended"));
         };
@@ -277,7 +279,7 @@ fn is_stale(queued: &QueuedDatagram, limit: Duration) -> bool {
     queued.since.elapsed() > limit
 }
 
-/// Ends when the stream does.
+/// Waits until the stream ends.
 async fn watch_stream(incoming: &mut Streaming<StreamHello>) -> StreamEnd {
     loop {
         match incoming.message().await {
@@ -290,15 +292,15 @@ async fn watch_stream(incoming: &mut Streaming<StreamHello>) -> StreamEnd {
     }
 }
 
-/// Ends when the peer is somewhere else.
+/// Waits until the peer's address changes.
 async fn moved(peer: &mut watch::Receiver<ForwardPeer>, rpc: SocketAddr) {
     if peer.wait_for(|peer| peer.rpc != rpc).await.is_err() {
-        // The forwarder is gone; `stop` or the closed queue end the task.
+        // The forwarder was dropped. `stop` or the closed queue will end the task.
         std::future::pending::<()>().await;
     }
 }
 
-/// Ends when something was said about the peer and it is alive.
+/// Waits for an update that reports the peer as alive.
 async fn said_alive(peer: &mut watch::Receiver<ForwardPeer>) {
     loop {
         if peer.changed().await.is_err() {
@@ -310,20 +312,20 @@ async fn said_alive(peer: &mut watch::Receiver<ForwardPeer>) {
     }
 }
 
-/// The counter of datagrams that were not forwarded.
+/// Returns the counter of datagrams dropped for `reason`.
 pub(super) fn dropped(reason: &'static str) -> Counter {
     holdline_metrics::forward_dropped_total(reason)
 }
 
 
-/// Datagrams in one batch at most.
+/// The maximum number of datagrams in a batch.
 const BATCH_DATAGRAMS: usize = 64;
 
-/// A batch is closed when it has this many bytes; one more datagram may have carried it beyond.
+/// A batch is closed once it reaches this size. Its last datagram may exceed it.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Batches that the stream takes before the first of them is written.
+/// The number of batches that the stream buffers.
 const BATCHES_IN_FLIGHT: usize = 4;
 
-/// Largest message that is accepted from a peer, in bytes.
+/// The size limit for messages from a peer, in bytes.
 pub(super) const MESSAGE_LIMIT_BYTES: usize = 4 << 20;

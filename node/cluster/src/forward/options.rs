@@ -1,4 +1,4 @@
-//! How nodes talk to each other.
+//! The options of forwarding.
 
 use std::time::Duration;
 
@@ -8,37 +8,34 @@ use holdline_rpc::{ClusterToken, Connect, SpokenFormat};
 /// Options of [`super::Forwarder`] and [`super::service`].
 #[derive(Clone, Debug)]
 pub struct ForwardOptions {
-    /// Tells this cluster from others.
     pub cluster: ClusterId,
-    /// This node.
     pub node: NodeId,
-    /// The secret of the cluster.
     pub token: ClusterToken,
-    /// Which format this node speaks.
+    /// The format version of this node's state.
     pub spoken: SpokenFormat,
-    /// Datagrams that wait for one peer at most; when full, the newest are dropped and counted.
+    /// The capacity of each peer's queue. When it is full, new datagrams are dropped and counted.
     pub queue_datagrams: usize,
-    /// Datagrams that wait longer than this for a peer are dropped and counted: by then the SIP
-    /// peer has retransmitted.
+    /// Datagrams that are queued for longer than this are dropped and counted, because the SIP peer
+    /// has retransmitted them by then.
     pub stale_after: Duration,
-    /// Batches that wait for this node's own consumer at most; when full, the newest are dropped.
+    /// The capacity of the queue of received batches. When it is full, new batches are dropped.
     pub inbox_batches: usize,
-    /// How long a connection attempt may take.
+    /// The timeout for connecting to a peer.
     pub connect_timeout: Duration,
-    /// HTTP/2 keepalive: a peer that does not answer a ping within as much again is given up.
+    /// Both the interval and the timeout of HTTP/2 keepalive pings.
     pub keepalive: Duration,
-    /// Pause after the first failed attempt to open a stream; doubles with each further one.
+    /// The delay after the first failure to open a stream. It doubles with each further failure.
     pub retry_pause: Duration,
-    /// Longest such pause. It is cut short when the peer is said to be alive.
+    /// The upper bound on that delay.
     pub retry_pause_max: Duration,
-    /// How long a question to another node may take.
+    /// The timeout for a unary request to a peer.
     pub ask_timeout: Duration,
-    /// How the other nodes are connected to.
+    /// The connector for channels to other nodes.
     pub connect: Connect,
 }
 
 impl ForwardOptions {
-    /// The defaults, for a node of a cluster.
+    /// Returns the default options for a node.
     #[must_use]
     pub fn new(cluster: ClusterId, node: NodeId, token: ClusterToken) -> Self {
         Self {

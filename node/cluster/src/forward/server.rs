@@ -1,4 +1,4 @@
-//! What other nodes call. To be mounted on the node's RPC server.
+//! The forwarding gRPC service, which the node adds to its RPC server.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,33 +25,34 @@ use super::wire::{
 };
 use super::{ForwardOptions, HangUpOutcome, MAX_HOPS, ReceivedDatagram};
 
-/// The service to mount: `Server::builder().add_service(service)`.
+/// The service to pass to `Server::builder().add_service`.
 pub type ForwardService = InterceptedService<ForwardServer<Inbox>, TokenCheck>;
 
-/// What other nodes may ask of this one. Implemented by the node.
+/// The requests that other nodes can make of this one. The node implements this trait.
 #[async_trait]
 pub trait PeerRequests: Send + Sync + 'static {
     /// Hangs up a call, if this node owns its slot.
     async fn hang_up(&self, call: CallId) -> HangUpOutcome;
 
-    /// Answers a question of another node; `from`: whom its certificate names, if it has any.
+    /// Handles an opaque query. `from` is the node named by the sender's certificate, if it has
+    /// one.
     ///
     /// # Errors
-    /// [`AskRefusal`] if the question makes no sense or cannot be answered here.
+    /// [`QueryRejection`] if the query is malformed or this node cannot serve it.
     async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal>;
 }
 
-/// A question was not answered.
+/// A node rejected a query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct AskRefusal {
-    /// Cause and next step, for the person who asked.
+    /// The cause and the next step, for the operator.
     pub reason: String,
 }
 
-/// Makes the service, and the queue on which forwarded datagrams arrive, in batches.
+/// Returns the service, and the queue on which batches of forwarded datagrams arrive.
 ///
-/// Streams run on `tasks` until their peer ends them or `stop` is cancelled.
+/// Streams run on `tasks` until their peer closes them or `stop` is cancelled.
 #[must_use]
 pub fn service(
     options: &ForwardOptions,
@@ -80,7 +81,7 @@ pub fn service(
     )
 }
 
-/// Takes what other nodes send.
+/// Receives messages from other nodes.
 #[derive(Clone)]
 pub struct Inbox {
     own: OwnIdentity,
@@ -105,16 +106,17 @@ struct ForwardCounters {
 }
 
 impl Inbox {
-    /// Refuses what is not for this node of this cluster, or not from whom it says.
+    /// Rejects a message that is not addressed to this node, or whose sender does not match the
+    /// certificate.
     fn check(&self, shown: Option<Certified>, route: SenderAndReceiver) -> Result<(), Status> {
         if let Some(node) = Certified::other_than(shown, route.from) {
             holdline_metrics::rpc_rejected_total("forward", "identity").increment(1);
             warn!(
                 event = "peer.identity_mismatch", %node, from = %route.from,
-                "a node is refused: it speaks as another than its certificate"
+                "rejected a message whose sender does not match its certificate"
             );
             let text = format!(
-                "this is said to be from node {}, its certificate is node {node}'s",
+                "the message claims to be from node {}, but the certificate is for node {node}",
                 route.from
             );
             return Err(Status::permission_denied(text));
@@ -160,7 +162,7 @@ impl Inbox {
         let count = received.len() as u64;
         match self.deliver.try_send(received) {
             Ok(()) => self.counters.received.increment(count),
-            // Closed: the node is stopping.
+            // The queue is closed only while the node is stopping.
             Err(TrySendError::Full(_) | TrySendError::Closed(_)) => {
                 self.counters.inbox_full.increment(count);
             }
@@ -188,7 +190,7 @@ impl Forward for Inbox {
             };
             if let Err(status) = outcome {
                 debug!(reason = status.message(), "incoming forwarding stream ended");
-                // The peer may be gone; then nobody is there to be told.
+                // Sending fails only if the peer has disconnected.
                 let _peer_is_gone = end.send(Err(status)).await;
             }
         });

@@ -24,7 +24,7 @@ fn options(node: u64) -> ForwardOptions {
     ForwardOptions::new(CLUSTER, NodeId(node), TOKEN.parse().unwrap())
 }
 
-/// Answers with what it was asked.
+/// Responds to each query with the query itself.
 struct Echo;
 
 #[async_trait]
@@ -44,7 +44,7 @@ impl PeerRequests for Echo {
     }
 }
 
-/// A node that others can reach.
+/// A node that serves the forwarding service.
 struct ForwardingNode {
     rpc: SocketAddr,
     received: mpsc::Receiver<Vec<ReceivedDatagram>>,
@@ -76,7 +76,7 @@ impl ForwardingNode {
         batch.expect("a batch in time").expect("an open queue")
     }
 
-    /// The next `count` datagrams' payloads.
+    /// Returns the payloads of at least the next `count` datagrams.
     async fn payloads(&mut self, count: usize) -> Vec<Bytes> {
         let mut payloads = Vec::new();
         while payloads.len() < count {
@@ -116,7 +116,7 @@ fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
 }
 
 #[tokio::test]
-async fn datagrams_arrive_whole_and_in_order_both_kinds() {
+async fn ingress_and_egress_datagrams_arrive_intact_and_in_order() {
     let mut two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
     knows(&one, 2, two.rpc, true);
@@ -169,7 +169,7 @@ async fn a_datagram_is_forwarded_twice_at_most() {
 }
 
 #[tokio::test]
-async fn an_unknown_node_and_oneself_get_nothing() {
+async fn nothing_is_forwarded_to_an_unknown_node_or_to_itself() {
     let (one, ..) = forwarder(options(1));
     assert_eq!(ingress(&one, "x"), ForwardOutcome::UnknownNode);
     knows(&one, 1, local(), true);
@@ -181,7 +181,7 @@ async fn an_unknown_node_and_oneself_get_nothing() {
 #[tokio::test]
 async fn a_full_queue_drops_the_newest() {
     let (one, ..) = forwarder(ForwardOptions { queue_datagrams: 3, ..options(1) });
-    // Nobody is there; one more than the queue may be in the task's hands.
+    // The peer is down. The task may hold one datagram in addition to the queue.
     knows(&one, 2, "127.0.0.1:1".parse().unwrap(), false);
     let outcomes: Vec<_> = (0..10).map(|_| ingress(&one, "x")).collect();
     assert_eq!(outcomes[..3], [ForwardOutcome::Queued; 3]);
@@ -189,12 +189,12 @@ async fn a_full_queue_drops_the_newest() {
 }
 
 #[tokio::test]
-async fn a_slow_consumer_does_not_hold_up_the_stream() {
+async fn a_slow_consumer_does_not_block_the_stream() {
     let mut two = serve(&ForwardOptions { inbox_batches: 1, ..options(2) }).await;
     let (one, ..) = forwarder(options(1));
     knows(&one, 2, two.rpc, true);
     ingress(&one, "first");
-    // While nobody takes it, the rest is dropped, and does not pile up behind it.
+    // While the first batch is not consumed, the rest is dropped instead of piling up.
     let drained = async {
         while one.to(NodeId(2)).is_some_and(|link| link.backlog() > 0) {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -215,7 +215,7 @@ async fn a_slow_consumer_does_not_hold_up_the_stream() {
 }
 
 #[tokio::test]
-async fn a_peer_that_comes_back_is_reached_as_soon_as_it_is_said_to_be_alive() {
+async fn the_backoff_ends_when_the_peer_is_reported_alive() {
     let mut two = serve(&options(2)).await;
     let rpc = two.rpc;
     let pause = Duration::from_secs(600);
@@ -228,7 +228,7 @@ async fn a_peer_that_comes_back_is_reached_as_soon_as_it_is_said_to_be_alive() {
     assert_eq!(two.payloads(1).await, ["before"]);
     two.stop().await;
     knows(&one, 2, rpc, false);
-    // Some are lost with the stream; the task then pauses for ten minutes.
+    // Some datagrams are lost with the stream, and the task then backs off for ten minutes.
     for _ in 0..20 {
         ingress(&one, "meanwhile");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -237,11 +237,11 @@ async fn a_peer_that_comes_back_is_reached_as_soon_as_it_is_said_to_be_alive() {
     knows(&one, 2, rpc, true);
     ingress(&one, "after");
     let reached = async { while !two.payloads(1).await.contains(&Bytes::from_static(b"after")) {} };
-    tokio::time::timeout(LIMIT, reached).await.expect("long before the pause is over");
+    tokio::time::timeout(LIMIT, reached).await.expect("delivery long before the backoff ends");
 }
 
 #[tokio::test]
-async fn what_waited_too_long_is_not_sent() {
+async fn stale_datagrams_are_not_sent() {
     let stale_after = Duration::from_millis(200);
     let (one, ..) = forwarder(ForwardOptions { stale_after, ..options(1) });
     let rpc = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
@@ -256,7 +256,7 @@ async fn what_waited_too_long_is_not_sent() {
 }
 
 #[tokio::test]
-async fn a_peer_that_moves_is_followed() {
+async fn the_stream_follows_a_change_of_address() {
     let mut first = serve(&options(2)).await;
     let mut second = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
@@ -276,7 +276,7 @@ async fn a_peer_that_moves_is_followed() {
 }
 
 #[tokio::test]
-async fn strangers_are_refused() {
+async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     let mut two = serve(&options(2)).await;
     let (token, ..) = forwarder(ForwardOptions {
         token: "ff0102030405060708090a0b0c0d0e0f".parse().unwrap(),
@@ -290,7 +290,7 @@ async fn strangers_are_refused() {
         assert!(stranger.ask(NodeId(2), Bytes::from_static(b"?")).await.is_err());
         ingress(stranger, "foreign");
     }
-    // A node that is not the one that is meant does not take its datagrams, either.
+    // A node also rejects datagrams that are addressed to another node.
     let (one, ..) = forwarder(options(1));
     knows(&one, 3, two.rpc, true);
     one.ingress(NodeId(3), hop(), Bytes::from_static(b"misdirected"), 0);
@@ -305,7 +305,7 @@ fn call(slot: u16) -> CallId {
 }
 
 #[tokio::test]
-async fn questions_are_answered() {
+async fn unary_requests_get_a_response() {
     let two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
     knows(&one, 2, two.rpc, true);
@@ -319,15 +319,15 @@ async fn questions_are_answered() {
 }
 
 #[tokio::test]
-async fn a_node_that_does_not_answer_is_named_in_time() {
-    // Accepts connections and says nothing.
+async fn a_request_to_an_unresponsive_node_times_out_with_its_address() {
+    // Accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let rpc = silent.local_addr().unwrap();
     let ask_timeout = Duration::from_millis(300);
     let (one, ..) = forwarder(ForwardOptions { ask_timeout, ..options(1) });
     knows(&one, 2, rpc, true);
     let asked = tokio::time::timeout(LIMIT, one.hang_up(NodeId(2), call(0))).await;
-    let error = asked.expect("an answer in time").unwrap_err();
+    let error = asked.expect("the request times out").unwrap_err();
     assert!(matches!(error, AskError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(&rpc.to_string()), "{error}");
 }

@@ -1,50 +1,47 @@
-//! The messages between two nodes.
+//! The messages of the forwarding service.
 //!
-//! Invariant: the order of fields and variants is the format on the wire.
+//! Invariant: the order of fields and variants defines the wire format.
 
 use bytes::Bytes;
 use holdline_model::{CallId, ClusterId, Hop, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// Which way a forwarded datagram goes.
+/// The direction of a forwarded datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Direction {
-    /// It arrived at the sending node and belongs to a slot of the receiving one.
+    /// The datagram arrived at the sending node, and belongs to a slot of the receiving node.
     Ingress,
-    /// It is to leave from `local`, an address that the receiving node holds.
+    /// The receiving node must send the datagram from one of its addresses.
     Egress,
 }
 
-/// A datagram on its way between nodes.
+/// A datagram in transit between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForwardedDatagram {
-    /// Which way.
     pub direction: Direction,
-    /// How it came, or is to go; `local` is an address of the receiving node if it is to go.
+    /// The flow on which the datagram arrived or must be sent.
     pub hop: Hop,
-    /// The payload.
     pub bytes: Bytes,
-    /// How often it was forwarded, this time included; at least 1.
+    /// The number of times that it has been forwarded, including this one.
     pub hops: u8,
 }
 
-/// A forwarded datagram, as it is delivered to this node.
+/// A forwarded datagram, as delivered to this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedDatagram {
     /// The node that forwarded it.
     pub from: NodeId,
-    /// The datagram.
     pub datagram: ForwardedDatagram,
 }
 
-/// Datagrams that travel together.
+/// A batch of datagrams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatagramBatch {
     pub route: SenderAndReceiver,
     pub datagrams: Vec<ForwardedDatagram>,
 }
 
-/// Who talks to whom.
+/// The addressing of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SenderAndReceiver {
     pub cluster: ClusterId,
@@ -52,48 +49,48 @@ pub struct SenderAndReceiver {
     pub to: NodeId,
 }
 
-/// The stream is open.
+/// The receiver's confirmation that a stream is open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamHello {
     pub node: NodeId,
 }
 
-/// Hang up a call of yours.
+/// A request to hang up a call that the recipient owns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HangUp {
     pub route: SenderAndReceiver,
     pub call: CallId,
 }
 
-/// What became of it.
+/// The response to [`HangUp`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HangUpAnswer {
     pub outcome: HangUpOutcome,
 }
 
-/// What became of a request to hang up.
+/// The outcome of a request to hang up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HangUpOutcome {
-    /// The call is being ended; its CDR says who asked.
+    /// The call is being ended.
     HungUp,
-    /// The call is over already.
+    /// The call has already ended.
     AlreadyOver,
     /// There is no such call.
     NotFound,
-    /// The call's slot is owned by this other node now.
+    /// The given node now owns the call's slot.
     Moved(NodeId),
-    /// The node cannot act now: it has no lease, or its queue is full. Ask again.
+    /// The node has no lease, or its queue is full. Retry later.
     Unavailable,
 }
 
-/// A question for the node's admin API, encoded by who asks.
+/// A query whose encoding is opaque to this crate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerQuestion {
     pub route: SenderAndReceiver,
     pub question: Bytes,
 }
 
-/// The answer, encoded by who answers.
+/// The response to a [`PeerQuery`], also opaque.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerAnswer {
     pub answer: Bytes,

@@ -1,12 +1,12 @@
-//! Short texts by topic that nodes tell each other, beside the facts about themselves.
+//! Short texts that each node publishes by topic, in addition to its status.
 //!
-//! A topic is a word that the software knows, so there are few, and each keeps its key for ever:
-//! `chitchat` remembers deleted keys for a day, so nothing is deleted here; a text becomes empty.
-//! All texts of a node together must stay far below what one datagram holds, because a node that
-//! joins is told everything.
+//! Topics are compile-time constants, so there are few of them. A topic's key is never deleted,
+//! because `chitchat` keeps tombstones for a day; its text is set to empty instead. The texts of
+//! one node must together stay far below the size of a datagram, because a joining node receives
+//! all of them.
 //!
-//! A restarted node says nothing at first, and what its earlier run said is forgotten when the new
-//! run is known: whoever wants to keep something keeps and repeats it.
+//! A restarted node initially publishes nothing, and its new texts replace those of its earlier
+//! run. A node that wants a text to persist must store it and publish it again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use std::sync::Arc;
 use holdline_model::NodeId;
 use tokio::sync::watch;
 
-/// What the other nodes say: by node, by topic. Empty texts are left out.
+/// The texts of the other nodes, by node and topic. Empty texts are omitted.
 pub type NodeTexts = BTreeMap<NodeId, BTreeMap<String, String>>;
 
-/// A text is no longer than this, in bytes; what is longer is not said, and counted.
+/// The size limit of one text, in bytes. A longer text is dropped and counted.
 pub const TOPIC_BYTES: usize = 4096;
 
-/// Says and hears. Clones are the same one.
+/// Publishes this node's texts, and receives those of the others. Clones share state.
 #[derive(Clone, Debug)]
 pub struct GossipBroadcast {
     say: Arc<watch::Sender<BTreeMap<&'static str, String>>>,
     heard: watch::Receiver<Arc<NodeTexts>>,
 }
 
-/// Gossip's end of it.
+/// The gossip task's end of a [`GossipBroadcast`].
 #[derive(Debug)]
 pub(super) struct BroadcastInbox {
     pub(super) said: watch::Receiver<BTreeMap<&'static str, String>>,
@@ -41,14 +41,14 @@ pub(super) fn channel() -> (GossipBroadcast, BroadcastInbox) {
 }
 
 impl GossipBroadcast {
-    /// One that nobody else reads, for tests and for a node without gossip.
+    /// Returns an unconnected instance, for tests and for a node without gossip.
     #[must_use]
     pub fn alone() -> Self {
         channel().0
     }
 
-    /// Says `text` about `topic` from now on, in place of what was said before. False if it is too
-    /// long: then what was said before stays. Cheap if nothing has changed.
+    /// Publishes `text` under `topic`, replacing the previous text. Returns false and keeps the
+    /// previous text if `text` is too long. Cheap if nothing has changed.
     pub fn say(&self, topic: &'static str, text: String) -> bool {
         if text.len() > TOPIC_BYTES {
             holdline_metrics::gossip_dropped_total("bulletin").increment(1);
@@ -64,7 +64,7 @@ impl GossipBroadcast {
         true
     }
 
-    /// What others say; changes with every change of it.
+    /// Returns a watch of the other nodes' texts.
     #[must_use]
     pub fn heard(&self) -> watch::Receiver<Arc<NodeTexts>> {
         self.heard.clone()
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_said_once_and_not_if_it_is_too_long() {
+    fn unchanged_and_oversized_texts_are_not_published() {
         let (broadcast, mut board) = channel();
         assert!(broadcast.say("bans", "one".to_owned()));
         assert!(board.said.has_changed().unwrap());
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_topics_are_read_and_no_empty_ones() {
+    fn only_non_empty_topics_are_read() {
         let pairs = [("pop", "fra"), ("b/bans", "one"), ("b/top", "")];
         assert_eq!(read(pairs.into_iter()), [("bans".to_owned(), "one".to_owned())].into());
     }

@@ -1,54 +1,52 @@
-//! What a node tells the others about itself, as keys and values.
+//! The status that a node publishes about itself, as gossip keys and values.
 //!
-//! Values come from nodes that hold the cluster key, but maybe from another version of the
-//! software: a value that cannot be read is treated as not said.
+//! The values come from nodes that hold the cluster key, but possibly from another version. A value
+//! that cannot be parsed is treated as missing.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use holdline_model::{Format, Incarnation, Name};
 
-/// What a node says about itself.
+/// The status that a node publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFacts {
-    /// Which run of its process.
+    /// Identifies the current run of the node's process.
     pub incarnation: Incarnation,
-    /// Its site.
     pub pop: Name,
-    /// Its floating SIP addresses.
+    /// The node's SIP virtual IPs.
     pub sip: Vec<SocketAddr>,
-    /// Where other nodes reach it.
+    /// The node's RPC address.
     pub rpc: SocketAddr,
-    /// Where its admin API listens.
+    /// The address of the node's admin API.
     pub admin: SocketAddr,
-    /// Its software version.
+    /// The version of the node's binary.
     pub version: String,
-    /// The newest format that it reads, or wants the cluster to have.
+    /// The newest format version that the node supports and permits.
     pub reads: Format,
-    /// How busy it is.
     pub load: NodeLoad,
-    /// What it says of trunks, by name: text that whoever watches trunks understands. At most
-    /// [`MAX_TRUNKS`] of at most [`MAX_TRUNK_BYTES`].
+    /// The node's report on each trunk, as text that is opaque to this crate. Limited to
+    /// [`MAX_TRUNKS`] reports of [`MAX_TRUNK_BYTES`] each.
     pub trunks: BTreeMap<Name, String>,
 }
 
-/// How busy a node is.
+/// The load and readiness of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NodeLoad {
-    /// Calls up in the slots that it owns.
+    /// The number of active calls in the slots that it owns.
     pub calls: u64,
-    /// Share of its processors in use, in percent; `None` if it is not measured.
+    /// CPU utilisation in percent, or `None` if it is not measured.
     pub cpu_percent: Option<u8>,
-    /// Calls may fail over to it, as the leader last told it.
+    /// The leader last reported that calls may fail over to the node.
     pub safe: bool,
-    /// Its disk is nearly full: it takes no new calls, and others should have its slots.
+    /// The node's disk is nearly full. It accepts no new calls, and its slots should move.
     pub full: bool,
-    /// It has no backlog of call detail records to fetch, index or count.
+    /// The node has no backlog of CDRs to fetch, index or count.
     pub settled: bool,
 }
 
 impl NodeFacts {
-    /// All facts, as gossip carries them.
+    /// Returns the status as gossip keys and values.
     pub(super) fn to_pairs(&self) -> Vec<(String, String)> {
         let sip: Vec<_> = self.sip.iter().map(ToString::to_string).collect();
         let mut pairs = vec![
@@ -65,7 +63,7 @@ impl NodeFacts {
         pairs
     }
 
-    /// Reads facts; `None` if one that is needed is missing or makes no sense.
+    /// Parses a status. Returns `None` if a required value is missing or invalid.
     pub(super) fn from_lookup<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         let sip = value(SIP)?.split(',').filter(|text| !text.is_empty());
         Some(Self {
@@ -89,8 +87,8 @@ impl NodeFacts {
 }
 
 impl NodeFacts {
-    /// With what is said of trunks, from all keys and values. More than is allowed is left out, so that
-    /// no node can fill another's memory.
+    /// Adds the trunk reports from a node's keys and values. Reports beyond the limits are ignored,
+    /// so that no node can exhaust another's memory.
     pub(super) fn with_trunks<'a>(
         mut self,
         pairs: impl Iterator<Item = (&'a str, &'a str)>,
@@ -102,7 +100,7 @@ impl NodeFacts {
     }
 }
 
-/// The key of what is said of a trunk.
+/// Returns the gossip key of a trunk's report.
 pub(super) fn trunk_key(trunk: &str) -> String {
     format!("{TRUNK}{trunk}")
 }
@@ -138,10 +136,10 @@ const FULL: &str = "full";
 const SETTLED: &str = "settled";
 const TRUNK: &str = "trunk.";
 
-/// Trunks that a node may speak of.
+/// The maximum number of trunk reports from one node.
 pub const MAX_TRUNKS: usize = 1024;
 
-/// What it may say of one, in bytes.
+/// The size limit of one trunk report, in bytes.
 pub const MAX_TRUNK_BYTES: usize = 128;
 
 #[cfg(test)]
@@ -176,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_survive_the_journey() {
+    fn a_status_round_trips() {
         for facts in [facts(), NodeFacts { sip: Vec::new(), load: NodeLoad::default(), ..facts() }]
         {
             assert_eq!(read(&facts.to_pairs().into_iter().collect()), Some(facts));
@@ -184,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_or_too_long_words_on_trunks_are_left_out() {
+    fn excess_and_oversized_trunk_reports_are_ignored() {
         let mut pairs: BTreeMap<_, _> = facts().to_pairs().into_iter().collect();
         pairs.insert(trunk_key("long"), "x".repeat(MAX_TRUNK_BYTES + 1));
         assert_eq!(read(&pairs), Some(facts()));
@@ -195,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_not_there() {
+    fn an_invalid_value_is_treated_as_missing() {
         let pairs: BTreeMap<_, _> = facts().to_pairs().into_iter().collect();
         for key in [INCARNATION, SIP, RPC, ADMIN, READS] {
             let mut broken = pairs.clone();

@@ -1,4 +1,4 @@
-//! The cluster key, and the key for gossip that is derived from it.
+//! The gossip secret, from which the encryption key is derived.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use chacha20poly1305::Key;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-/// The secret that all nodes of a cluster share. Not shown in logs.
+/// The gossip secret that all nodes of a cluster share. `Debug` does not print it.
 #[derive(Clone)]
 pub struct GossipKey {
     secret: Box<[u8]>,
@@ -16,10 +16,11 @@ pub struct GossipKey {
 /// The text is too short or too long to be a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a cluster key has {MIN_BYTES} to {MAX_BYTES} bytes; this one has {length}; `openssl rand -hex 32` makes one"
+    "a cluster key must have {MIN_BYTES} to {MAX_BYTES} bytes, but this one has {length}: \
+     generate one with `openssl rand -hex 32`"
 )]
 pub struct InvalidKey {
-    /// Its length in bytes.
+    /// The length of the rejected text, in bytes.
     pub length: usize,
 }
 
@@ -36,7 +37,7 @@ impl FromStr for GossipKey {
 }
 
 impl GossipKey {
-    /// Derives the key for one purpose: HKDF-SHA256 (RFC 5869) without salt, one block long.
+    /// Derives a key for the purpose `label`: one block of HKDF-SHA256 (RFC 5869) without a salt.
     pub(super) fn derive(&self, label: &[u8]) -> Key {
         let extracted = hmac(&[0; 32], &[&self.secret]);
         hmac(&extracted, &[label, &[1]]).into()
@@ -67,7 +68,7 @@ mod tests {
 
     #[test]
     fn derivation_is_hkdf_sha256() {
-        // RFC 5869, test case 3: no salt, no info; the first block of its output.
+        // The first output block of RFC 5869, test case 3, which has no salt and no info.
         let key = GossipKey { secret: vec![0x0b; 22].into() };
         let hex: String = key.derive(b"").iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879ec3454e5f3c738d2d");
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_key_is_refused_and_none_is_shown() {
+    fn a_short_key_is_rejected_and_debug_output_hides_the_key() {
         assert_eq!("short".parse::<GossipKey>().unwrap_err(), InvalidKey { length: 5 });
         let key: GossipKey = "0123456789abcdef".parse().unwrap();
         assert!(!format!("{key:?}").contains("0123"));

@@ -1,16 +1,16 @@
-//! Gossip: who is there, where, and how busy. The only module that names `chitchat`.
+//! Gossip: discovers nodes and distributes their addresses and load. No other module uses
+//! `chitchat`.
 //!
-//! It discovers nodes from seeds and spreads small facts about them. It takes no part in deciding
-//! whether a node is dead: its detection takes seconds, and nobody votes on it. The view is for
-//! discovery, for operators, and for ending reconnection pauses early.
+//! Gossip plays no part in declaring a node dead, because its failure detection takes seconds and
+//! involves no consensus. Its view serves discovery, operators, and ending reconnection backoffs
+//! early.
 //!
-//! Every datagram is sealed (`seal`): XChaCha20-Poly1305 with a key derived from the cluster key, so
-//! strangers learn nothing and change nothing. A sealed datagram that is recorded and sent again
-//! within the same cluster passes; chitchat's versions and heartbeats make that harmless, because
-//! an old digest or delta never replaces a newer one.
+//! Every datagram is encrypted and authenticated with XChaCha20-Poly1305 (`cipher`), using a key
+//! derived from the cluster key. Recent duplicates are dropped (`replays`). An older replay is
+//! harmless, because chitchat never lets an old digest or delta replace a newer one.
 //!
-//! `chitchat` starts one task of its own and keeps an unbounded queue for commands that nobody here
-//! sends; both end with [`Gossip`]'s task.
+//! `chitchat` starts one task of its own, and has an unbounded command queue that this module does
+//! not use. Both end with the task of [`Gossip`].
 
 mod broadcast;
 mod facts;

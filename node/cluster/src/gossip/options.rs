@@ -1,4 +1,4 @@
-//! How gossip runs.
+//! The options of gossip.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,35 +10,36 @@ use super::{GossipNetwork, GossipSeals};
 /// Options of [`super::Gossip`].
 #[derive(Clone, Debug)]
 pub struct GossipOptions {
-    /// Tells this cluster from others.
     pub cluster: ClusterId,
-    /// This node.
     pub node: NodeId,
-    /// Counts the runs of this node's process: larger than in any earlier run. The milliseconds
-    /// since 1970 at its start will do. (Not the incarnation, which is random.)
+    /// Orders the runs of this node's process, so it must exceed the value of any earlier run. The
+    /// start time in Unix milliseconds is suitable. It differs from the incarnation, which is
+    /// random.
     pub generation: u64,
-    /// The secrets of the cluster.
+    /// The encryption keys.
     pub seals: GossipSeals,
-    /// Where to listen.
     pub listen: SocketAddr,
-    /// Where others reach this node's gossip; differs from `listen` behind address translation.
+    /// The address at which other nodes reach this node's gossip. It differs from `listen` behind
+    /// NAT.
     pub advertise: SocketAddr,
-    /// Nodes to ask first: addresses, or host names with ports, resolved again every minute.
+    /// The nodes to contact first, as addresses or host names with ports. Names are resolved again
+    /// every minute.
     pub seeds: Vec<String>,
-    /// How often to gossip, each time with up to three nodes.
+    /// The interval between gossip rounds. Each round contacts up to three nodes.
     pub interval: Duration,
-    /// Suspicion (phi) above which a node is shown as dead; 8 is usual. Larger is slower.
+    /// The phi accrual threshold above which a node is shown as dead. 8 is typical; a larger value
+    /// detects failures more slowly.
     pub phi_threshold: f64,
     /// How long a dead node is remembered.
     pub forget_after: Duration,
-    /// Datagrams that could not be opened are reported in the log at most this often.
+    /// The minimum interval between log messages about datagrams that fail to decrypt.
     pub report_every: Duration,
-    /// Where the socket comes from.
+    /// The real or simulated network.
     pub network: GossipNetwork,
 }
 
 impl GossipOptions {
-    /// The defaults, for a node that listens at `listen`.
+    /// Returns the default options for a node that listens on `listen`.
     #[must_use]
     pub fn new(
         cluster: ClusterId,

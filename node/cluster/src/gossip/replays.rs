@@ -1,11 +1,12 @@
-//! Datagrams that came before. Gossip answers at greater length than it is asked, so whoever has overheard a
-//! datagram could have others flooded by sending it again and again in their name. PURE.
+//! Replay protection. Gossip responses are larger than requests, so an attacker who captured a
+//! datagram could use it for an amplification attack by resending it with a spoofed source address.
+//! Pure.
 //!
-//! Bounded: when there are more, the oldest is forgotten, and may come once more.
+//! The history is bounded. Once a datagram has been forgotten, it is accepted one more time.
 
 use std::collections::{HashSet, VecDeque};
 
-/// The last datagrams, by a part of their nonces, which are random.
+/// The most recent datagrams, identified by part of their random nonces.
 #[derive(Debug, Default)]
 pub(super) struct GossipReplays {
     known: HashSet<u64>,
@@ -13,7 +14,7 @@ pub(super) struct GossipReplays {
 }
 
 impl GossipReplays {
-    /// Notes a datagram; false if it came before.
+    /// Records a datagram. Returns false if it is a replay.
     pub(super) fn note(&mut self, mark: u64) -> bool {
         if !self.known.insert(mark) {
             return false;
@@ -28,7 +29,7 @@ impl GossipReplays {
     }
 }
 
-/// Those of an hour or so, in less than 1 MiB.
+/// Covers about an hour of gossip, in less than 1 MiB.
 const REMEMBERED: usize = 32_768;
 
 #[cfg(test)]
@@ -36,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_datagram_is_new_once_until_it_is_forgotten() {
+    fn a_datagram_is_a_replay_until_it_is_forgotten() {
         let mut replays = GossipReplays::default();
         assert!(replays.note(0) && !replays.note(0));
         assert!((1..REMEMBERED as u64).all(|mark| replays.note(mark)));

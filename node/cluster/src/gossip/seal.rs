@@ -1,8 +1,8 @@
-//! Sealed datagrams: version, nonce, ciphertext with tag. The cluster's id is authenticated with
-//! each, so that a datagram of another cluster that has the same key (a copied configuration) is
-//! foreign, too.
+//! Encryption of gossip datagrams. A datagram consists of a version, a nonce, and the ciphertext
+//! with its tag. The cluster ID is authenticated too, so a datagram from another cluster with the
+//! same key (from a copied configuration) is rejected.
 //!
-//! Nonces are 24 random bytes: no counter has to survive a restart.
+//! Nonces are 24 random bytes, so no counter has to survive a restart.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,23 +14,23 @@ use holdline_model::ClusterId;
 
 use super::GossipKey;
 
-/// Seals and opens datagrams of one cluster.
+/// Encrypts and decrypts datagrams with one key.
 #[derive(Clone)]
 pub(super) struct GossipCipher {
     cipher: XChaCha20Poly1305,
     cluster: [u8; 8],
 }
 
-/// Seals with the key that is spoken, opens with any that counts. Clones are the same.
+/// Encrypts with the active key, and decrypts with any accepted key. Clones share the keys.
 #[derive(Clone)]
 pub struct GossipSeals {
     cluster: ClusterId,
-    /// The one that is spoken first.
+    /// The active key comes first.
     all: Arc<ArcSwap<Vec<GossipCipher>>>,
 }
 
 impl GossipSeals {
-    /// The keys of a cluster, the one that is spoken first.
+    /// Returns a keyring with the given keys. The first one is the active key.
     #[must_use]
     pub fn new(cluster: ClusterId, keys: &[GossipKey]) -> Self {
         let seals = Self { cluster, all: Arc::default() };
@@ -38,7 +38,7 @@ impl GossipSeals {
         seals
     }
 
-    /// Replaces the keys.
+    /// Replaces the keys. The first one is the active key.
     pub fn set(&self, keys: &[GossipKey]) {
         self.all
             .store(Arc::new(keys.iter().map(|key| GossipCipher::new(key, self.cluster)).collect()));
@@ -61,7 +61,7 @@ impl fmt::Debug for GossipSeals {
 
 /// The datagram is not from this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not sealed with this cluster's key and id")]
+#[error("not encrypted with this cluster's key and ID")]
 pub(super) struct ForeignDatagram;
 
 impl GossipCipher {
@@ -70,7 +70,7 @@ impl GossipCipher {
         Self { cipher, cluster: cluster.0.to_be_bytes() }
     }
 
-    /// Seals one datagram; `None` if it would be too long for UDP.
+    /// Encrypts one datagram. Returns `None` if the result would be too long for UDP.
     pub(super) fn seal(&self, plain: &[u8]) -> Option<Vec<u8>> {
         if plain.len() > MAX_PLAIN_BYTES {
             return None;
@@ -81,7 +81,7 @@ impl GossipCipher {
         Some([&[VERSION], nonce.as_slice(), &sealed].concat())
     }
 
-    /// Opens one datagram.
+    /// Authenticates and decrypts one datagram.
     pub(super) fn open(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
         let rest = datagram.strip_prefix(&[VERSION]).ok_or(ForeignDatagram)?;
         let (nonce, sealed) = rest.split_at_checked(NONCE_BYTES).ok_or(ForeignDatagram)?;
@@ -89,7 +89,8 @@ impl GossipCipher {
         self.cipher.decrypt(XNonce::from_slice(nonce), payload).map_err(|_| ForeignDatagram)
     }
 
-    /// What tells a datagram that was opened from all others: a part of its nonce.
+    /// Returns the part of the nonce that identifies an authenticated datagram for replay
+    /// protection.
     pub(super) fn mark(datagram: &[u8]) -> u64 {
         let nonce = datagram.get(1..).and_then(<[u8]>::first_chunk);
         u64::from_be_bytes(nonce.copied().unwrap_or_default())
@@ -109,7 +110,7 @@ const VERSION: u8 = 1;
 const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 
-/// Largest UDP payload over IPv4, in bytes.
+/// The largest UDP payload over IPv4, in bytes.
 pub(super) const MAX_SEALED_BYTES: usize = 65_507;
 const MAX_PLAIN_BYTES: usize = MAX_SEALED_BYTES - 1 - NONCE_BYTES - TAG_BYTES;
 
@@ -124,14 +125,14 @@ mod tests {
     const KEY: &str = "0123456789abcdef";
 
     #[test]
-    fn what_is_sealed_can_be_opened_and_hides_its_content() {
+    fn encryption_hides_the_content_and_round_trips() {
         let datagram = seal(KEY, 7).seal(b"node 1 is at 10.0.0.1").unwrap();
         assert!(!datagram.windows(6).any(|part| part == b"node 1"));
         assert_eq!(seal(KEY, 7).open(&datagram).unwrap(), b"node 1 is at 10.0.0.1");
     }
 
     #[test]
-    fn while_a_key_is_exchanged_both_open() {
+    fn both_keys_decrypt_during_a_rotation() {
         let keys: [GossipKey; 2] = [KEY.parse().unwrap(), "fedcba9876543210".parse().unwrap()];
         let [old, new] = keys.clone().map(|key| GossipSeals::new(ClusterId(7), &[key]));
         let both = GossipSeals::new(ClusterId(7), &keys);
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_or_cluster_is_foreign() {
+    fn another_key_or_cluster_is_rejected() {
         let datagram = seal(KEY, 7).seal(b"x").unwrap();
         assert_eq!(
             seal("another key that is long enough", 7).open(&datagram),
@@ -160,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn any_change_makes_it_foreign() {
+    fn any_modification_is_rejected() {
         let datagram = seal(KEY, 7).seal(b"hello").unwrap();
         for index in 0..datagram.len() {
             let mut changed = datagram.clone();
@@ -175,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_datagram_fits_udp_and_no_longer_one_is_sealed() {
+    fn the_longest_datagram_fits_udp_and_a_longer_one_is_not_encrypted() {
         let longest = seal(KEY, 7).seal(&vec![0; MAX_PLAIN_BYTES]).unwrap();
         assert_eq!(longest.len(), MAX_SEALED_BYTES);
         assert_eq!(seal(KEY, 7).seal(&vec![0; MAX_PLAIN_BYTES + 1]), None);

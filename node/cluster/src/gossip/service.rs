@@ -1,4 +1,4 @@
-//! Runs gossip and turns its state into a [`ClusterView`].
+//! Runs gossip and publishes its state as a [`ClusterView`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use super::{
     ClusterView, GossipMember, GossipOptions, MAX_TRUNK_BYTES, MAX_TRUNKS, NodeFacts, NodeLoad,
 };
 
-/// Gossip, running. Dropping it does not stop it: `stop` does.
+/// A handle to the running gossip task. The task ends when its `stop` token is cancelled, not when
+/// this is dropped.
 #[derive(Debug)]
 pub struct Gossip {
     view: watch::Receiver<ClusterView>,
@@ -30,24 +31,22 @@ pub struct Gossip {
     trunks: watch::Sender<BTreeMap<Name, String>>,
 }
 
-/// Gossip could not be started.
+/// Gossip failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum GossipError {
-    /// The address cannot be listened at.
-    #[error("cannot gossip at UDP {listen}: {reason}")]
+    /// The socket cannot be bound.
+    #[error("cannot listen for gossip on UDP {listen}: {reason}")]
     Listen {
-        /// The address.
         listen: std::net::SocketAddr,
-        /// What the system said.
         reason: String,
     },
 }
 
 impl Gossip {
-    /// Starts to gossip; says `facts` about this node. Ends when `stop` is cancelled.
+    /// Starts gossip and publishes this node's status. Runs until `stop` is cancelled.
     ///
     /// # Errors
-    /// [`GossipError::Listen`] if the address is in use or not on this host.
+    /// [`GossipError::Listen`] if the address is in use or does not belong to this host.
     pub async fn start(
         options: GossipOptions,
         facts: NodeFacts,
@@ -74,14 +73,14 @@ impl Gossip {
         Ok(Self { view, load, broadcast, trunks })
     }
 
-    /// The cluster as seen from here; changes with every change of it.
+    /// Returns a watch of this node's view of the cluster.
     #[must_use]
     pub fn view(&self) -> watch::Receiver<ClusterView> {
         self.view.clone()
     }
 
-    /// Says something of a trunk; the others know within about a second. Of more than [`MAX_TRUNKS`]
-    /// trunks nothing is said, nor what is longer than [`MAX_TRUNK_BYTES`].
+    /// Publishes a report on a trunk, which reaches the other nodes within about a second. Reports
+    /// beyond [`MAX_TRUNKS`] or longer than [`MAX_TRUNK_BYTES`] are ignored.
     pub fn set_trunk(&self, trunk: &Name, said: String) {
         self.trunks.send_if_modified(|trunks| {
             let has_room = trunks.len() < MAX_TRUNKS || trunks.contains_key(trunk);
@@ -90,13 +89,14 @@ impl Gossip {
         });
     }
 
-    /// Where nodes tell each other what is not about themselves.
+    /// Returns the handle for publishing and receiving texts by topic.
     #[must_use]
     pub fn broadcast(&self) -> GossipBroadcast {
         self.broadcast.clone()
     }
 
-    /// Says how busy this node is; the others know within about a second. Cheap; call it at will.
+    /// Publishes this node's load, which reaches the other nodes within about a second. Cheap
+    /// enough to call often.
     pub fn set_load(&self, load: NodeLoad) {
         self.load.send_if_modified(|said| {
             let changed = *said != load;
@@ -129,7 +129,7 @@ fn config(options: &GossipOptions) -> ChitchatConfig {
     }
 }
 
-/// What this node says.
+/// The data that this node publishes.
 struct GossipSaid {
     load: watch::Receiver<NodeLoad>,
     board: broadcast::BroadcastInbox,
@@ -144,7 +144,8 @@ async fn run(
     stop: CancellationToken,
 ) {
     let state = chitchat.chitchat();
-    // Chitchat's own watch does not tell of deaths and heartbeats apart; its state is small.
+    // Poll chitchat's state, which is small, because its own watch does not distinguish deaths from
+    // heartbeats.
     let mut tick = tokio::time::interval(interval);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut load_open = true;
@@ -157,10 +158,11 @@ async fn run(
         tokio::select! {
             () = stop.cancelled() => break,
             result = &mut ended => {
-                // It only ends by itself if its socket is broken beyond repair, which ours never is.
+                // chitchat ends on its own only after a socket error, and our transport never
+                // returns one.
                 error!(
                     event = "gossip.failed", ?result,
-                    "gossip ended by itself; this node no longer sees others"
+                    "gossip stopped unexpectedly; this node no longer receives the status of other nodes"
                 );
                 return;
             }
@@ -210,15 +212,16 @@ async fn run(
         }
     }
     if let Err(error) = chitchat.shutdown().await {
-        error!(event = "gossip.stop_failed", %error, "gossip did not stop in order");
+        error!(event = "gossip.stop_failed", %error, "gossip did not shut down cleanly");
     }
 }
 
-/// What other nodes say, the dead included: what they said stays true.
+/// Returns the texts of the other nodes. Dead nodes are included, because their texts remain valid.
 fn heard(chitchat: &Chitchat) -> NodeTexts {
     let me = &chitchat.self_chitchat_id().node_id;
     let mut ids: Vec<_> = chitchat.node_states().keys().filter(|id| id.node_id != *me).collect();
-    // The run that lives is the latest, though an earlier one began by a clock that was ahead.
+    // A live run is the latest one, even if an earlier run has a higher generation because its
+    // clock was ahead.
     ids.sort_by_cached_key(|id| (chitchat.live_nodes().any(|live| live == *id), id.generation_id));
     let mut heard = NodeTexts::new();
     for id in ids {
@@ -234,11 +237,11 @@ fn heard(chitchat: &Chitchat) -> NodeTexts {
     heard
 }
 
-/// Reads chitchat's state.
+/// Builds the view from chitchat's state.
 fn view(chitchat: &Chitchat) -> ClusterView {
     let live = newest(chitchat, chitchat.live_nodes());
     let mut dead = newest(chitchat, chitchat.dead_nodes());
-    // An earlier run of a node that is back is not a dead node.
+    // The earlier run of a restarted node does not count as a dead node.
     dead.retain(|node, _| !live.contains_key(node));
     ClusterView { live, dead }
 }
@@ -253,7 +256,7 @@ fn newest<'a>(
     ids.into_iter().filter_map(|id| member(id, chitchat.node_state(id)?)).collect()
 }
 
-/// `None` for a node that has said too little so far, or something unreadable.
+/// Returns `None` if the node's status is still incomplete, or invalid.
 fn member(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, GossipMember)> {
     let node = id.node_id.parse().ok()?;
     let facts = NodeFacts::from_lookup(|key| state.get(key))?;

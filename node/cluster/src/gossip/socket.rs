@@ -1,4 +1,4 @@
-//! The socket beneath gossip: the kernel's, or a simulation's.
+//! The socket that gossip uses, real or simulated.
 
 use std::fmt::Debug;
 use std::io;
@@ -14,32 +14,30 @@ pub trait GossipSocket: Debug + Send + Sync {
     /// Sends one datagram.
     ///
     /// # Errors
-    /// As the system says; the datagram is lost.
+    /// The operating system's error. The datagram is lost.
     async fn send_to(&self, bytes: &[u8], to: SocketAddr) -> io::Result<()>;
 
-    /// Waits for a datagram, puts it into `buffer`, and says how long it is and from whom. Cancel-safe.
+    /// Receives a datagram into `buffer`, and returns its length and source. Cancel-safe.
     ///
     /// # Errors
-    /// As the system says; the next call may succeed.
+    /// The operating system's error. The next call may succeed.
     async fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 }
 
-/// Where gossip's socket comes from.
+/// The network on which gossip opens its socket.
 #[derive(Clone, Debug, Default)]
 pub enum GossipNetwork {
-    /// UDP.
     #[default]
     Udp,
-    /// A simulation.
     Simulated(Arc<dyn OpenGossip>),
 }
 
 /// Opens simulated sockets.
 pub trait OpenGossip: Debug + Send + Sync {
-    /// Opens a socket at an address.
+    /// Opens a socket on `listen`.
     ///
     /// # Errors
-    /// The address cannot be had.
+    /// The address cannot be bound.
     fn open(&self, listen: SocketAddr) -> io::Result<Box<dyn GossipSocket>>;
 }
 

@@ -13,7 +13,7 @@ use super::*;
 const KEY: &str = "the key of the tests' cluster";
 const CLUSTER: ClusterId = ClusterId(77);
 
-/// An address with a port that is free now.
+/// Returns an address whose port is currently free.
 fn free() -> SocketAddr {
     std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
@@ -102,7 +102,7 @@ async fn three_nodes_find_each_other_from_one_seed() {
 }
 
 #[tokio::test]
-async fn a_node_is_heard_although_its_last_run_began_by_a_clock_that_was_ahead() {
+async fn a_restarted_node_wins_even_if_its_last_run_had_a_higher_generation() {
     let seed = free();
     let listener = start(options(1, seed, seed)).await;
     let mut heard = listener.gossip.broadcast().heard();
@@ -118,7 +118,7 @@ async fn a_node_is_heard_although_its_last_run_began_by_a_clock_that_was_ahead()
 }
 
 #[tokio::test]
-async fn what_is_broadcast_is_heard_and_survives_its_author() {
+async fn a_broadcast_is_received_and_outlives_its_sender() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
     let second = start(options(2, free(), seed)).await;
@@ -132,15 +132,15 @@ async fn what_is_broadcast_is_heard_and_survives_its_author() {
     };
     let limit = Duration::from_secs(20);
     let told = tokio::time::timeout(limit, heard.wait_for(says("10.0.0.1 for ever"))).await;
-    told.expect("the second hears it").unwrap();
-    assert!(first.gossip.broadcast().heard().borrow().is_empty(), "nobody hears itself");
+    told.expect("the second node receives it").unwrap();
+    assert!(first.gossip.broadcast().heard().borrow().is_empty(), "a node does not receive its own texts");
     first.stop().await;
-    // The next run of the first node says nothing yet: what the earlier one said stays.
+    // The first node's new run has published nothing yet, so the texts of its earlier run remain.
     let again = start(GossipOptions { generation: 2, ..options(1, free(), seed) }).await;
     let third = start(options(3, free(), second_address(&second).await)).await;
     let mut heard = third.gossip.broadcast().heard();
     let told = tokio::time::timeout(limit, heard.wait_for(says("10.0.0.1 for ever"))).await;
-    told.expect("a newcomer hears it, too").unwrap();
+    told.expect("a new node receives it too").unwrap();
     for node in [second, again, third] {
         node.stop().await;
     }
@@ -170,7 +170,7 @@ async fn a_changed_load_reaches_the_others() {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_is_shown_dead_and_a_new_run_of_it_live() {
+async fn a_stopped_node_is_shown_dead_and_live_again_after_a_restart() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
     let listen = free();
@@ -185,7 +185,7 @@ async fn a_node_that_stops_is_shown_dead_and_a_new_run_of_it_live() {
 }
 
 #[tokio::test]
-async fn strangers_see_nothing_change_nothing_and_are_counted() {
+async fn nodes_with_another_key_or_cluster_id_are_ignored_and_counted() {
     let recorder = DebuggingRecorder::new();
     let snapshotter = recorder.snapshotter();
     let _counting = metrics::set_default_local_recorder(&recorder);
@@ -202,7 +202,7 @@ async fn strangers_see_nothing_change_nothing_and_are_counted() {
     for stranger in [other_key, other_cluster] {
         let node = stranger.node.0;
         let stranger = start(stranger).await;
-        // Three rounds of it are enough to see that nothing comes of them.
+        // Three gossip rounds are enough to show that it has no effect.
         let before = seen;
         let counted = async {
             while seen < before + 3 {
@@ -220,7 +220,7 @@ async fn strangers_see_nothing_change_nothing_and_are_counted() {
 }
 
 #[tokio::test]
-async fn noise_is_survived() {
+async fn random_datagrams_are_harmless() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
     let noise = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -232,9 +232,9 @@ async fn noise_is_survived() {
     second.stop().await;
 }
 
-/// Whoever overhears a datagram has nobody flooded by saying it again in another's name.
+/// Replaying a captured datagram from a spoofed address must not amplify traffic.
 #[tokio::test]
-async fn what_was_overheard_is_answered_once() {
+async fn a_replayed_datagram_gets_only_one_response() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
     let ear = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -253,12 +253,12 @@ async fn what_was_overheard_is_answered_once() {
         }
     };
     let more = tokio::time::timeout(Duration::from_millis(500), answers).await;
-    assert!(more.is_err(), "it was answered twice");
+    assert!(more.is_err(), "a replay got a response");
     first.stop().await;
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_named() {
+async fn the_bind_error_names_the_address() {
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
@@ -267,7 +267,7 @@ async fn an_address_in_use_is_named() {
     assert!(text.contains(&listen.to_string()) && text.contains("in use"), "{text}");
 }
 
-/// Foreign datagrams since the last call.
+/// Returns the number of foreign datagrams since the last call.
 fn foreign(snapshotter: &Snapshotter) -> u64 {
     let entries = snapshotter.snapshot().into_vec();
     let is_foreign = |key: &metrics::Key| {

@@ -1,6 +1,6 @@
-//! The transport that is put under `chitchat`: UDP with sealed datagrams.
+//! The transport for `chitchat`: UDP with encrypted datagrams.
 //!
-//! Invariant: an error of one datagram, sent or received, never ends the gossip.
+//! Invariant: an error in sending or receiving one datagram never stops gossip.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::replays::GossipReplays;
 use super::seal::{GossipCipher, GossipSeals, MAX_SEALED_BYTES};
 use super::socket::{GossipNetwork, GossipSocket};
 
-/// Opens sealed sockets.
+/// Opens sockets that encrypt their datagrams.
 pub(super) struct SealedTransport {
     pub(super) network: GossipNetwork,
     pub(super) seal: GossipSeals,
@@ -48,7 +48,7 @@ impl Transport for SealedTransport {
             socket,
             seal: self.seal.clone(),
             replays: GossipReplays::default(),
-            // One byte more than can come, so that nothing is cut off unnoticed.
+            // One byte more than the maximum, so that truncation cannot go unnoticed.
             buffer: vec![0; MAX_SEALED_BYTES + 1],
             report: ForeignReport { every: self.report_every, last: None, unreported: 0 },
             sent: holdline_metrics::gossip_sent_total(),
@@ -81,7 +81,7 @@ impl Socket for SealedSocket {
         Ok(())
     }
 
-    /// Cancel-safe: a datagram is taken from the kernel and returned without a wait in between.
+    /// Cancel-safe, because there is no await between receiving a datagram and returning it.
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
             let (length, from) = match self.socket.recv_from(&mut self.buffer).await {
@@ -119,16 +119,16 @@ impl SealedSocket {
                 Some(message)
             }
             Err(error) => {
-                // It has the cluster's key: another version, or a defect.
+                // The sender has the cluster key, so this is a version mismatch or a bug.
                 self.malformed.increment(1);
-                debug!(%from, %error, "cannot read a gossip message");
+                debug!(%from, %error, "cannot decode a gossip message");
                 None
             }
         }
     }
 }
 
-/// Reports foreign datagrams, but not each.
+/// Logs foreign datagrams, with a rate limit.
 struct ForeignReport {
     every: Duration,
     last: Option<Instant>,
@@ -147,11 +147,11 @@ impl ForeignReport {
             event = "gossip.rejected",
             source = %from,
             unreported,
-            "dropped a gossip datagram that is not sealed with this cluster's key and id; \
-             check the key of the node at this address, or block it"
+            "dropped a gossip datagram that is not encrypted with this cluster's key and ID: \
+             check the key of the node at this address, or block the address"
         );
     }
 }
 
-/// Keeps a broken socket from using a whole core.
+/// Keeps a failing socket from spinning on a CPU core.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);

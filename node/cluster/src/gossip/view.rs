@@ -1,4 +1,4 @@
-//! The cluster as gossip shows it to this node.
+//! This node's view of the cluster, according to gossip.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,21 +7,21 @@ use holdline_model::NodeId;
 
 use super::NodeFacts;
 
-/// All nodes that gossip knows, this one included. A restarted node appears once, in its newest run.
+/// All nodes known to gossip, including this one. A restarted node appears once, with its newest
+/// run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterView {
-    /// Nodes heard from lately.
+    /// The nodes whose heartbeats arrived recently.
     pub live: BTreeMap<NodeId, GossipMember>,
-    /// Nodes that were heard from, but not lately, with what they last said. They are forgotten
-    /// after [`super::GossipOptions::forget_after`].
+    /// The nodes that have gone silent, with their last status. They are forgotten after
+    /// [`super::GossipOptions::forget_after`].
     pub dead: BTreeMap<NodeId, GossipMember>,
 }
 
-/// One node.
+/// One node in the view.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GossipMember {
-    /// Where it gossips.
+    /// The node's gossip address.
     pub gossip: SocketAddr,
-    /// What it says about itself.
     pub facts: NodeFacts,
 }

@@ -1,11 +1,13 @@
-//! Which slots should find another home, so that every member that may own has its share. PURE.
+//! Rebalances the preferred owners of slots, so that every eligible member has an equal share.
+//! Pure.
 //!
-//! A member that joined gets slots from those that have most; one that was lost keeps its own, since
-//! it may come back. A slot that changes its home moves afterwards as slots go home
-//! ([`super::plan`]).
+//! A new member gets slots from the members that have most. A failed member keeps its own, because
+//! it may return. A slot with a new preferred owner is then moved by failback ([`super::plan`]).
 //!
-//! Invariant: afterwards no two members that take part differ by more than one slot, and balancing
-//! again gives nothing. A home keeps its lowest slots: its addresses go with the lowest.
+//! Invariants:
+//! - Afterwards, no two participating members differ by more than one slot, and balancing again
+//!   changes nothing.
+//! - A preferred owner keeps its lowest slots, because its virtual IPs follow the lowest one.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +15,7 @@ use holdline_model::{NodeId, SlotHome, SlotRecord};
 
 use super::{NodeState, PlanOptions, Presence};
 
-/// The slots that should find another home.
+/// Returns the slots that should get a new preferred owner.
 #[must_use]
 pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions) -> Vec<SlotHome> {
     let settled = |state: &NodeState| {
@@ -45,13 +47,12 @@ pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions)
 }
 
 struct HomeSlots<'a> {
-    /// By number.
     slots: Vec<&'a SlotRecord>,
-    /// It has been there long enough to be given more.
+    /// The node has been healthy for long enough to be given more slots.
     may_take: bool,
 }
 
-/// Who gives a slot to whom, as long as that makes them more equal.
+/// Returns the next donor and recipient, or `None` if no move would improve the balance.
 fn pair(homes: &BTreeMap<NodeId, HomeSlots<'_>>) -> Option<(NodeId, NodeId)> {
     let takers = homes.iter().filter(|(_, home)| home.may_take);
     let (to, least) = takers.min_by_key(|(node, home)| (home.slots.len(), **node))?;
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_gets_its_share_from_those_that_have_most() {
+    fn a_new_member_gets_its_share_from_the_members_with_most_slots() {
         let before = slots(&[1, 2, 3, 1, 2, 3, 1, 2, 3]);
         assert_eq!(moved(&before, &[up(1), up(2), up(3)]), []);
         let nodes = [up(1), up(2), up(3), up(4)];
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_settled_gets_nothing_and_who_is_lost_loses_nothing() {
+    fn an_unsettled_node_gains_nothing_and_a_dead_node_loses_nothing() {
         let before = slots(&[1, 1, 1, 2, 2, 2]);
         for unfit in [
             NodeState { up_for_ms: 999, ..up(3) },
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_removed_node_left_to_its_heir_is_spread() {
+    fn slots_inherited_from_a_removed_node_are_rebalanced() {
         let before = slots(&[1, 2, 2, 1, 2, 2]);
         assert_eq!(moved(&before, &[up(1), up(2)]), [(5, 2, 1)]);
     }

@@ -1,9 +1,10 @@
-//! Who should own which slot, and which slot a new call gets. PURE: values in, values out.
+//! Decides which node should own each slot, and which slot a new call gets. Pure.
 //!
-//! [`plan`] is asked by the Raft leader; what it answers becomes `TransferSlots` entries. The table
-//! that counts is the replicated one: [`SlotTable`] is a snapshot of it for the hot path.
+//! The Raft leader calls [`plan`] and proposes the result as `TransferSlots` commands. The
+//! replicated slot table is authoritative; [`SlotTable`] is a snapshot of it for the hot path.
 //!
-//! Nothing here detects a death or waits for a lease: the verdicts come from the caller.
+//! This module neither detects failures nor waits for leases. The caller supplies each node's
+//! liveness.
 #![warn(
     missing_docs,
     clippy::wildcard_enum_match_arm,

@@ -1,35 +1,35 @@
-//! What the leader knows of a node when it plans.
+//! The leader's view of a node, as input to planning.
 
 use holdline_model::{Name, NodeId};
 
-/// A member of the cluster, as the leader sees it now.
+/// The leader's current view of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeState {
-    /// Which node.
+    /// The member's ID.
     pub node: NodeId,
-    /// Its site.
+    /// The PoP that the member runs in.
     pub pop: Name,
-    /// Whether it is there.
+    /// The member's liveness.
     pub verdict: Presence,
-    /// It has applied nearly all that is committed, so it could act at once.
+    /// The member has applied nearly all committed entries, so it could take over immediately.
     pub caught_up: bool,
-    /// How long its process has been up without a break, in milliseconds.
+    /// The uptime of the member's process, in milliseconds.
     pub up_for_ms: u64,
-    /// It is to own nothing: it is drained, or its disk is nearly full.
+    /// The member should own no slots, because it is being drained or its disk is nearly full.
     pub draining: bool,
-    /// It votes.
+    /// The member is a voter.
     pub voter: bool,
-    /// It may own slots: it votes, and is no witness.
+    /// The member may own slots: it is a voter and not a witness.
     pub may_own: bool,
 }
 
-/// Whether a node is there.
+/// The liveness of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Presence {
-    /// It was heard within its lease.
+    /// The node renewed its lease recently.
     Alive,
-    /// It is silent, but its lease may still run: it must neither lose nor gain slots.
+    /// The node is silent, but its lease may still be valid. It must neither lose nor gain slots.
     Suspect,
-    /// Its lease is over and it did not answer: others may own its slots.
+    /// The node's lease has expired, so other nodes may take over its slots.
     Dead,
 }

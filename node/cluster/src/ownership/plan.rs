@@ -1,25 +1,29 @@
-//! Which slots should move, and where to.
+//! Plans slot moves.
 //!
-//! | reason | which slots | where to |
+//! | reason | slots | destination |
 //! |---|---|---|
-//! | `Failure` | the owner is dead, or no member any more | one survivor for all of one home |
-//! | `HandBack` | the owner is not the home | the home, once it is settled |
-//! | `Drain` | the owner is draining, or may not own any more | one survivor for all of one home |
+//! | `Failure` | the owner is dead or no longer a member | one survivor for each preferred owner |
+//! | `HandBack` | the owner is not the preferred owner | the preferred owner, once it is settled |
+//! | `Drain` | the owner is draining or may no longer own slots | one survivor for each preferred owner |
 //!
-//! A node is *settled* when it may own, is alive, caught up, not draining, and has been up for
-//! [`PlanOptions::hand_back_after`].
+//! A node is *settled* when it may own slots, is alive, is caught up, is not draining, and has been
+//! up for [`PlanOptions::hand_back_after`]. Learners and witnesses never get slots.
 //!
-//! Slots of one home move together because the home's floating addresses move with them. So the
-//! survivor is, in this order: the home itself if it is settled; not draining; caught up; not the
-//! home (which is not settled, so it may be flapping); already owner of other slots of this home; in
-//! the home's PoP, where its addresses are reachable; owner of the fewest slots; lowest id.
+//! The slots of one preferred owner move together, because its virtual IPs move with them. They go
+//! to the preferred owner if it is settled. Otherwise the survivor is chosen by these criteria, in
+//! order:
+//! 1. It is not draining.
+//! 2. It is caught up.
+//! 3. It is not the preferred owner, which may be flapping.
+//! 4. It already owns other slots of this preferred owner.
+//! 5. It is in the preferred owner's PoP, where the virtual IPs are reachable.
+//! 6. It owns the fewest slots.
+//! 7. It has the lowest ID.
 //!
-//! Nodes that may not own (without a vote, or witnesses) never get any.
-//!
-//! Invariant: nothing moves unless a majority of those that vote is alive.
-//! Invariant: one round is enough. With the same nodes, planning again after the moves were made
-//! gives none; so there is no oscillation.
-//! Invariant: the outcome depends on the arguments' contents only, not on their order.
+//! Invariants:
+//! - Nothing moves unless a majority of the voters is alive.
+//! - One round suffices: planning again after the moves yields none, so slots do not oscillate.
+//! - The result does not depend on the order of the arguments' elements.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -29,10 +33,10 @@ use holdline_model::{NodeId, SlotMove, SlotRecord, TransferReason};
 
 use super::{NodeState, Presence};
 
-/// How eagerly slots move.
+/// The options of [`plan`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanOptions {
-    /// How long a node must have been up before its home slots go back to it.
+    /// How long a node must have been up before its preferred slots fail back to it.
     pub hand_back_after: Duration,
 }
 
@@ -42,10 +46,10 @@ impl Default for PlanOptions {
     }
 }
 
-/// Decides what should move now. One element per reason, each one `TransferSlots` entry; none
-/// is empty.
+/// Returns the moves to make now, grouped by reason. Each group is non-empty and becomes one
+/// `TransferSlots` command.
 ///
-/// `nodes` are all members of the cluster; an owner that is not among them counts as dead.
+/// `nodes` must list all members. An owner that is not listed counts as dead.
 #[must_use]
 pub fn plan(
     slots: &[SlotRecord],
@@ -76,7 +80,7 @@ pub fn plan(
     transfers.into_iter().map(|(cause, moves)| (cause.reason(), moves)).collect()
 }
 
-/// The causes, in the order in which they are planned: who is without an owner comes first.
+/// The causes of a move, in planning order. Slots without a live owner come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Ordinal {
     Failure,
@@ -96,7 +100,7 @@ impl Ordinal {
 
 struct Planner<'a> {
     nodes: BTreeMap<NodeId, &'a NodeState>,
-    /// Slots of each home by owner, with the moves planned so far.
+    /// The number of slots by preferred owner and owner, including the moves planned so far.
     owned: BTreeMap<(NodeId, NodeId), usize>,
     hand_back_after_ms: u128,
 }
@@ -117,12 +121,12 @@ impl<'a> Planner<'a> {
         alive * 2 > voters().count()
     }
 
-    /// Why a slot should move, if it should.
+    /// Returns the reason why a slot should move, if any.
     fn cause(&self, record: &SlotRecord) -> Option<Ordinal> {
         let Some(owner) = self.nodes.get(&record.owner) else { return Some(Ordinal::Failure) };
         match owner.verdict {
             Presence::Dead => Some(Ordinal::Failure),
-            // Its lease may still run, and it may not hear of the move.
+            // The owner's lease may still be valid, and it might not learn of the move.
             Presence::Suspect => None,
             Presence::Alive if record.owner != record.home && self.is_settled(record.home) => {
                 Some(Ordinal::HandBack)
@@ -145,7 +149,7 @@ impl<'a> Planner<'a> {
         u128::from(state.up_for_ms) >= self.hand_back_after_ms
     }
 
-    /// Where the slots of `home` go, if anywhere.
+    /// Returns the destination for the slots of one preferred owner, if there is one.
     fn target(&self, cause: Ordinal, home: NodeId) -> Option<NodeId> {
         if self.is_settled(home) {
             return Some(home);
@@ -154,10 +158,10 @@ impl<'a> Planner<'a> {
             state.may_own
                 && state.verdict == Presence::Alive
                 && match cause {
-                    // Somebody must, so anybody may.
+                    // The slots have no owner, so any live node will do.
                     Ordinal::Failure => true,
                     Ordinal::HandBack => false,
-                    // The owner still serves: it waits for somebody fit.
+                    // The owner still serves its slots, so they can wait for a healthy node.
                     Ordinal::Drain => !state.draining && state.caught_up && state.node != home,
                 }
         };

@@ -1,20 +1,21 @@
-//! Which slot a new call gets: rendezvous hashing (Thaler and Ravishankar, 1998) of its Call-ID
-//! over the slots of the home whose address it arrived at.
+//! Chooses the slot of a new call by rendezvous hashing (Thaler and Ravishankar, 1998) of its
+//! Call-ID over the slots served at the address where it arrived.
 //!
 //! Every node computes the same slot for an INVITE, its retransmissions, its CANCEL and its non-2xx
-//! ACK. When slots are added or removed, only calls whose best slot changed get another one.
+//! ACK. When slots are added or removed, only the calls whose best slot changed get a different
+//! one.
 //!
-//! Invariant: the hash is part of the protocol between nodes; it is pinned by a test. It is no
-//! defence against callers who choose Call-IDs to fill one slot: that costs balance, nothing else.
+//! Invariant: the hash is part of the protocol between nodes, and a test pins it. It does not
+//! resist callers who choose Call-IDs to fill one slot; that affects only the balance.
 
 use holdline_model::SlotId;
 
-/// The slot of `slots` for a call with this Call-ID; `None` if `slots` is empty. The order of
+/// Returns the slot for a call with this Call-ID, or `None` if `slots` is empty. The order of
 /// `slots` does not matter.
 #[must_use]
 pub fn slot_of(call_id: &[u8], slots: &[SlotId]) -> Option<SlotId> {
     let key = fnv1a(call_id);
-    // Equal weights are possible in theory: the slot's number decides then.
+    // The slot number breaks ties, which are possible in theory.
     slots.iter().copied().max_by_key(|slot| (weight(key, *slot), *slot))
 }
 
@@ -59,7 +60,7 @@ mod tests {
     const PINNED: [u16; 4] = [44, 29, 25, 19];
 
     #[test]
-    fn without_slots_there_is_none() {
+    fn an_empty_slot_list_yields_none() {
         assert_eq!(slot_of(b"x", &[]), None);
     }
 
@@ -71,9 +72,9 @@ mod tests {
             let slot = slot_of(format!("{number}@192.0.2.1").as_bytes(), &all).unwrap();
             counts[usize::from(slot.0)] += 1;
         }
-        // 1000 each on average, standard deviation 31: five of them on either side.
+        // The mean is 1,000 and the standard deviation is 31. Allow five deviations on either side.
         let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
-        assert!(*least > 840 && *most < 1160, "{least} to {most} calls a slot");
+        assert!(*least > 840 && *most < 1160, "{least} to {most} calls per slot");
     }
 
     proptest! {

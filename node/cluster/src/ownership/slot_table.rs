@@ -1,5 +1,5 @@
-//! A snapshot of the replicated slot table and of the nodes' addresses, arranged for the questions
-//! that every datagram raises. Cloning costs a counter; node publishes a new one after each change.
+//! A snapshot of the replicated slot table and the nodes' addresses, indexed for the lookups that
+//! every datagram needs. Cloning is cheap. The node publishes a new snapshot after each change.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -9,18 +9,18 @@ use holdline_model::{Epoch, Listener, NodeId, NodeRecord, SlotId, SlotRecord};
 
 use super::slot_of;
 
-/// Who owns a slot.
+/// The ownership of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ownership {
-    /// Who acts for it.
+    /// The current owner.
     pub owner: NodeId,
-    /// In which epoch.
+    /// The epoch of the current ownership.
     pub epoch: Epoch,
-    /// The node it belongs to when all is well.
+    /// The preferred owner, which owns the slot in a healthy cluster.
     pub home: NodeId,
 }
 
-/// The slot table as it was when it was built.
+/// An immutable snapshot of the slot table.
 #[derive(Clone, Debug, Default)]
 pub struct SlotTable {
     inner: Arc<SlotTableState>,
@@ -31,21 +31,23 @@ struct SlotTableState {
     slots: BTreeMap<SlotId, Ownership>,
     all: Vec<SlotId>,
     by_home: BTreeMap<NodeId, Vec<SlotId>>,
-    /// The slots that calls arriving at a node's addresses may get: this never changes.
+    /// The slots for calls that arrive at each node's addresses. This never changes.
     by_origin: BTreeMap<NodeId, Vec<SlotId>>,
-    /// Who has a removed node's addresses.
+    /// The node that inherited each removed node's addresses.
     heirs: BTreeMap<NodeId, NodeId>,
-    /// Looked up for every datagram; never iterated.
+    /// The preferred owner of each address. Looked up for every datagram, and never iterated.
     homes: HashMap<SocketAddr, NodeId>,
-    /// Who announced an address first; it decides for ever which slots are served there.
+    /// The first node that announced each address. It permanently determines which slots are served
+    /// there.
     first_homes: HashMap<SocketAddr, NodeId>,
     addresses: BTreeMap<NodeId, BTreeSet<SocketAddr>>,
     listeners: BTreeMap<NodeId, Vec<Listener>>,
 }
 
 impl SlotTable {
-    /// Arranges the tables. If two nodes announce the same address, it is that of the one that is a member, and of two
-    /// members the lower one's: a machine that was removed and has joined anew gets its address back, when it has slots.
+    /// Builds the table. If two nodes announce the same address, a member wins over a removed node,
+    /// and otherwise the lower ID wins. A machine that was removed and has rejoined therefore gets
+    /// its address back once it has slots.
     #[must_use]
     pub fn new(slots: &[SlotRecord], nodes: &[NodeRecord]) -> Self {
         let mut inner = SlotTableState::default();
@@ -83,18 +85,18 @@ impl SlotTable {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Who owns `slot`; `None` if there is no such slot.
+    /// Returns the ownership of `slot`, or `None` if there is no such slot.
     #[must_use]
     pub fn ownership(&self, slot: SlotId) -> Option<Ownership> {
         self.inner.slots.get(&slot).copied()
     }
 
-    /// The slots, in order, with their owners.
+    /// Returns all slots in order, with their ownership.
     pub fn iter(&self) -> impl Iterator<Item = (SlotId, Ownership)> + '_ {
         self.inner.slots.iter().map(|(slot, ownership)| (*slot, *ownership))
     }
 
-    /// The slots that `node` owns, in order.
+    /// Returns the slots that `node` owns, in order.
     pub fn owned_by(&self, node: NodeId) -> impl Iterator<Item = (SlotId, Epoch)> + '_ {
         let owned = move |(slot, ownership): (SlotId, Ownership)| {
             (ownership.owner == node).then_some((slot, ownership.epoch))
@@ -102,53 +104,56 @@ impl SlotTable {
         self.iter().filter_map(owned)
     }
 
-    /// The node whose address `addr` is when all is well; `None` if it is no floating address.
+    /// Returns the preferred owner of `addr`, or `None` if it is not a virtual IP.
     #[must_use]
     pub fn home_of(&self, addr: SocketAddr) -> Option<NodeId> {
         self.inner.homes.get(&addr).copied()
     }
 
-    /// The slots that calls arriving at `addr` may get: those whose first home it was. The address
-    /// of a node that joined later serves all slots. Empty for an unknown address.
+    /// Returns the slots for calls that arrive at `addr`: those originally assigned to the first
+    /// node that announced it. The address of a node that joined later serves all slots, and an
+    /// unknown address serves none.
     ///
-    /// Invariant: it is the same whatever homes the slots find, so that what belongs to a call is
-    /// found by its Call-ID alone.
+    /// Invariant: the result does not change when slots get new preferred owners, so the Call-ID
+    /// alone always finds a call's slot.
     #[must_use]
     pub fn slots_at(&self, addr: SocketAddr) -> &[SlotId] {
         let Some(home) = self.inner.first_homes.get(&addr) else { return &[] };
         self.inner.by_origin.get(home).unwrap_or(&self.inner.all)
     }
 
-    /// The slot of a new call that arrived at `addr` with this Call-ID.
+    /// Returns the slot of a new call with this Call-ID that arrived at `addr`.
     #[must_use]
     pub fn slot_for(&self, addr: SocketAddr, call_id: &[u8]) -> Option<SlotId> {
         slot_of(call_id, self.slots_at(addr))
     }
 
-    /// The slot of an address of record, wherever its REGISTER arrives; `None` before there are slots.
+    /// Returns the slot of an address of record, regardless of where its REGISTER arrives. `None`
+    /// before any slots exist.
     #[must_use]
     pub fn slot_of_aor(&self, aor: &str) -> Option<SlotId> {
         slot_of(aor.as_bytes(), &self.inner.all)
     }
 
-    /// The node that is to hold `addr` now; `None` if it is no floating address.
+    /// Returns the node that should currently hold `addr`, or `None` if no node should.
     #[must_use]
     pub fn holder_of(&self, addr: SocketAddr) -> Option<NodeId> {
         self.home_of(addr).and_then(|home| self.inner.holder_of_home(home))
     }
 
-    /// The floating addresses that `node` is to hold now: those of all homes whose slots it has.
+    /// Returns the virtual IPs that `node` should currently hold: those of every preferred owner
+    /// whose slots it owns.
     #[must_use]
     pub fn addresses_of(&self, node: NodeId) -> BTreeSet<SocketAddr> {
         self.inner.addresses.get(&node).cloned().unwrap_or_default()
     }
 
-    /// What listens at the addresses of each node, in order of nodes.
+    /// Returns the listeners of each node, ordered by node ID.
     pub fn listeners(&self) -> impl Iterator<Item = (NodeId, &[Listener])> + '_ {
         self.inner.listeners.iter().map(|(node, listeners)| (*node, listeners.as_slice()))
     }
 
-    /// All floating addresses, in order.
+    /// Returns all virtual IPs that have a holder.
     #[must_use]
     pub fn addresses(&self) -> BTreeSet<SocketAddr> {
         self.inner.addresses.values().flatten().copied().collect()
@@ -156,13 +161,16 @@ impl SlotTable {
 }
 
 impl SlotTableState {
-    /// Who holds the addresses of `home`: the owner of its first slot. Slots of one home move
-    /// together; should they be apart for a moment, this still names one holder, and the others'
-    /// datagrams are forwarded. A removed node's addresses go with its heir's. Nobody holds those of
-    /// a node that is home to no slot (it has joined, and has no share yet).
+    /// Returns the holder of a node's addresses, which is the owner of its lowest preferred slot.
+    ///
+    /// The slots of one preferred owner move together. If they are briefly split, there is still
+    /// exactly one holder, which forwards the datagrams of the other slots. A removed node's
+    /// addresses follow those of its successor. A node without preferred slots, such as one that
+    /// has just joined, has no holder.
     fn holder_of_home(&self, home: NodeId) -> Option<NodeId> {
         let mut home = home;
-        // Each step goes on to a node that was removed later; the bound is for tables that lie.
+        // Each step leads to a node that was removed later, so the chain ends. The bound guards
+        // against a corrupt table.
         for _ in 0..=self.heirs.len() {
             let Some(heir) = self.heirs.get(&home) else { break };
             home = *heir;
@@ -223,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn names_owner_epoch_and_home() {
+    fn returns_owner_epoch_and_preferred_owner() {
         let expected = Ownership { owner: NodeId(1), epoch: Epoch(7), home: NodeId(2) };
         assert_eq!(table().ownership(SlotId(1)), Some(expected));
         assert_eq!(table().ownership(SlotId(4)), None);
@@ -232,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_goes_with_the_slots_of_its_home() {
+    fn an_address_follows_the_slots_of_its_preferred_owner() {
         let table = table();
         let lost = addr("127.0.0.12:5060");
         assert_eq!(table.home_of(lost), Some(NodeId(2)));
@@ -244,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_joined_later_serves_all_slots_once_it_is_home_to_one() {
+    fn the_address_of_a_later_node_serves_all_slots_once_it_has_a_preferred_slot() {
         let late = addr("127.0.0.13:5060");
         assert_eq!(table().holder_of(late), None);
         let mut slots =
@@ -254,12 +262,12 @@ mod tests {
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(late), Some(NodeId(3)));
         assert_eq!(table.slots_at(late).len(), 4);
-        // Where a call belongs that arrives at an older address has not changed.
+        // Calls that arrive at an older address still get the same slots.
         assert_eq!(table.slots_at(addr("127.0.0.11:5060")), [SlotId(0), SlotId(2)]);
     }
 
     #[test]
-    fn a_removed_nodes_addresses_go_to_its_heir_and_on_to_that_ones() {
+    fn addresses_of_a_removed_node_follow_the_chain_of_successors() {
         let mut slots = [record(0, 3, 3, 4), record(1, 3, 2, 7)];
         slots[0].origin = NodeId(1);
         let mut nodes = [1, 2, 3].map(|id| node(id, &[&format!("127.0.0.1{id}:5060")]));
@@ -273,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_joins_anew_has_its_address_back_when_it_has_slots() {
+    fn a_rejoined_machine_gets_its_address_back_once_it_has_slots() {
         let (own, heirs) = ("127.0.0.12:5060", "127.0.0.11:5060");
         let mut old = node(2, &[own]);
         old.removed = Some(Removal { at: Millis(0), heir: Some(NodeId(1)) });
@@ -281,17 +289,17 @@ mod tests {
         let mut slots = [record(0, 1, 1, 4), record(1, 1, 1, 7)];
         slots[1].origin = NodeId(2);
         let table = SlotTable::new(&slots, &nodes);
-        assert_eq!(table.holder_of(addr(own)), Some(NodeId(1)), "it has none yet");
+        assert_eq!(table.holder_of(addr(own)), Some(NodeId(1)), "it has no slots yet");
         let served = table.slots_at(addr(own)).to_vec();
         (slots[1].home, slots[1].owner) = (NodeId(4), NodeId(4));
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr(own)), Some(NodeId(4)));
         assert_eq!(table.addresses_of(NodeId(1)), [addr(heirs)].into());
-        assert_eq!(table.slots_at(addr(own)), served, "calls are found there as before");
+        assert_eq!(table.slots_at(addr(own)), served, "the address serves the same slots as before");
     }
 
     #[test]
-    fn a_doubly_claimed_address_is_the_lower_nodes() {
+    fn the_lower_node_id_wins_an_address_conflict() {
         assert_eq!(table().home_of(addr("127.0.0.11:5060")), Some(NodeId(1)));
     }
 

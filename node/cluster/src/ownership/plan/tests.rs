@@ -16,7 +16,7 @@ fn slot(slot: u16, home: u64, owner: u64) -> SlotRecord {
     }
 }
 
-/// Slots dealt out to homes in turn; `owners` gives each home's present owner.
+/// Returns slots assigned round-robin. `owners` lists pairs of preferred owner and current owner.
 fn dealt(count: u16, owners: &[(u64, u64)]) -> Vec<SlotRecord> {
     let turns = owners.iter().cycle();
     (0..count).zip(turns).map(|(number, (home, owner))| slot(number, *home, *owner)).collect()
@@ -39,7 +39,7 @@ fn dead(node: u64) -> NodeState {
     NodeState { verdict: Presence::Dead, caught_up: false, up_for_ms: 0, ..up(node) }
 }
 
-/// The plan as `(reason, [(slot, to)])`.
+/// Returns the plan as `(reason, [(slot, to)])`.
 fn moves(slots: &[SlotRecord], nodes: &[NodeState]) -> Vec<(TransferReason, Vec<(u16, u64)>)> {
     let short = |step: &SlotMove| (step.slot.0, step.to.0);
     let short = |(reason, moves): (_, Vec<SlotMove>)| (reason, moves.iter().map(short).collect());
@@ -56,13 +56,13 @@ fn make(slots: &mut [SlotRecord], transfers: &[(TransferReason, Vec<SlotMove>)])
 }
 
 #[test]
-fn nothing_moves_when_all_is_well() {
+fn nothing_moves_in_a_healthy_cluster() {
     let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
     assert_eq!(moves(&slots, &[up(1), up(2), up(3)]), []);
 }
 
 #[test]
-fn a_dead_nodes_slots_go_to_one_survivor_and_name_their_epochs() {
+fn slots_of_a_dead_node_go_to_one_survivor_with_their_expected_epochs() {
     let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
     let nodes = [up(1), dead(2), up(3)];
     let expected = [
@@ -81,14 +81,14 @@ fn the_survivor_with_the_fewest_slots_is_chosen() {
 }
 
 #[test]
-fn homes_lost_together_are_spread() {
+fn slots_of_two_dead_nodes_go_to_different_survivors() {
     let slots = dealt(10, &[(1, 1), (2, 2), (3, 3), (4, 4), (5, 5)]);
     let got = moves(&slots, &[up(1), up(2), dead(3), up(4), dead(5)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(2, 1), (7, 1), (4, 2), (9, 2)])]);
 }
 
 #[test]
-fn a_survivor_in_the_homes_pop_comes_before_one_with_fewer_slots() {
+fn a_survivor_in_the_same_pop_is_preferred_to_one_with_fewer_slots() {
     let slots = [slot(0, 1, 1), slot(1, 1, 1), slot(2, 2, 2), slot(3, 3, 3)];
     let elsewhere = NodeState { pop: Name::from("b"), ..up(3) };
     let got = moves(&slots, &[up(1), dead(2), elsewhere]);
@@ -112,7 +112,7 @@ fn a_node_that_is_behind_or_draining_gets_slots_only_if_there_is_no_other() {
 }
 
 #[test]
-fn a_silent_node_keeps_its_slots_until_its_lease_is_over_and_gets_none() {
+fn a_suspect_node_keeps_its_slots_and_gains_none() {
     let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
     let suspect = NodeState { verdict: Presence::Suspect, ..up(2) };
     assert_eq!(moves(&slots, &[up(1), suspect.clone(), up(3)]), []);
@@ -121,7 +121,7 @@ fn a_silent_node_keeps_its_slots_until_its_lease_is_over_and_gets_none() {
 }
 
 #[test]
-fn nothing_moves_without_a_majority() {
+fn nothing_moves_without_a_quorum() {
     let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
     assert_eq!(moves(&slots, &[up(1), dead(2), dead(3)]), []);
     let suspect = NodeState { verdict: Presence::Suspect, ..up(3) };
@@ -131,14 +131,14 @@ fn nothing_moves_without_a_majority() {
 }
 
 #[test]
-fn an_owner_that_is_no_member_any_more_is_dead() {
+fn an_owner_that_is_no_longer_a_member_counts_as_dead() {
     let slots = dealt(4, &[(1, 1), (9, 9)]);
     let got = moves(&slots, &[up(1), up(2)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(1, 2), (3, 2)])]);
 }
 
 #[test]
-fn a_home_gets_its_slots_back_when_it_is_settled_and_not_before() {
+fn slots_fail_back_only_when_the_preferred_owner_is_settled() {
     let slots = dealt(6, &[(1, 1), (2, 1), (3, 3)]);
     let with = |home: NodeState| moves(&slots, &[up(1), home, up(3)]);
     assert_eq!(with(up(2)), [(TransferReason::HandBack, vec![(1, 2), (4, 2)])]);
@@ -155,11 +155,12 @@ fn a_home_gets_its_slots_back_when_it_is_settled_and_not_before() {
 }
 
 #[test]
-fn a_drain_moves_each_home_to_one_survivor_that_is_fit() {
+fn a_drain_moves_each_group_of_slots_to_one_healthy_survivor() {
     let slots = dealt(6, &[(1, 1), (2, 2), (3, 1)]);
     let draining = NodeState { draining: true, ..up(1) };
     let got = moves(&slots, &[draining.clone(), up(2), up(3)]);
-    // Home 3 is settled: its slots go home. Home 1 then goes to whoever has the fewest.
+    // Node 3 is settled, so its slots fail back. Those of node 1 then go to the node with the
+    // fewest.
     assert_eq!(
         got,
         [
@@ -172,7 +173,7 @@ fn a_drain_moves_each_home_to_one_survivor_that_is_fit() {
 }
 
 #[test]
-fn a_flapping_home_is_passed_over_when_its_stand_in_dies() {
+fn a_flapping_preferred_owner_is_skipped_when_the_current_owner_dies() {
     let slots = dealt(4, &[(1, 3), (2, 2)]);
     let flapping = NodeState { up_for_ms: 10, ..up(1) };
     let got = moves(&slots, &[flapping.clone(), up(2), dead(3)]);
@@ -184,7 +185,7 @@ fn a_flapping_home_is_passed_over_when_its_stand_in_dies() {
 }
 
 #[test]
-fn who_may_not_own_gets_nothing_and_gives_up_what_it_has() {
+fn an_ineligible_node_gains_no_slots_and_loses_its_own() {
     let witness = || NodeState { may_own: false, ..up(2) };
     let slots = dealt(4, &[(1, 1), (3, 3)]);
     let got = moves(&slots, &[up(1), witness(), dead(3)]);
@@ -195,7 +196,7 @@ fn who_may_not_own_gets_nothing_and_gives_up_what_it_has() {
 }
 
 #[test]
-fn only_those_that_vote_make_a_majority() {
+fn only_voters_count_towards_the_quorum() {
     let learner = |node| NodeState { voter: false, may_own: false, ..dead(node) };
     let slots = dealt(4, &[(1, 1), (2, 2)]);
     let got = moves(&slots, &[up(1), dead(2), up(3), learner(4), learner(5)]);
@@ -205,7 +206,7 @@ fn only_those_that_vote_make_a_majority() {
 }
 
 #[test]
-fn a_split_home_is_brought_together() {
+fn split_slots_of_one_preferred_owner_are_reunited() {
     let slots = [slot(0, 4, 1), slot(1, 4, 2), slot(2, 1, 1), slot(3, 1, 1)];
     let got = moves(&slots, &[up(1), dead(2), up(3), dead(4), up(5)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(1, 1)])]);
@@ -234,7 +235,7 @@ fn any_node(node: u64) -> impl Strategy<Value = NodeState> {
 fn any_cluster() -> impl Strategy<Value = (Vec<SlotRecord>, Vec<NodeState>)> {
     (1u64..8).prop_flat_map(|count| {
         let nodes: Vec<_> = (1..=count).map(any_node).collect();
-        // Homes and owners may be nodes that are no members any more.
+        // Owners and preferred owners may be nodes that are no longer members.
         let records = prop::collection::vec((1..=count + 1, 1..=count + 1), 0..40);
         let records = records.prop_map(|pairs| {
             let numbered = (0u16..).zip(pairs);
@@ -263,7 +264,7 @@ proptest! {
     }
 
     #[test]
-    fn only_what_may_move_moves_and_only_to_who_may_own((slots, nodes) in any_cluster()) {
+    fn every_move_has_a_valid_reason_and_an_eligible_destination((slots, nodes) in any_cluster()) {
         let state = |node| nodes.iter().find(|state| state.node == node);
         let mut seen = std::collections::BTreeSet::new();
         for (reason, moves) in plan(&slots, &nodes, &OPTIONS) {
@@ -297,7 +298,7 @@ proptest! {
     }
 
     #[test]
-    fn with_a_majority_no_slot_stays_with_a_dead_owner((mut slots, nodes) in any_cluster()) {
+    fn with_a_quorum_no_slot_stays_with_a_dead_owner((mut slots, nodes) in any_cluster()) {
         let alive = nodes.iter().filter(|state| state.verdict == Presence::Alive).count();
         let transfers = plan(&slots, &nodes, &OPTIONS);
         if alive * 2 <= nodes.len() {
@@ -311,9 +312,9 @@ proptest! {
         }
     }
 
-    /// A node that comes and goes gets nothing back while it flaps, and everything afterwards.
+    /// No slot fails back to a node while it flaps, and all do once it is stable.
     #[test]
-    fn a_flapping_node_gets_nothing_before_its_time(ups in prop::collection::vec(0u64..1000, 1..20)) {
+    fn slots_do_not_fail_back_to_a_flapping_node(ups in prop::collection::vec(0u64..1000, 1..20)) {
         let mut slots = dealt(12, &[(1, 1), (2, 2), (3, 3)]);
         let mut round = |first: NodeState| {
             let transfers = plan(&slots, &[first, up(2), up(3)], &OPTIONS);
