@@ -1,46 +1,47 @@
-//! Generates the gRPC service from this description; there is no `.proto` file and no `protoc`.
+//! Generates the Raft and join gRPC services. No `.proto` file or `protoc` is needed.
 //!
-//! Messages are the Rust types of `src/network/wire.rs`, encoded by `raft/rpc`.
+//! The messages are the Rust types in `src/network/wire.rs` and `src/join/messages.rs`, encoded by
+//! `holdline-rpc`.
 
 use tonic_build::manual::{Builder, Method, MethodBuilder, Service};
 
-/// Name, route, input, output, comment of each method with one message each way.
+/// The unary methods of the Raft service: name, route, request type, response type and comment.
 const UNARY: [[&str; 5]; 9] = [
-    ["vote", "Vote", "VoteMessage", "VoteAnswer", "A candidate asks for a vote."],
-    ["pre_vote", "PreVote", "VoteMessage", "VoteAnswer", "Would a vote be granted?"],
+    ["vote", "Vote", "VoteMessage", "VoteAnswer", "Requests a vote."],
+    ["pre_vote", "PreVote", "VoteMessage", "VoteAnswer", "Checks whether a vote would be granted."],
     [
         "transfer_leader",
         "TransferLeader",
         "TransferLeader",
         "TransferLeaderAnswer",
-        "The leader hands leadership over.",
+        "Transfers leadership.",
     ],
     [
         "snapshot_offer",
         "SnapshotOffer",
         "SnapshotOffer",
         "SnapshotWanted",
-        "Where is a snapshot to begin?",
+        "Returns the offset at which a snapshot transfer should start.",
     ],
-    ["probe", "Probe", "Probe", "ProbeAnswer", "Are you alive?"],
-    ["members", "Members", "ChangeAsk", "ChangeAnswer", "The leader changes the members."],
-    ["cdrs", "Cdrs", "CdrAsk", "CdrAnswer", "Which of these call detail records do you have?"],
-    ["cdr_gaps", "CdrGaps", "Probe", "CdrGaps", "Which call detail records do you lack?"],
-    ["read_index", "ReadIndex", "ReadIndex", "ReadIndexAnswer", "How far must I be to read?"],
+    ["probe", "Probe", "Probe", "ProbeAnswer", "Checks liveness and returns the node's clocks."],
+    ["members", "Members", "ChangeAsk", "ChangeAnswer", "Requests a membership change from the leader."],
+    ["cdrs", "Cdrs", "CdrAsk", "CdrAnswer", "Fetches a batch of CDRs."],
+    ["cdr_gaps", "CdrGaps", "Probe", "CdrGaps", "Returns the CDR ranges that the node lacks."],
+    ["read_index", "ReadIndex", "ReadIndex", "ReadIndexAnswer", "Returns the index that a linearizable read must wait for."],
 ];
-/// The same, of the door.
+/// The methods of the join service, in the same layout.
 const DOOR: [[&str; 5]; 3] = [
-    ["greet", "Greet", "JoinGreeting", "GreetingAnswer", "How is the cluster?"],
-    ["join", "Join", "JoinAsk", "JoinAnswer", "A node asks to be let in."],
-    ["recall", "Recall", "RecallAsk", "RecallAnswer", "Do you remember more than I have?"],
+    ["greet", "Greet", "JoinGreeting", "GreetingAnswer", "Returns the node's view of the cluster."],
+    ["join", "Join", "JoinAsk", "JoinAnswer", "Requests admission to the cluster."],
+    ["recall", "Recall", "RecallAsk", "RecallAnswer", "Checks whether the sender's store was rolled back."],
 ];
 const SNAPSHOT: [&str; 5] =
-    ["snapshot", "Snapshot", "SnapshotFrame", "SnapshotAnswer", "A snapshot, in chunks."];
-/// The same, of each method with a stream of messages both ways.
+    ["snapshot", "Snapshot", "SnapshotFrame", "SnapshotAnswer", "Transfers a snapshot in chunks."];
+/// The bidirectional streaming methods, in the same layout.
 const BOTH_WAYS: [[&str; 5]; 3] = [
-    ["appends", "Appends", "Append", "AppendOutcome", "Log entries and heartbeats, in order."],
-    ["proposals", "Proposals", "Propose", "ProposeAnswer", "Commands for the leader."],
-    ["leases", "Leases", "LeaseRequest", "LeaseAnswer", "A node renews its lease."],
+    ["appends", "Appends", "Append", "AppendOutcome", "Replicates log entries and heartbeats, in order."],
+    ["proposals", "Proposals", "Propose", "ProposeAnswer", "Forwards commands to the leader."],
+    ["leases", "Leases", "LeaseRequest", "LeaseAnswer", "Renews the sender's lease."],
 ];
 const CODEC: &str = "holdline_rpc::WireCodec";
 
@@ -48,7 +49,7 @@ fn main() {
     let mut service = Service::builder()
         .name("Raft")
         .package("holdline.raft.v1")
-        .comment("What the nodes of one Raft group ask of each other.")
+        .comment("RPCs between the members of a Raft group.")
         .method(method(SNAPSHOT).client_streaming().build());
     for both_ways in BOTH_WAYS {
         service = service.method(method(both_ways).client_streaming().server_streaming().build());
@@ -59,7 +60,7 @@ fn main() {
     let mut door = Service::builder()
         .name("Door")
         .package("holdline.raft.v1")
-        .comment("What a node asks that is no member, or may be none.");
+        .comment("RPCs for nodes that are not, or may no longer be, members.");
     for unary in DOOR {
         door = door.method(method_of("crate::join", unary).build());
     }

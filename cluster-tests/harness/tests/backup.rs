@@ -245,7 +245,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     }
     (1..=3).for_each(|id| stage.cluster.restart(id).unwrap());
     let node = stage.cluster.node(3).unwrap();
-    until("node 3 is kept apart", async || node.log_tail(200).contains("restored otherwise")).await;
+    until("node 3 is kept apart", async || node.log_tail(200).contains("another restore generation")).await;
     node.kill().unwrap();
     fs::remove_dir_all(&node.data_dir).unwrap();
     let config = node.config.to_str().unwrap().to_owned();

@@ -77,7 +77,7 @@ async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_lea
     let note = note(&mut stage.cluster, 2);
     assert!(note.contains(&log) && note.contains("write-ahead log is damaged"), "{note}");
     let said = fs::read_to_string(&stage.cluster.node(2).unwrap().log).unwrap();
-    assert!(said.contains("was set aside") && said.contains("asks to come back"), "{said}");
+    assert!(said.contains("was set aside") && said.contains("requesting to rejoin"), "{said}");
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
         let verdict = stage.judge_answered(numbers).await.unwrap();
@@ -115,7 +115,7 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
     stage.cluster.restart(2).unwrap();
     is_whole_again(&mut stage, 2, &over).await;
     let note = note(&mut stage.cluster, 2);
-    assert!(note.contains("set back to a snapshot"), "{note}");
+    assert!(note.contains("reverted to a snapshot"), "{note}");
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
         let verdict = stage.judge_answered(numbers).await.unwrap();
@@ -170,7 +170,7 @@ async fn a_bit_of_a_snapshot_is_found_and_another_one_is_built() {
     stage.cluster.wait_home(LIMIT).await.unwrap();
     let said = fs::read_to_string(&stage.cluster.node(1).unwrap().log).unwrap();
     assert!(said.contains(&damaged) && said.contains("a checksum is wrong"), "{said}");
-    assert!(said.contains("another one is built"), "{said}");
+    assert!(said.contains("building a new one"), "{said}");
     assert!(!snapshots.join(&damaged).exists(), "the damaged one is gone");
     let verdict = stage.judge_answered(over).await.unwrap();
     assert!(verdict.clean(), "{verdict:#?}");

@@ -83,7 +83,7 @@ async fn restore_and_join(cluster: &mut Cluster, prefixes: usize) {
     for id in cluster.running() {
         has_prefixes(cluster, id, prefixes).await;
     }
-    assert!(cluster.node(joiner).unwrap().log_tail(1_000).contains("a snapshot is installed"));
+    assert!(cluster.node(joiner).unwrap().log_tail(1_000).contains("installing a snapshot"));
 }
 
 /// Calls a number through a node; its record, if it was answered.

@@ -282,7 +282,7 @@ async fn a_node_whose_sync_fails_stops_and_does_not_sync_again() {
     let status = stage.cluster.node(2).unwrap().wait_exit(LIMIT).await.unwrap();
     assert!(!status.success(), "it ended as if all were well");
     let said = stage.cluster.node(2).unwrap().log_tail(5);
-    assert!(said.contains("see the system's log for the disk's health"), "{said}");
+    assert!(said.contains("check the disk in the system log"), "{said}");
     let refused = fs::read_to_string(trigger.with_extension("refused")).unwrap();
     let logs = refused.lines().filter(|path| path.ends_with(".log")).count();
     assert_eq!(logs, 1, "the sync that failed is not tried again: {refused}");

@@ -146,7 +146,7 @@ async fn the_key_is_exchanged_under_kills_and_a_removed_node_s_is_good_for_nothi
     let stranger = stage.cluster.node(5).unwrap();
     assert!(!stranger.wait_exit(LIMIT).await.unwrap().success());
     let said = stranger.log_tail(10);
-    assert!(said.contains("the cluster's key is another one"), "{said}");
+    assert!(said.contains("the cluster key does not match"), "{said}");
     stage.cluster.forget(5);
     // A machine that was given the new one is let in. All nodes start with the old one in their configuration.
     for id in 1..=3 {

@@ -235,7 +235,7 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     let refused = cluster.admin(other).change_members("DELETE", &format!("members/{leader}")).await;
     let (status, body) = refusal(refused.unwrap_err());
     assert_eq!(status, 409, "{body}");
-    assert!(body.contains("that would lose the majority: of 2 voters 1 are alive"), "{body}");
+    assert!(body.contains("the change would lose the quorum: it leaves 2 voters, 1 alive"), "{body}");
     cluster.restart(third).unwrap();
     cluster.wait_home(LIMIT).await.unwrap();
     // Leadership goes where it is told to, and a number that is no member's is not found.
@@ -262,7 +262,7 @@ async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_aga
     stage.cluster.restart(3).unwrap();
     stage.cluster.wait_home(LIMIT).await.unwrap();
     let log = stage.cluster.node(3).unwrap().log_tail(400);
-    assert!(log.contains("it asks to come back as a learner"), "{log}");
+    assert!(log.contains("requesting to rejoin as a learner"), "{log}");
     let members = stage.cluster.admin(3).members().await.unwrap();
     assert_eq!((members.votes.voters, members.highest), (3, 3));
     // It has everything: it takes over alone with another.
@@ -299,13 +299,13 @@ async fn who_contradicts_the_cluster_is_turned_away_by_name_and_changes_nothing(
     let right = by(&cluster, leader);
     let other_key = Joiner { key: Some("6f".repeat(32)), ..right.clone() };
     let said = turned_away(&mut cluster, &other_key, &[]).await;
-    assert!(said.contains("the cluster's key is another one"), "{said}");
+    assert!(said.contains("the cluster key does not match"), "{said}");
     let other_name = Joiner { name: Some("elsewhere".into()), ..right.clone() };
     let said = turned_away(&mut cluster, &other_name, &[]).await;
-    assert!(said.contains("it is cluster \"test\", not the one in cluster.name"), "{said}");
+    assert!(said.contains("the cluster is named \"test\", which does not match cluster.name"), "{said}");
     let taken = Joiner { id: Some(2), ..right.clone() };
     let said = turned_away(&mut cluster, &taken, &[]).await;
-    assert!(said.contains("number 2 was used before"), "{said}");
+    assert!(said.contains("node ID 2 was used before"), "{said}");
     match faketime() {
         Some(library) => {
             let env = [
@@ -314,7 +314,7 @@ async fn who_contradicts_the_cluster_is_turned_away_by_name_and_changes_nothing(
                 ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
             ];
             let said = turned_away(&mut cluster, &right, &env).await;
-            assert!(said.contains("ms ahead of the cluster's, and 5000 ms are allowed"), "{said}");
+            assert!(said.contains("ms ahead of the cluster's, and the limit is 5000 ms"), "{said}");
         }
         None => eprintln!("LEFT OUT: a clock that is off; libfaketime is not installed"),
     }

@@ -35,7 +35,7 @@ const LATER: Duration = Duration::from_secs(3);
 /// How long the node may take to find out.
 const NOTICED_WITHIN: Duration = Duration::from_secs(15);
 /// What it says then.
-const NOTICED: &str = "this node has lost what it had promised to keep";
+const NOTICED: &str = "this node has lost acknowledged log entries";
 
 /// The node's data folder, and where its copy lies.
 fn folders(world: &mut World, node: u64) -> anyhow::Result<(PathBuf, PathBuf)> {

@@ -1,7 +1,9 @@
-//! Fetches the call detail records that this node lacks since it has installed a snapshot: from any other member that
-//! has them, a lot at a time, at half the pace of snapshots. Nothing waits for it but who reads those records.
+//! Fetches the CDRs that this node lacks after it has installed a snapshot. It reads them in
+//! batches from any member that has them, at half the snapshot transfer rate. Only queries for
+//! those CDRs depend on it.
 //!
-//! A lot is small enough to be written between two commits, and who sends it reads it on a thread that yields to all.
+//! A batch is small enough to be written between two commits, and the sender reads it on a
+//! low-priority thread.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,7 +23,7 @@ use crate::network::snapshot_stream::takes;
 use crate::network::wire::CdrFetch;
 use crate::{RaftHandle, aside, clock, paced};
 
-/// What the task needs.
+/// The dependencies of the [`fill`] task.
 #[derive(Debug)]
 pub(crate) struct GapFiller {
     pub(crate) handle: RaftHandle,
@@ -30,7 +32,7 @@ pub(crate) struct GapFiller {
     pub(crate) tasks: TaskTracker,
 }
 
-/// Fills gaps until `cancel` is called.
+/// Fills CDR gaps until `cancel` is triggered.
 pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
     let mut source = None;
     let mut pause = LOOK_EVERY;
@@ -43,19 +45,20 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
         let gaps = filler.handle.state().cdr_gaps();
         let Some(gap) = gaps.first().copied() else {
             if std::mem::take(&mut was_lacking) {
-                tracing::info!(event = "cdr.backfill_completed", "all call detail records are here again");
+                tracing::info!(event = "cdr.backfill_completed", "fetched all missing CDRs");
                 holdline_metrics::cdr_backfill_active().set(0.0);
             }
             pause = LOOK_EVERY;
             continue;
         };
         if !std::mem::replace(&mut was_lacking, true) {
-            tracing::info!(event = "cdr.backfill_started", %gap, "call detail records are fetched from other nodes");
+            tracing::info!(event = "cdr.backfill_started", %gap, "fetching missing CDRs from other nodes");
             holdline_metrics::cdr_backfill_active().set(1.0);
         }
         let began = clock::now();
         pause = match filler.next_lot(gap, &mut source).await {
-            // They cost more than a snapshot: each is checked, and compressed twice.
+            // Half the rate, because CDRs cost more than snapshot bytes: each is validated, and
+            // compressed twice.
             Some(bytes) => takes(bytes * 2, filler.peers.tuning().snapshot_bytes_per_s)
                 .saturating_sub(clock::now() - began),
             None => AGAIN_AFTER,
@@ -64,12 +67,13 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
 }
 
 impl GapFiller {
-    /// Fetches the next records of a gap, from where the last ones came if that is possible. How many bytes came.
+    /// Fetches the next batch of a gap, preferably from the previous source. Returns the number of
+    /// bytes received.
     async fn next_lot(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
         if !self.handle.has_room(1).await {
             tracing::warn!(
                 event = "cdr.backfill_postponed", %gap,
-                "call detail records are not fetched: make room on the disk"
+                "cannot fetch missing CDRs: free up disk space"
             );
             return None;
         }
@@ -77,7 +81,7 @@ impl GapFiller {
         let leader = members.leader.map(|(leader, _)| leader);
         let mut others: Vec<_> =
             members.members.into_iter().filter(|(node, _)| *node != self.peers.node()).collect();
-        // The leader has most to do.
+        // Try the leader last, because it is the busiest node.
         others.sort_by_key(|(node, _)| (Some(*node) != *source, Some(*node) == leader));
         let applied = self.handle.applied_index()?;
         for (node, address) in others {
@@ -85,7 +89,7 @@ impl GapFiller {
                 Ok(Some(lot)) => lot,
                 Ok(None) => continue,
                 Err(error) => {
-                    tracing::debug!(%node, %error, "a node sends no call detail records");
+                    tracing::debug!(%node, %error, "failed to fetch CDRs from a node");
                     continue;
                 }
             };
@@ -100,13 +104,13 @@ impl GapFiller {
                 Ok(Err(error @ LotError::Damaged(_))) => {
                     tracing::warn!(
                         event = "cdr.backfill_source_failed", %node, %error,
-                        "call detail records are fetched from another node"
+                        "received corrupt CDRs; trying another node"
                     );
                 }
                 Ok(Err(LotError::State(error))) => {
                     tracing::error!(
                         event = "cdr.write_failed", %error,
-                        "fetched call detail records cannot be written"
+                        "failed to write fetched CDRs"
                     );
                     return None;
                 }
@@ -116,13 +120,14 @@ impl GapFiller {
         }
         tracing::warn!(
             event = "cdr.backfill_stalled", %gap,
-            "no node that is up has the call detail records that are missing here"
+            "no reachable node has the CDRs that this node lacks"
         );
         None
     }
 }
 
-/// Asks a member for the first records of a gap. `applied`: this node's last entry, which tells its generation.
+/// Requests the first CDRs of a gap from a member. `applied` is this node's applied index, which
+/// identifies its restore generation.
 pub(crate) async fn ask(
     peers: &Peers,
     node: NodeId,
@@ -135,10 +140,10 @@ pub(crate) async fn ask(
     }
     let request = peers.envelope(node, CdrFetch { range: gap, applied });
     let asked = timeout(WITHIN, peers.client(address, Lane::Bulk).cdrs(request)).await;
-    asked.map_err(|_| Status::deadline_exceeded("it does not answer"))?.map(Response::into_inner)
+    asked.map_err(|_| Status::deadline_exceeded("the request timed out"))?.map(Response::into_inner)
 }
 
-/// What is sent to a node that lacks these records; see [`StateReader::cdr_lot`].
+/// Reads a batch of CDRs for a node that lacks them.
 pub(crate) async fn answer(
     state: StateReader,
     tasks: &TaskTracker,
@@ -150,11 +155,11 @@ pub(crate) async fn answer(
     lot.map_err(|error| Status::internal(error.to_string()))
 }
 
-/// How often it is looked whether there is a gap.
+/// How often to check for gaps.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// When the others are asked again, if nobody could send anything.
+/// The delay before a retry when no member could supply a batch.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a lot may take.
+/// The timeout for fetching one batch.
 const WITHIN: Duration = Duration::from_secs(10);

@@ -1,41 +1,43 @@
-//! The one place of this crate that reads the machine's clocks.
+//! The only module of this crate that reads the system clocks.
 //!
-//! Leases, contacts and latencies are measured with the monotonic clock, which never jumps. It does not count while
-//! the machine stands still, though: suspended, paused by its hypervisor, on its way to another one. [`AwakeSince`] tells
-//! by the clocks that do: `CLOCK_BOOTTIME` counts on during a suspend, and the wall clock is set right after a pause
-//! or a migration, by the hypervisor or by NTP. What was measured before such a gap counts for nothing.
+//! Leases, contacts and latencies use the monotonic clock. That clock never jumps, but it stops
+//! while the machine is suspended, paused by its hypervisor or being migrated. [`AwakeSince`]
+//! detects such pauses from two other clocks: `CLOCK_BOOTTIME` keeps running during a suspend, and
+//! the hypervisor or NTP corrects the wall clock after a pause or migration. Measurements from
+//! before a pause are discarded.
 //!
-//! It is not the time that commands are stamped with: see `time`.
+//! Commands are not timestamped with these clocks; see `time`.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// Now, by the monotonic clock of this node.
-#[expect(clippy::disallowed_methods, reason = "this is the crate's one clock")]
+/// Returns the current time of the monotonic clock.
+#[expect(clippy::disallowed_methods, reason = "this is the crate's only clock")]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// How far the other clocks are ahead of the monotonic one, in nanoseconds: it grows when the machine stands still.
+/// How far the other clocks are ahead of the monotonic clock, in nanoseconds. The offsets grow when
+/// the machine is paused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClockOffsets {
-    /// The clock that counts on while the machine is suspended.
+    /// The offset of `CLOCK_BOOTTIME`.
     pub(crate) boot: i64,
-    /// The time of day.
+    /// The offset of `CLOCK_REALTIME`.
     pub(crate) wall: i64,
 }
 
 impl ClockOffsets {
-    /// As it is now.
+    /// Reads the current offsets.
     pub(crate) fn read() -> Self {
         let mut read = Self::default();
         for _ in 0..READS {
             let before = nanos(ClockId::CLOCK_MONOTONIC);
             let (boot, wall) = (nanos(ClockId::CLOCK_BOOTTIME), nanos(ClockId::CLOCK_REALTIME));
             read = Self { boot: boot.saturating_sub(before), wall: wall.saturating_sub(before) };
-            // Whoever waited for a processor in between would take that for a gap.
+            // Being descheduled between the reads would look like a pause, so retry in that case.
             if nanos(ClockId::CLOCK_MONOTONIC).saturating_sub(before) < SHORT {
                 break;
             }
@@ -43,7 +45,7 @@ impl ClockOffsets {
         read
     }
 
-    /// Whether the machine stood still between `earlier` and this.
+    /// Returns whether the machine was paused between `earlier` and this reading.
     pub(crate) const fn shows_a_gap_since(self, earlier: Self) -> bool {
         self.boot.saturating_sub(earlier.boot) > GAP || self.wall.saturating_sub(earlier.wall) > GAP
     }
@@ -55,17 +57,18 @@ fn nanos(clock: ClockId) -> i64 {
     })
 }
 
-/// Since when this machine has run without a gap. Clones share it. A field lock.
+/// Tracks when the machine last resumed from a pause. Clones share state.
 #[derive(Clone, Debug)]
 pub(crate) struct AwakeSince(Arc<Mutex<(ClockOffsets, Instant)>>);
 
 impl AwakeSince {
     pub(crate) fn new() -> Self {
-        // Nothing that this process measures can be older.
+        // No measurement of this process can be older than now.
         Self(Arc::new(Mutex::new((ClockOffsets::read(), now()))))
     }
 
-    /// Since when, by the monotonic clock. To be asked often: a gap counts from when it was noticed.
+    /// Returns the monotonic time since which no pause has occurred. Call it often, because a pause
+    /// is dated from when it is detected.
     pub(crate) fn since(&self) -> Instant {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let ahead = ClockOffsets::read();
@@ -73,7 +76,7 @@ impl AwakeSince {
             known.1 = now();
             tracing::warn!(
                 event = "clock.jumped",
-                "this machine stood still, or its clock was set: its lease counts no more"
+                "the machine was paused or its clock was stepped; the current lease is void"
             );
         }
         known.0 = ahead;
@@ -81,13 +84,14 @@ impl AwakeSince {
     }
 }
 
-/// A shorter gap than this is covered by the margin of leases, a clock that is slewed makes none.
+/// The smallest offset change that counts as a pause, in nanoseconds. The lease margin covers
+/// shorter pauses, and a slewed clock stays below it.
 const GAP: i64 = 50_000_000;
 
-/// Readings that lie closer together than this belong together.
+/// Clock reads within this many nanoseconds count as simultaneous.
 const SHORT: i64 = 5_000_000;
 
-/// How often the clocks are read for one reading at most.
+/// The maximum number of attempts to get simultaneous reads.
 const READS: usize = 5;
 
 #[cfg(test)]
@@ -95,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_shows_in_either_clock_and_a_clock_that_is_set_back_is_none() {
+    fn either_clock_reveals_a_pause_but_a_backward_step_is_not_one() {
         let before = ClockOffsets { boot: 0, wall: 1_000 * GAP };
         for (boot, wall, gap) in [
             (0, 0, false),

@@ -1,4 +1,4 @@
-//! What the rest of the node has of Raft: proposing, the lease, who leads, who is silent.
+//! The node's interface to Raft: proposals, the lease, leadership and the liveness of members.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::read::Freshness;
 use crate::round_trips::RoundTrips;
 use crate::status::RaftStatus;
 
-/// A running Raft node. Clones are the same one.
+/// A handle to a running Raft node. Clones refer to the same node.
 #[derive(Clone, Debug)]
 pub struct RaftHandle {
     pub(crate) shared: Arc<RaftShared>,
@@ -35,20 +35,20 @@ pub(crate) struct RaftShared {
     pub(crate) failure_detector: FailureDetector,
     pub(crate) proposals: Proposals,
     pub(crate) reader: StateReader,
-    /// Held while the members are changed.
+    /// Held during a membership change.
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) wall: WallClock,
     pub(crate) participation: Participation,
     pub(crate) dismissed: watch::Receiver<Option<Dismissal>>,
-    /// What the others have said of their stores.
+    /// The sync counts that other members have reported, for rollback detection.
     pub(crate) memory: StoreMemory,
     pub(crate) fresh: Freshness,
     pub(crate) round_trips: RoundTrips,
     pub(crate) snapshots: crate::store::Snapshots,
 }
 
-/// A dead node gets no lease while this stands; see [`RaftHandle::fence`].
-#[must_use = "the fence is taken down when this is dropped"]
+/// Prevents a node from getting a lease while it exists. See [`RaftHandle::fence`].
+#[must_use = "dropping the fence lifts it"]
 #[derive(Debug)]
 pub struct Fence {
     shared: Arc<RaftShared>,
@@ -57,87 +57,82 @@ pub struct Fence {
 
 impl Drop for Fence {
     fn drop(&mut self) {
-        // Whatever was proposed behind the fence and may still take effect is in the log by now.
+        // Everything proposed during the fence that can still take effect is in the log by now.
         self.shared.failure_detector.unfence(self.node, self.shared.observer.last_log());
     }
 }
 
-/// Raft has stopped by itself: the node must stop, too.
+/// Raft stopped after a fatal error. The node must exit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Raft has stopped: {cause}")]
 pub struct RaftStopped {
-    /// What openraft says; for a failed disk, what the storage says.
+    /// The error reported by openraft, with its underlying causes.
     pub cause: String,
 }
 
-/// Leadership was not handed over.
+/// A leadership transfer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// Only the leader can hand over, and this node is not it.
-    #[error("this node does not lead; the leader is {}", leader.map_or_else(|| "unknown".to_owned(), |id| format!("node {id}")))]
+    /// Only the leader can transfer leadership.
+    #[error("this node is not the leader; the leader is {}", leader.map_or_else(|| "unknown".to_owned(), |id| format!("node {id}")))]
     NotLeader {
-        /// Who leads.
         leader: Option<NodeId>,
     },
-    /// The node is not a member.
     #[error("node {node} is not a voter")]
     NotAVoter {
-        /// The node that was to lead.
         node: NodeId,
     },
-    /// The other node did not take over in time; this one may lead on.
-    #[error("node {node} did not take over within {after:?}")]
+    /// The target did not become leader in time. This node may still be the leader.
+    #[error("node {node} did not become leader within {after:?}")]
     TimedOut {
-        /// The node that was to lead.
         node: NodeId,
-        /// How long was waited.
         after: Duration,
     },
-    /// Raft has stopped.
     #[error("Raft has stopped")]
     Stopped,
 }
 
 impl RaftHandle {
-    /// How many bytes the disk lacks at least for a snapshot that is due; 0 unless one waits for room.
+    /// Returns the additional disk space that a postponed snapshot needs, in bytes, or 0 if none is
+    /// postponed.
     #[must_use]
     pub fn snapshot_missing_bytes(&self) -> u64 {
         self.shared.snapshots.missing_bytes()
     }
 
-    /// Proposes a command; its outcome goes to `reply_to`. Does not wait. Proposals in flight at the
-    /// same time have no order.
+    /// Proposes a command without waiting. Its outcome is sent to `reply_to`. Concurrent proposals
+    /// are unordered.
     ///
     /// # Errors
-    /// The command was not accepted, has had and will have no effect; nothing goes to `reply_to`.
+    /// The command was not accepted and will never take effect. Nothing is sent to `reply_to`.
     pub fn submit(&self, command: &Command, reply_to: ReplyTo) -> Result<(), SubmitError> {
         self.shared.proposals.submit(command, reply_to)
     }
 
-    /// Proposes a command and waits for its reply. Dropping the future leaves the command
-    /// proposed.
+    /// Proposes a command and waits for its reply. Dropping the future does not withdraw the
+    /// command.
     ///
     /// # Errors
-    /// [`ProposeError::Submit`]: not accepted. [`ProposeError::Undecided`]: accepted, outcome
-    /// unknown. That a command was rejected is a [`Reply`].
+    /// [`ProposeError::Submit`] if the command was not accepted, and [`ProposeError::Undecided`] if
+    /// its outcome is unknown. A rejection by apply is a [`Reply`], not an error.
     pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeError> {
         self.shared.proposals.propose(command).await
     }
 
-    /// The lease, without which this node must not act as owner.
+    /// Returns the lease that this node must hold to act as the owner of its slots.
     #[must_use]
     pub fn lease(&self) -> Lease {
         self.shared.lease.clone()
     }
 
-    /// Who leads, and its changes.
+    /// Returns a watch of the current leadership.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.clone()
     }
 
-    /// On the leader: when each other member was heard, and what to think of it. A leader that has
-    /// itself lost its majority takes nobody for dead.
+    /// Returns the last contact and liveness of each other member. Empty unless this node is the
+    /// leader. A leader that has lost its quorum declares no node dead.
     #[must_use]
     pub fn contacts(&self) -> Contacts {
         let acked = self.shared.observer.quorum_acked();
@@ -151,20 +146,22 @@ impl RaftHandle {
         contacts
     }
 
-    /// Fences a dead node before its slots are moved: it gets no lease while the fence stands, nor
-    /// afterwards before it has applied what was proposed behind the fence. Otherwise a node that is
-    /// heard again just then would hold a lease without knowing that its slots are gone. Keep
-    /// the fence until the move is decided or undecided.
+    /// Fences a dead node before its slots are moved. The node gets no lease while the fence
+    /// exists, nor afterwards until it has applied everything proposed in the meantime. Otherwise a
+    /// node that reappears at that moment could hold a lease without knowing that it has lost its
+    /// slots. Keep the fence until the move's proposal has an outcome.
     ///
-    /// `None` if this node does not lead a majority, or does not take the other one for dead.
+    /// Returns `None` unless this node is a leader with a quorum and considers `node` dead or
+    /// stuck.
     pub fn fence(&self, node: NodeId) -> Option<Fence> {
         let verdict = self.contacts().nodes.get(&node).map(|it| it.verdict);
         let dead = verdict.is_some_and(Liveness::holds_nothing);
         self.put_up_fence(node, dead, false)
     }
 
-    /// The same for a node that is alive, this one included, while slots are taken from it by plan: the lease that it
-    /// holds runs on, and it gets the next one when it knows what it has lost. `None` if this node does not lead.
+    /// Fences a live node, possibly this one, during a planned slot move. Its current lease runs
+    /// out normally, and it gets the next one after it has applied the move. Returns `None` if this
+    /// node is not the leader.
     pub fn fence_alive(&self, node: NodeId) -> Option<Fence> {
         self.put_up_fence(node, true, true)
     }
@@ -174,26 +171,27 @@ impl RaftHandle {
         fenced.then(|| Fence { shared: Arc::clone(&self.shared), node })
     }
 
-    /// Whether this node follows the cluster's time: before, nothing is to be stamped with its clock.
+    /// Returns whether this node is synchronised with the cluster time. Until it is, its clock must
+    /// not be used for timestamps.
     #[must_use]
     pub fn knows_time(&self) -> bool {
         self.shared.peers.time().is_known()
     }
 
-    /// How far away the other members are, as far as they have answered: the shortest of the latest
-    /// round trips.
+    /// Returns the minimum recent round-trip time to each member that has responded.
     #[must_use]
     pub fn round_trips(&self) -> BTreeMap<NodeId, Duration> {
         self.shared.round_trips.best()
     }
 
-    /// When each other member last answered this node, which asks every two seconds.
+    /// Returns when each member last responded to this node's probe, which is sent every two
+    /// seconds.
     #[must_use]
     pub fn answered(&self) -> BTreeMap<NodeId, Instant> {
         self.shared.round_trips.answered()
     }
 
-    /// The state of the group as this node sees it.
+    /// Returns this node's view of the Raft group.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         let acked = self.shared.observer.quorum_acked();
@@ -201,42 +199,45 @@ impl RaftHandle {
         RaftStatus::read(&self.shared.observer.metrics(), acked, clock::now(), silent_after)
     }
 
-    /// Reads the replicated state as this node has applied it.
+    /// Returns a reader of the replicated state, as applied on this node.
     #[must_use]
     pub fn state(&self) -> StateReader {
         self.shared.reader.clone()
     }
 
-    /// Whether the disk has room for so many bytes beside what is kept for the log: what can wait is written only then.
+    /// Returns whether the disk has `bytes` free beyond the reserve for the log. Deferrable writes
+    /// check this first.
     pub async fn has_room(&self, bytes: u64) -> bool {
         self.shared.snapshots.blocking(move |store, _| store.has_room(bytes)).await.is_ok()
     }
 
-    /// Waits until this node is told that it has no place in the cluster as it is, and why: it was turned away
-    /// or removed, or its store was set back. Then it must stop. Cancel-safe.
+    /// Waits until this node learns that it was rejected, removed or rolled back, and returns the
+    /// reason. The node must then exit. Cancel-safe.
     pub async fn dismissed(&self) -> Dismissal {
         let mut dismissed = self.shared.dismissed.clone();
         let told = dismissed.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
         match told {
             Some(why) => why,
-            // Nobody is left who could say so.
+            // The sender is gone, so no eviction can follow.
             None => std::future::pending().await,
         }
     }
 
-    /// Whether this node takes part in Raft: it has its log, or was let in without one.
+    /// Returns whether this node participates in Raft, which it does once it has passed rollback
+    /// detection or been admitted with an empty log.
     #[must_use]
     pub fn takes_part(&self) -> bool {
         self.shared.participation.is_open()
     }
 
-    /// Has nodes that would join wait, or not any more: while the cluster's key is exchanged, whoever has the old one
-    /// alone is to become no member. Counts where this node leads.
+    /// Suspends or resumes the admission of new nodes. It is suspended during a key rotation, so
+    /// that a holder of only the old key cannot become a member. Takes effect while this node is
+    /// the leader.
     pub fn close_to_new(&self, is_closed: bool) {
         self.shared.participation.close_to_new(is_closed);
     }
 
-    /// Waits until Raft stops by itself: then the node must stop. Cancel-safe.
+    /// Waits until Raft stops after a fatal error. The node must then exit. Cancel-safe.
     pub async fn fatal(&self) -> RaftStopped {
         let mut observer = self.shared.observer.clone();
         loop {
@@ -249,19 +250,20 @@ impl RaftHandle {
         }
     }
 
-    /// Why the task has ended. It may have said so at the very moment at which it did.
+    /// Returns why openraft's task ended. It may have published the error just as it ended.
     async fn cause_of_end(&self, observer: &RaftObserver) -> String {
         let cause = match observer.failure() {
             Some(cause) => Some(cause),
             None => self.shared.raft.with_raft_state(|_| ()).await.err(),
         };
-        cause.map_or_else(|| "its task has ended".to_owned(), |cause| describe(&cause))
+        cause.map_or_else(|| "its task ended unexpectedly".to_owned(), |cause| describe(&cause))
     }
 
-    /// Hands leadership to `node`, and waits until it leads, for a few election time-outs at most.
+    /// Transfers leadership to `node`, and waits up to five election timeouts for it to become
+    /// leader.
     ///
     /// # Errors
-    /// See [`TransferError`]; this node may lead on then.
+    /// See [`TransferError`]. This node may still be the leader.
     pub async fn transfer_leader(&self, node: NodeId) -> Result<(), TransferError> {
         let mut leadership = self.shared.leadership.clone();
         let seen = leadership.borrow_and_update().clone();
@@ -275,8 +277,8 @@ impl RaftHandle {
             return Ok(());
         }
         let tuning = self.shared.peers.tuning();
-        // A node that has started again does not take over before its log has grown: openraft knows by that
-        // alone how far it is durable. An entry that changes nothing will do.
+        // A restarted node accepts leadership only after its log has grown, because openraft learns
+        // the durable position only from an append. A no-op entry is enough.
         let nothing = Command::Sweep(Sweep { up_to: Millis(0) });
         let _grown = tokio::time::timeout(tuning.election_max, self.propose(&nothing)).await;
         let trigger = self.shared.raft.trigger();
@@ -290,9 +292,9 @@ impl RaftHandle {
         }
     }
 
-    /// Stops Raft. A leader hands leadership to the member with the shortest lag first, so that
-    /// the others need not find out that it has gone. Proposals that still wait are undecided; the
-    /// caller's cancellation token ends the tasks.
+    /// Stops Raft. A leader first transfers leadership to the voter with the least lag, so that the
+    /// others need not wait for an election timeout. Pending proposals end with an unknown outcome.
+    /// The caller's cancellation token ends this crate's tasks.
     pub async fn shutdown(&self) {
         let status = self.status();
         if let Some((next, _)) = status
@@ -304,16 +306,17 @@ impl RaftHandle {
         {
             tracing::warn!(
                 event = "leader.transfer_failed", %error,
-                "leadership was not handed over before stopping"
+                "failed to transfer leadership before shutdown"
             );
         }
         if let Err(error) = self.shared.raft.shutdown().await {
-            tracing::warn!(event = "raft.stop_failed", %error, "Raft did not stop in order");
+            tracing::warn!(event = "raft.stop_failed", %error, "Raft did not shut down cleanly");
         }
     }
 }
 
-/// The whole chain of causes: openraft's text alone often does not name the disk's.
+/// Formats an error with all of its causes, because openraft's own message often omits the storage
+/// error.
 fn describe(cause: &dyn std::error::Error) -> String {
     let mut text = cause.to_string();
     let mut next = cause.source();

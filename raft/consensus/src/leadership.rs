@@ -1,4 +1,4 @@
-//! Who leads, as this node knows it: followed from openraft's metrics, published in a watch.
+//! Publishes the current leadership, derived from openraft's metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,29 +17,28 @@ use crate::clock;
 use crate::join::Participation;
 use crate::types::{TypeConfig, Vote};
 
-/// Who leads, as this node knows it.
+/// This node's view of the leadership and membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The newest term this node knows of.
+    /// The highest term that this node has seen.
     pub term: u64,
-    /// The leader, and where it is reached; `None` during an election.
+    /// The leader and its RPC address, or `None` during an election.
     pub leader: Option<(NodeId, SocketAddr)>,
-    /// Whether that is this node.
+    /// Whether this node is the leader.
     pub is_me: bool,
-    /// Where the members are reached, this node included.
+    /// The RPC addresses of all members, including this node.
     pub members: BTreeMap<NodeId, SocketAddr>,
-    /// Those of them that vote.
     pub voters: BTreeSet<NodeId>,
 }
 
-/// openraft's metrics, read for one question each. Reading locks openraft out, so each read is
-/// short and copies what it needs.
+/// Reads openraft's metrics. A read blocks openraft from updating them, so each method copies only
+/// what it needs.
 #[derive(Clone)]
 pub(crate) struct RaftObserver {
     node: NodeId,
     /// Changes with every entry.
     metrics: openraft::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
-    /// Changes with leader, term and membership only.
+    /// Changes only with the leader, term or membership.
     server: openraft::alias::WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
 }
 
@@ -67,8 +66,8 @@ impl RaftObserver {
         leads(self.node, server.state, &server.vote)
     }
 
-    /// If this node leads: when a majority last acknowledged something, as the time at which the
-    /// leader had *sent* it. A leader that is the only voter is its own majority at any time.
+    /// Returns when the leader *sent* the last message that a quorum acknowledged, or `None` if
+    /// this node is not the leader. A sole voter is always its own quorum.
     pub(crate) fn quorum_acked(&self) -> Option<Instant> {
         let metrics = self.metrics.borrow_watched();
         if !leads(self.node, metrics.state, &metrics.vote) {
@@ -81,22 +80,22 @@ impl RaftObserver {
         as_std(metrics.last_quorum_acked?.into_inner())
     }
 
-    /// Index of the last entry that this node has applied.
+    /// Returns the index of the last applied entry.
     pub(crate) fn applied(&self) -> Option<u64> {
         self.metrics.borrow_watched().last_applied.map(|id| id.index)
     }
 
-    /// Index of the last entry that this node knows to be committed.
+    /// Returns the index of the last entry that this node knows to be committed.
     pub(crate) fn committed(&self) -> Option<u64> {
         self.metrics.borrow_watched().local_committed.map(|id| id.index)
     }
 
-    /// Index of the last entry in this node's log.
+    /// Returns the index of the last entry in this node's log.
     pub(crate) fn last_log(&self) -> Option<u64> {
         self.metrics.borrow_watched().last_log_index
     }
 
-    /// Waits for a change of leadership or membership; `false` when openraft has ended.
+    /// Waits for a change of leadership or membership. Returns `false` when openraft has stopped.
     pub(crate) async fn changed(&mut self) -> bool {
         self.server.changed().await.is_ok()
     }
@@ -105,7 +104,7 @@ impl RaftObserver {
         self.metrics.borrow_watched().clone()
     }
 
-    /// Why openraft has stopped, if it has.
+    /// Returns the error that stopped openraft, if any.
     pub(crate) fn failure(&self) -> Option<openraft::errors::Fatal<TypeConfig>> {
         self.metrics.borrow_watched().running_state.clone().err()
     }
@@ -117,13 +116,14 @@ impl std::fmt::Debug for RaftObserver {
     }
 }
 
-/// openraft's time as one of [`clock`]. Never later than it was: `now` is read first.
+/// Converts an openraft instant to one of [`clock`]. `now` is read first, so the result is never
+/// too late.
 pub(crate) fn as_std(at: openraft_rt_tokio::TokioInstant) -> Option<Instant> {
     let now = clock::now();
     now.checked_sub(at.elapsed())
 }
 
-/// How old the majority's acknowledgement is, if it is young enough to lead.
+/// Returns the age of the quorum acknowledgement, or `None` if it has reached `limit`.
 pub(crate) fn quorum_age(acked: Instant, now: Instant, limit: Duration) -> Option<Duration> {
     let age = now.saturating_duration_since(acked);
     (age < limit).then_some(age)
@@ -133,7 +133,8 @@ fn leads(node: NodeId, state: ServerState, vote: &Vote) -> bool {
     state == ServerState::Leader && vote.is_committed() && *vote.leader_id.node_id() == node
 }
 
-/// Publishes changes of leadership until openraft ends or `cancel` is called. A node that takes no part knows of none.
+/// Publishes leadership changes until openraft stops or `cancel` is triggered. Nothing is published
+/// before this node participates in Raft.
 pub(crate) async fn follow(
     mut observer: RaftObserver,
     participation: Participation,
@@ -167,9 +168,9 @@ fn log(seen: &Leadership) {
     match seen.leader {
         Some((leader, _)) => tracing::info!(
             event = "leader.elected", term = seen.term, %leader,
-            "a leader is known"
+            "a leader was elected"
         ),
-        None => tracing::info!(event = "leader.lost", term = seen.term, "no leader is known"),
+        None => tracing::info!(event = "leader.lost", term = seen.term, "the cluster has no known leader"),
     }
     holdline_metrics::raft_leader_changes_total().increment(1);
     holdline_metrics::raft_is_leader().set(if seen.is_me { 1.0 } else { 0.0 });

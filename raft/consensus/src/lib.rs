@@ -1,33 +1,34 @@
-//! One Raft group: openraft over `holdline-storage` and gRPC, with batches of proposals, leases and
-//! the leader's notes on who is alive.
+//! One Raft group: openraft on top of `holdline-storage` and gRPC, with batched proposals, leases
+//! and failure detection.
 //!
-//! [`RaftNode::start`] gives a [`RaftHandle`] to propose with and to ask, the RPC service to
-//! serve, and the channel on which applied actions arrive. What a command does is in
-//! `holdline-apply`; which slots to move, when to form the cluster and whom to drain is decided in
-//! the node. Only this crate names `openraft` and `tonic`'s Raft service.
+//! [`RaftNode::start`] returns a [`RaftHandle`] for proposals and queries, the gRPC routes to
+//! serve, and a channel of applied effects. `holdline-apply` defines what commands do, and the node
+//! decides when to form the cluster, move slots or drain. No other crate uses `openraft` directly.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `node` | starts everything |
-//! | `handle` | what the rest of the node has of it |
-//! | `options` | time-outs and bounds, and their contradictions |
+//! | `node` | startup |
+//! | `handle` | the interface to the rest of the node |
+//! | `options` | timeouts and limits, and their validation |
 //! | `types` | openraft's type parameters |
-//! | `store` | openraft's storage traits over `holdline-storage` |
-//! | `network` | gRPC, token, messages |
-//! | `offload` | what blocks on the disk |
-//! | `proposal` | from a command to its reply, whoever leads meanwhile |
-//! | `lease` | who may act as owner, who is dead |
-//! | `time` | the one clock by which all nodes stamp |
-//! | `membership` | who is a member, who votes |
-//! | `join` | how a node without a log comes in, and how one that was removed finds out |
-//! | `read` | linearizable reads, and the age of the state |
-//! | `restore` | the state of a backup as that of a new cluster |
-//! | `leadership`, `status` | who leads; the group as this node sees it |
-//! | `placement` | where leadership belongs |
-//! | `round_trips` | how far away the other members are |
+//! | `store` | openraft's storage traits |
+//! | `network` | gRPC clients, handlers and messages |
+//! | `offload` | threads for blocking work |
+//! | `proposal` | batching and retrying commands |
+//! | `lease` | leases and failure detection |
+//! | `time` | the cluster time, used for all timestamps |
+//! | `membership` | adding, promoting and removing members |
+//! | `join` | bootstrap, admission and rollback detection |
+//! | `read` | linearizable reads and staleness |
+//! | `restore` | starting a new cluster from a backup |
+//! | `cdr_gaps` | fetching CDRs that a snapshot omits |
+//! | `leadership`, `status` | this node's view of the group |
+//! | `placement` | moving leadership to where the calls are |
+//! | `round_trips` | round-trip times to the other members |
 //!
-//! Invariant: a proposal that was accepted gets exactly one outcome, unless its proposer has gone.
-//! Invariant: a node's lease has ended before any leader takes the node for dead (`lease`).
+//! Invariants:
+//! - An accepted proposal gets exactly one outcome, unless its proposer has gone away.
+//! - A node's lease expires before any leader declares the node dead (`lease`).
 
 mod cdr_gaps;
 mod clock;
@@ -76,5 +77,5 @@ pub use status::{RaftStatus, Role};
 pub use store::{AppliedEffect, Replay, ReplayedEntry, applied_index};
 pub use types::{CommandBatch, Member, Replies, TypeConfig};
 
-/// openraft, set up for Holdline.
+/// openraft, instantiated with Holdline's types.
 pub(crate) type RaftInstance = openraft::Raft<types::TypeConfig, store::StateMachine>;

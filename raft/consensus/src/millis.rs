@@ -1,4 +1,4 @@
-//! Durations in a configuration file: whole milliseconds.
+//! Durations as whole milliseconds.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration
     u64::deserialize(from).map(Duration::from_millis)
 }
 
-/// Whole milliseconds; a duration of 500 million years or more counts as that.
+/// Returns whole milliseconds, saturating at `u64::MAX`.
 pub(crate) fn whole(value: Duration) -> u64 {
     Millis::from(value).0
 }

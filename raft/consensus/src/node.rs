@@ -1,4 +1,4 @@
-//! Starts a Raft node: storage, openraft, network, batcher, lease, in this order.
+//! Starts a Raft node: storage, openraft, the network, the proposal writer and the lease tasks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,14 +33,14 @@ use crate::round_trips::{self, RoundTrips};
 use crate::store::{AppliedEffect, LogStorage, PendingSyncs, Snapshots, StateMachine};
 use crate::types::TypeConfig;
 
-/// What a group keeps on disk, opened.
+/// The opened on-disk stores of one group.
 #[derive(Debug)]
 pub struct Storage {
     /// The log and hard state.
     pub log: LogStore,
     /// The replicated state.
     pub state: StateStore,
-    /// The folder of snapshots.
+    /// The snapshot directory.
     pub snapshots: SnapshotStore,
     /// The longest lease that may still be held, in milliseconds.
     pub lease: NumberFile,
@@ -48,48 +48,40 @@ pub struct Storage {
 
 /// A started Raft node.
 pub struct RaftNode {
-    /// What the rest of the node uses.
     pub handle: RaftHandle,
-    /// The RPC service, for the node to serve at the address that the members know.
+    /// The gRPC services. The node must serve them at its member address.
     pub routes: Routes,
-    /// What applying entries brings about, in log order. Apply waits while it is full, so it has
-    /// to be emptied all the time.
+    /// The effects of applied entries, in log order. The node must drain this continuously, because
+    /// apply blocks while it is full.
     pub applied: mpsc::Receiver<AppliedEffect>,
 }
 
-/// Raft could not be started.
+/// Raft failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The options contradict each other.
     #[error(transparent)]
     Options(#[from] OptionsError),
-    /// The state on disk is another group's.
-    #[error("the state on disk is of group {found}, the options name group {named}")]
+    #[error("the state on disk belongs to Raft group {found}, but this node is configured for group {named}")]
     OtherGroup {
-        /// The group on disk.
         found: GroupId,
-        /// The group in the options.
         named: GroupId,
     },
-    /// The state cannot be read.
-    #[error("the state on disk cannot be read")]
+    #[error("cannot read the state on disk")]
     State(#[source] Box<holdline_storage::StateError>),
-    /// What is kept of leases cannot be read or written.
-    #[error("how long the leases of leaders are cannot be kept")]
+    #[error("cannot read or write the lease file")]
     Lease(#[source] std::io::Error),
-    /// The log or the state cannot be read, or do not fit together.
-    #[error("Raft cannot start from what is on disk")]
+    /// The log or the state is unreadable, or the two are inconsistent.
+    #[error("cannot start Raft from the data on disk")]
     Storage(#[source] Box<Fatal<TypeConfig>>),
 }
 
 impl RaftNode {
-    /// Starts a Raft node from what is on disk. If that is nothing, it takes no part until it has
-    /// formed the group with others, or was let in (`door`). The tasks run
-    /// on `tasks` until `cancel` is called. (openraft has tasks of its own: they end with
-    /// [`RaftHandle::shutdown`].)
+    /// Starts a Raft node from the data on disk. A node without data does not participate until it
+    /// has formed the group or been admitted (see `join`). Tasks run on `tasks` until `cancel` is
+    /// triggered; openraft's own tasks end with [`RaftHandle::shutdown`].
     ///
     /// # Errors
-    /// See [`StartError`]. Nothing runs then.
+    /// See [`StartError`]. No task is running in that case.
     #[inline(never)]
     pub fn start(
         options: RaftOptions,
@@ -97,7 +89,8 @@ impl RaftNode {
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
-        // Boxed, so that openraft is compiled here once, not in each program that awaits this.
+        // Boxed so that openraft is compiled once, in this crate, rather than in every binary that
+        // awaits this future.
         Box::pin(Self::open(options, storage, tasks, cancel))
     }
 
@@ -132,9 +125,10 @@ impl RaftNode {
         let raft = RaftInstance::build(options.node, config, network, written, machine)
             .await
             .map_err(|fatal| StartError::Storage(Box::new(fatal)))?;
-        // What was applied again while it was built is in the state that the node is about to read.
+        // The entries replayed during `build` are already in the state that the node is about to
+        // read, so effects are sent only from here on.
         live.store(true, Ordering::Release);
-        // It does not ask for votes before it takes part.
+        // Do not start elections before this node participates.
         raft.runtime_config().elect(false);
         raft.run();
         let parts = RaftParts { raft, peers, snapshots, reader, pending, log, tasks, cancel };
@@ -143,7 +137,7 @@ impl RaftNode {
     }
 }
 
-/// What the tasks are made of.
+/// The components from which the tasks are built.
 struct RaftParts {
     raft: RaftInstance,
     peers: Peers,
@@ -156,7 +150,7 @@ struct RaftParts {
 }
 
 impl RaftParts {
-    /// Starts the tasks around openraft.
+    /// Starts the tasks that surround openraft.
     fn assemble(self, options: &RaftOptions, is_empty: bool) -> (RaftHandle, Routes) {
         let Self { raft, peers, snapshots, reader, pending, log, tasks, cancel } = self;
         let tuning = &options.tuning;
@@ -230,7 +224,7 @@ impl RaftParts {
     }
 }
 
-/// Has leadership follow the calls, if it is to.
+/// Starts the leader placement task, if it is enabled.
 fn leader_affinity(
     tuning: &RaftTuning,
     handle: &RaftHandle,
@@ -254,7 +248,8 @@ fn failure_detector(tuning: &RaftTuning, longest: MaxLease) -> FailureDetector {
     FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, longest)
 }
 
-/// Starts the tasks that measure how far the others are and how fresh what is known here is, and fetch what is missing.
+/// Starts the tasks that measure round trips, fetch missing CDRs, make an unhealthy leader step
+/// down, and track staleness.
 fn look_around(
     handle: &RaftHandle,
     leadership: &watch::Receiver<Leadership>,
@@ -278,7 +273,7 @@ fn look_around(
     tasks.spawn(read::watch_freshness(handle.clone(), leadership.clone(), cancel.clone()));
 }
 
-/// What is needed to find out whether this node has a place in the group.
+/// The dependencies of the tasks that decide whether this node may participate.
 struct AtDoor {
     handle: RaftHandle,
     log: LogStore,
@@ -288,7 +283,8 @@ struct AtDoor {
 }
 
 impl AtDoor {
-    /// Asks whether this node may take part, tells the others what it keeps, and watches whether it was removed.
+    /// Starts the tasks that gain permission to participate, report this node's sync count, and
+    /// detect its removal.
     fn start(
         self,
         options: &RaftOptions,
@@ -301,7 +297,7 @@ impl AtDoor {
         let (bootstrap, is_new) = (self.bootstrap(options, callers.clone()), options.is_new);
         let attended = async move {
             match is_empty {
-                // It was let in a moment ago.
+                // The leader has just admitted this node.
                 true if is_new => bootstrap.open(),
                 true => join::enter(&bootstrap).await,
                 false => join::recall(&bootstrap).await,
@@ -329,7 +325,6 @@ impl AtDoor {
         tasks.spawn(join::watch(watch, cancel));
     }
 
-    /// What this node brings to the door.
     fn bootstrap(&self, options: &RaftOptions, callers: JoinClient) -> Bootstrap {
         let shared = &self.handle.shared;
         Bootstrap {
@@ -360,7 +355,7 @@ impl AtDoor {
     }
 }
 
-/// Whether there is neither a log nor a vote nor a state on disk.
+/// Returns whether the disk holds no log, vote or state.
 fn is_empty(storage: &Storage) -> bool {
     let has_log = storage.log.last_index().is_some() || storage.log.vote().is_some();
     storage.state.applied().is_none() && !has_log
@@ -372,7 +367,7 @@ impl std::fmt::Debug for RaftNode {
     }
 }
 
-/// The format of the state that this node keeps.
+/// Returns a provider of the format version of this node's state.
 fn spoken(state: &StateReader) -> SpokenFormat {
     let state = state.clone();
     SpokenFormat::new(move || state.format())

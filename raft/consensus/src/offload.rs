@@ -1,4 +1,4 @@
-//! Runs what blocks on the disk.
+//! Runs blocking work outside the async worker threads.
 
 use std::io;
 use std::sync::{Mutex, PoisonError};
@@ -10,10 +10,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::clock;
 
-/// Runs `work` on a thread that may block, and waits for it.
+/// Runs `work` on a blocking thread and waits for it.
 ///
-/// A runtime with a single thread has given up on parallelism; there `work` runs at once. So a
-/// simulation, which is such a runtime, has no second thread whose progress nobody could repeat.
+/// On a current-thread runtime, `work` runs inline instead. The simulation uses such a runtime, and
+/// a second thread would make it nondeterministic.
 ///
 /// Must be called within a tokio runtime. Dropping the future does not stop the work.
 ///
@@ -29,11 +29,12 @@ pub async fn offload<T: Send + 'static>(
     tasks.spawn_blocking(work).await
 }
 
-/// The same for one short step of a backlog that is written to the database; then it rests twice as long as the step
-/// took. Not [`aside`]: commits queue behind a write, and would wait for a thread that yields to all.
+/// Runs one short step of a backlog of database writes like [`offload`], then sleeps for twice as
+/// long as the step took. It does not use [`low_priority`], because commits queue behind a write
+/// and would then wait for a low-priority thread.
 ///
 /// # Errors
-/// As [`offload`].
+/// As for [`offload`].
 pub async fn paced<T: Send + 'static>(
     tasks: &TaskTracker,
     step: impl FnOnce() -> T + Send + 'static,
@@ -47,13 +48,13 @@ pub async fn paced<T: Send + 'static>(
     Ok(done)
 }
 
-/// The same for work that takes long and that nobody waits for: it gets the processor when nobody else
-/// wants it (threads of their own, with niceness 10, at most eight; further work waits for one).
+/// Runs long background work like [`offload`], but on a separate pool of up to eight threads with
+/// niceness 10. Further work waits for a free thread.
 ///
 /// Must be called within a tokio runtime. Dropping the future does not stop the work.
 ///
 /// # Errors
-/// There is no thread to be had, or the work panicked.
+/// The pool cannot be created, or the work panicked.
 pub async fn aside<T: Send + 'static>(
     tasks: &TaskTracker,
     work: impl FnOnce() -> T + Send + 'static,
@@ -67,11 +68,11 @@ pub async fn aside<T: Send + 'static>(
         drop(token);
         done
     });
-    working.await.map_err(|_| io::Error::other("the work broke off"))
+    working.await.map_err(|_| io::Error::other("the background task panicked"))
 }
 
-/// The process's nice threads. They stay for a while when they have nothing to do: what comes once a second
-/// finds its thread, with its memory, as it left it.
+/// Returns the process-wide low-priority pool. Idle threads linger, so periodic work reuses a
+/// thread and its memory.
 fn nice_threads() -> io::Result<Handle> {
     let mut threads = NICE_THREADS.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(runtime) = &*threads {
@@ -81,7 +82,8 @@ fn nice_threads() -> io::Result<Handle> {
         .thread_name("aside")
         .max_blocking_threads(MOST)
         .on_thread_start(|| {
-            // On Linux that is this thread alone. Where it fails, the work is in the way of others.
+            // On Linux this affects only the calling thread. If it fails, the work runs at normal
+            // priority.
             let _ = rustix::process::setpriority_process(None, NICE);
         })
         .build()?;
@@ -90,15 +92,15 @@ fn nice_threads() -> io::Result<Handle> {
     Ok(handle)
 }
 
-/// Never dropped: its threads end with the process.
+/// Never dropped. Its threads end with the process.
 static NICE_THREADS: Mutex<Option<Runtime>> = Mutex::new(None);
 
 const NICE: i32 = 10;
 
-/// A step that took longer has waited, not worked.
+/// The longest sleep after a step. A slower step was mostly waiting rather than working.
 const LONGEST_REST: Duration = Duration::from_millis(100);
 
-/// Nice threads at the same time, at most.
+/// The maximum number of low-priority threads.
 const MOST: usize = 8;
 
 #[cfg(test)]
@@ -106,14 +108,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn work_aside_is_nice_and_nobody_else_becomes_so() {
+    async fn only_background_threads_have_a_lower_priority() {
         let tasks = TaskTracker::new();
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = nice();
         assert_eq!(aside(&tasks, nice).await.unwrap(), NICE);
         assert_eq!((nice(), offload(&tasks, nice).await.unwrap()), (before, before));
-        let broken: io::Result<()> = aside(&tasks, || panic!("as it must")).await;
-        assert_eq!(broken.unwrap_err().to_string(), "the work broke off");
+        let broken: io::Result<()> = aside(&tasks, || panic!("deliberate panic")).await;
+        assert_eq!(broken.unwrap_err().to_string(), "the background task panicked");
         tasks.close();
         tasks.wait().await;
     }

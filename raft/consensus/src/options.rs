@@ -1,4 +1,4 @@
-//! How a Raft node is set up: who it is, who the members are, and every time-out and bound.
+//! The options of a Raft node: its identity, the initial members, and all timeouts and limits.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,60 +16,58 @@ use crate::lease::LONGEST;
 use crate::millis;
 use crate::types::Member;
 
-/// What [`crate::RaftNode::start`] needs to know.
+/// The input of [`crate::RaftNode::start`].
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// This node.
     pub node: NodeId,
-    /// The cluster; every RPC names it.
+    /// The cluster ID, which every RPC carries.
     pub cluster: ClusterId,
-    /// The Raft group; every RPC names it.
+    /// The Raft group ID, which every RPC carries.
     pub group: GroupId,
-    /// The cluster's name, for a node that joins.
+    /// The cluster name, which is sent to joining nodes.
     pub name: String,
-    /// The first members. They form the group when the log is empty; afterwards the membership in
-    /// the log counts. All of them name the same ones; a node that joined names none.
+    /// The initial members, which form the group when the log is empty. After that, the membership
+    /// in the log applies. All initial members must have the same list; a node that joined later
+    /// has an empty one.
     pub members: BTreeMap<NodeId, Member>,
-    /// This node as a member.
+    /// This node's own membership entry.
     pub member: Member,
-    /// Where a node that joined finds others.
+    /// The addresses at which a node that joined later finds the others.
     pub seeds: Vec<SocketAddr>,
-    /// The leader has let this node in a moment ago: its log is empty for a good reason.
+    /// The leader has just admitted this node, so its empty log is expected.
     pub is_new: bool,
-    /// The store of this node was damaged and set aside: it knows no more what it had promised, so it
-    /// never forms the group anew, and waits for somebody who has a log.
+    /// This node's store was corrupt and has been quarantined. The node has forgotten its votes and
+    /// entries, so it never forms a new group, and waits for a member that has a log.
     pub set_aside: bool,
-    /// The time of day.
+    /// The clock for timestamps.
     pub wall: WallClock,
-    /// The secret that the nodes share.
     pub token: ClusterToken,
-    /// Time-outs and bounds.
     pub tuning: RaftTuning,
-    /// How the other nodes are connected to.
+    /// The connector for channels to other nodes.
     pub connect: Connect,
 }
 
-/// The clock that commands are stamped by. It begins with what the machine's clock shows, and is set by the
-/// cluster's (`time`).
+/// The clock that timestamps commands. It starts from the system clock and is then synchronised
+/// with the cluster time (see `time`).
 pub trait Timekeeper: Send + Sync + 'static {
-    /// The cluster's time, as far as it is known here.
+    /// Returns this node's estimate of the cluster time.
     fn now(&self) -> Millis;
 
-    /// What the machine's own clock shows.
+    /// Returns the time of the system clock.
     fn machine(&self) -> Millis {
         self.now()
     }
 
-    /// The latest time that an earlier run of this node has kept; 0 if there is none.
+    /// Returns the latest time that an earlier run of this node persisted, or 0 if there is none.
     fn last(&self) -> Millis {
         Millis(0)
     }
 
-    /// Sets it, back, too. `leapt_ms`: by how much the cluster's time is ahead of the last that any entry can have,
-    /// because nobody was there or because clocks are wrong.
+    /// Sets the clock, possibly backwards. `stepped_ms` is how far the cluster time has jumped past
+    /// the last persisted time, because the whole cluster was down or because the clocks are wrong.
     fn set(&self, _now: Millis, _leapt_ms: u64) {}
 
-    /// Corrects it by a little.
+    /// Applies a small correction.
     fn steer(&self, _by_ms: i64) {}
 }
 
@@ -79,12 +77,11 @@ impl<F: Fn() -> Millis + Send + Sync + 'static> Timekeeper for F {
     }
 }
 
-/// The time, in milliseconds since 1970. Clones are the same.
+/// A shared [`Timekeeper`], in milliseconds since the Unix epoch.
 #[derive(Clone)]
 pub struct WallClock(Arc<dyn Timekeeper>);
 
 impl WallClock {
-    /// Asks `keeper` for the time.
     pub fn new(keeper: impl Timekeeper) -> Self {
         Self(Arc::new(keeper))
     }
@@ -104,98 +101,106 @@ impl std::fmt::Debug for WallClock {
     }
 }
 
-/// Time-outs and bounds of a Raft node, with one set of defaults: those for nodes in one PoP.
+/// The timeouts and limits of a Raft node. The defaults suit nodes within one PoP.
 ///
-/// Between PoPs the caller scales `election_*`, `heartbeat`, `lease*` and `connect_timeout` with the
-/// round trip; [`RaftTuning::scaled_to`] does that.
+/// For a cluster that spans PoPs, [`RaftTuning::scaled_to`] scales the election, heartbeat, lease
+/// and connect timeouts to the round-trip time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RaftTuning {
-    /// How often the leader is heard by every follower.
+    /// The interval between the leader's heartbeats.
     #[serde(rename = "heartbeat_ms", with = "millis")]
     pub heartbeat: Duration,
-    /// A follower that hears no leader for a time between this and `election_max` asks for votes.
+    /// The minimum election timeout. A follower starts an election after a random time without a
+    /// leader, between this and `election_max`.
     #[serde(rename = "election_min_ms", with = "millis")]
     pub election_min: Duration,
-    /// See `election_min`. Also how long the leader leads after a majority was last heard.
+    /// The maximum election timeout. Also how long a leader keeps leading without a quorum
+    /// acknowledgement.
     #[serde(rename = "election_max_ms", with = "millis")]
     pub election_max: Duration,
-    /// After losing its majority, a leader is silent and tries again in turns of this length, so
-    /// that a majority that cannot hear it may elect another.
+    /// After losing its quorum, a leader alternates between silence and retries at this interval,
+    /// so that a majority that it cannot receive from can elect another leader.
     #[serde(rename = "quorum_loss_probe_ms", with = "millis")]
     pub quorum_loss_probe: Duration,
-    /// How long a lease runs, from the moment its request was sent.
+    /// The lease duration, counted from when the request was sent.
     #[serde(rename = "lease_ms", with = "millis")]
     pub lease: Duration,
-    /// How often a node asks for its lease.
+    /// The interval between lease renewals.
     #[serde(rename = "lease_renew_ms", with = "millis")]
     pub lease_renew: Duration,
-    /// What the leader waits beyond a lease before it declares a node dead: it covers clocks that
-    /// run at different rates.
+    /// How long the leader waits after a lease expires before it declares the node dead, to allow
+    /// for clock drift.
     #[serde(rename = "lease_margin_ms", with = "millis")]
     pub lease_margin: Duration,
-    /// A node that answers probes but whose lease requests do not arrive is dead after this.
+    /// A node whose lease requests do not arrive for this long is declared dead, even if it
+    /// responds to probes.
     #[serde(rename = "lease_request_timeout_ms", with = "millis")]
     pub lease_request_timeout: Duration,
-    /// How long a proposal of unknown outcome is sent again before it is reported as undecided.
+    /// How long a proposal is retried before its outcome is reported as unknown.
     #[serde(rename = "propose_timeout_ms", with = "millis")]
     pub propose_timeout: Duration,
-    /// Proposals that may wait on a node; more are refused.
+    /// The maximum number of queued proposals on a node. Further ones are rejected.
     pub propose_queue: NonZeroUsize,
-    /// Writes that a node may have in flight.
+    /// The maximum number of proposal batches that a node has in flight.
     pub propose_writes: NonZeroUsize,
-    /// From the beginning of one write to that of the next when many commands come: what comes
-    /// meanwhile shares an entry. It is shorter the fewer come, and nothing for a lone one. Longer
-    /// costs a call up to twice as much time to be set up, and saves syncs. Zero: nobody waits for company.
+    /// The interval between writes under load; commands that arrive within it share a log entry.
+    /// The effective interval shrinks to zero at low rates. A longer interval saves disk syncs, but
+    /// adds up to twice its length to call setup. Zero disables the delay.
     #[serde(rename = "propose_interval_ms", with = "millis")]
     pub propose_interval: Duration,
-    /// Batches from other nodes that a leader works on at a time; more are told to wait.
+    /// The maximum number of batches from followers that the leader processes at once. Further ones
+    /// must be retried.
     pub propose_remote: NonZeroUsize,
-    /// Messages with applied actions that may wait for the node; then apply waits.
+    /// The maximum number of applied effects queued for the node. Apply blocks when the queue is
+    /// full.
     pub actions_queue: NonZeroUsize,
-    /// A snapshot is built after so many entries.
+    /// The number of log entries between snapshots.
     pub snapshot_threshold: u64,
-    /// Entries kept in the log although a snapshot holds them, for followers that lag a little.
+    /// The number of log entries kept after a snapshot, so that a slightly lagging follower does
+    /// not need the snapshot.
     pub trailing_logs: u64,
-    /// How long sending and installing a snapshot may take.
+    /// The timeout for sending and installing a snapshot.
     #[serde(rename = "snapshot_timeout_ms", with = "millis")]
     pub snapshot_timeout: Duration,
-    /// Bytes of one chunk of a snapshot.
+    /// The size of a snapshot chunk, in bytes.
     pub snapshot_chunk_bytes: NonZeroUsize,
-    /// Bytes of snapshots that are sent to a node within a second, at most: what calls need of the
-    /// network and of the disk comes first.
+    /// The rate limit for sending a snapshot to one node, which leaves network and disk capacity
+    /// for calls.
     pub snapshot_bytes_per_s: NonZeroU64,
-    /// Entries that one append carries at most.
+    /// The maximum number of entries in one append.
     pub append_entries: NonZeroUsize,
-    /// Bytes of entries that one append carries at most, unless a single entry is larger.
+    /// The maximum size of the entries in one append. A single larger entry is still sent.
     pub append_bytes: NonZeroUsize,
-    /// How long an append with entries may take; heartbeats take the time openraft gives them.
+    /// The timeout for an append with entries. Heartbeats use openraft's shorter timeout.
     #[serde(rename = "append_timeout_ms", with = "millis")]
     pub append_timeout: Duration,
-    /// For how long entries for a follower that no majority waits for are collected before they are
-    /// sent to it together; zero sends them at once.
+    /// How long entries are batched for a follower that the quorum does not need. Zero sends them
+    /// immediately.
     #[serde(rename = "non_quorum_delay_ms", with = "millis")]
     pub non_quorum_delay: Duration,
-    /// Whether leadership is handed to a node that most commands come from, for a while, and that
-    /// is far away: calls set up there then wait for one round trip per commit, not for two.
+    /// Whether leadership moves to a distant node that has proposed most commands for a while.
+    /// Calls on that node then wait for one round trip per commit instead of two.
     pub leader_affinity: bool,
-    /// What counts as far for that, as a round trip. Between nearer nodes it would gain nothing,
-    /// and the death of a node that owns the calls and leads takes longest to get over.
+    /// The round-trip time from which a node counts as distant. Moving leadership to a nearer node
+    /// gains little, and failover is slowest when the failed node is both the leader and the owner
+    /// of the calls.
     #[serde(rename = "leader_affinity_min_rtt_ms", with = "millis")]
     pub leader_affinity_min_rtt: Duration,
-    /// For how long a node must have proposed most. A leader leads three times as long at least.
+    /// How long a node must have proposed most commands. A leader stays in office for at least
+    /// three times as long.
     #[serde(rename = "leader_affinity_delay_ms", with = "millis")]
     pub leader_affinity_delay: Duration,
-    /// How long connecting to a node may take.
+    /// The timeout for connecting to a node.
     #[serde(rename = "connect_timeout_ms", with = "millis")]
     pub connect_timeout: Duration,
-    /// How often an idle connection is checked.
+    /// The interval between HTTP/2 keepalive pings.
     #[serde(rename = "keepalive_interval_ms", with = "millis")]
     pub keepalive_interval: Duration,
-    /// How long the answer to that check may take before the connection is given up.
+    /// How long to wait for the response to a keepalive ping before closing the connection.
     #[serde(rename = "keepalive_timeout_ms", with = "millis")]
     pub keepalive_timeout: Duration,
-    /// The pause before replication to an unreachable node is tried again.
+    /// The delay before replication to an unreachable node is retried.
     #[serde(rename = "reconnect_ms", with = "millis")]
     pub reconnect: Duration,
 }
@@ -237,64 +242,50 @@ impl Default for RaftTuning {
     }
 }
 
-/// Options that contradict each other.
+/// The options are inconsistent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionsError {
-    /// This node is not one of the members.
-    #[error("node {node} is not among the {members} members: add it to them")]
+    #[error("node {node} is not among the {members} initial members: add it to the list")]
     NotAMember {
-        /// This node.
         node: NodeId,
-        /// How many members there are.
         members: usize,
     },
-    /// The shorter of two times is not shorter.
+    /// A duration must be shorter than another one, but is not.
     #[error(
         "{shorter_name} is {shorter:?}, which must be less than {longer_name}, which is {longer:?}"
     )]
     TooLong {
-        /// Name of the time that must be the shorter one.
         shorter_name: &'static str,
-        /// Its value.
         shorter: Duration,
-        /// Name of the time that must be the longer one.
         longer_name: &'static str,
-        /// Its value.
         longer: Duration,
     },
-    /// The log would be emptied as often as it is kept.
+    /// More entries would be kept after a snapshot than lie between two snapshots.
     #[error("trailing_logs is {keep}, which must be less than snapshot_threshold, which is {every}")]
     KeepsMoreThanItBuilds {
-        /// `trailing_logs`.
         keep: u64,
-        /// `snapshot_threshold`.
         every: u64,
     },
-    /// An append would be larger than a message may be.
-    #[error("append_bytes makes messages of up to {bytes} bytes; the limit is {limit}: lower it")]
+    /// An append could exceed the message size limit.
+    #[error("append_bytes allows messages of up to {bytes} bytes, but the limit is {limit}: lower it")]
     AppendTooLarge {
-        /// The largest message.
         bytes: usize,
-        /// The limit.
         limit: usize,
     },
-    /// openraft refuses the times.
-    #[error("heartbeat {heartbeat:?} and election {election_min:?} to {election_max:?} do not fit")]
+    /// openraft rejected the timeouts.
+    #[error("a heartbeat of {heartbeat:?} is incompatible with an election timeout of {election_min:?} to {election_max:?}")]
     Refused {
-        /// `heartbeat`.
         heartbeat: Duration,
-        /// `election_min`.
         election_min: Duration,
-        /// `election_max`.
         election_max: Duration,
     },
 }
 
 impl RaftOptions {
-    /// Checks the options against each other.
+    /// Checks that the options are consistent.
     ///
     /// # Errors
-    /// The first contradiction found.
+    /// The first inconsistency found.
     pub fn validate(&self) -> Result<(), OptionsError> {
         if !self.members.is_empty() && !self.members.contains_key(&self.node) {
             let members = self.members.len();
@@ -305,8 +296,8 @@ impl RaftOptions {
 }
 
 impl RaftTuning {
-    /// Messages between nodes are refused beyond this size, in bytes: an append with
-    /// `append_bytes` of entries, or with one entry as large as an entry can be, and its frame.
+    /// Returns the size limit for messages between nodes, in bytes. It allows for `append_bytes` of
+    /// entries, one further entry of maximum size, and framing.
     #[must_use]
     pub fn message_bytes(&self) -> usize {
         const FRAME: usize = 64 << 10;
@@ -314,8 +305,8 @@ impl RaftTuning {
         self.append_bytes.get().saturating_add(limits::MAX_BATCH_BYTES).saturating_add(framing)
     }
 
-    /// The same, for nodes with the given round trip between them: whatever must be longer than a
-    /// round trip is at least a few of them.
+    /// Returns these options scaled up for the given round-trip time, so that every timeout that
+    /// must outlast a round trip covers several.
     #[must_use]
     pub fn scaled_to(&self, round_trip: Duration) -> Self {
         let heartbeat = self.heartbeat.max(round_trip * 2);
@@ -335,17 +326,17 @@ impl RaftTuning {
         }
     }
 
-    /// The longest round trip between voters that these times fit: [`RaftTuning::scaled_to`] would change
-    /// none of them for it.
+    /// Returns the longest round-trip time that these timeouts tolerate without scaling by
+    /// [`RaftTuning::scaled_to`].
     #[must_use]
     pub fn longest_round_trip(&self) -> Duration {
         self.heartbeat / 2
     }
 
-    /// Checks the values against each other.
+    /// Checks that the values are consistent.
     ///
     /// # Errors
-    /// The first contradiction found.
+    /// The first inconsistency found.
     pub fn validate(&self) -> Result<(), OptionsError> {
         let ordered = [
             ("heartbeat_ms", self.heartbeat, "election_min_ms", self.election_min),
@@ -357,10 +348,10 @@ impl RaftTuning {
                 "quorum_loss_probe_ms",
                 self.quorum_loss_probe,
             ),
-            ("lease_ms", self.lease, "the longest lease that other nodes believe", LONGEST),
+            ("lease_ms", self.lease, "the maximum lease duration", LONGEST),
             ("three times lease_renew_ms", self.lease_renew * 3, "lease_ms", self.lease),
             (
-                "lease_ms and lease_margin_ms",
+                "lease_ms plus lease_margin_ms",
                 self.lease + self.lease_margin,
                 "lease_request_timeout_ms",
                 self.lease_request_timeout,
@@ -388,9 +379,11 @@ impl RaftTuning {
         Ok(())
     }
 
-    /// For how long after an append was sent, in milliseconds, its answer makes a heartbeat needless: three fifths of a
-    /// heartbeat, which is longer than a spare follower's entries are held back by default, or what
-    /// the election leaves of it (openraft acts upon ticks, a fifth of a heartbeat apart).
+    /// Returns for how many milliseconds an acknowledged append makes a heartbeat unnecessary.
+    ///
+    /// This is three fifths of the heartbeat interval, which exceeds the default delay for
+    /// non-quorum followers, or less if the election timeout requires it. openraft acts on ticks
+    /// that are about a fifth of a heartbeat apart.
     fn heartbeat_after_append(&self) -> u64 {
         let heartbeat = millis::whole(self.heartbeat);
         let tick = (heartbeat * 13 / 64).max(1);
@@ -398,7 +391,7 @@ impl RaftTuning {
         room.min(heartbeat * 3 / 5)
     }
 
-    /// openraft's configuration.
+    /// Returns the corresponding openraft configuration.
     pub(crate) fn config(
         &self,
         cluster: ClusterId,
@@ -412,17 +405,17 @@ impl RaftTuning {
             election_timeout_max: millis::whole(self.election_max),
             quorum_loss_probe_interval: Some(millis::whole(self.quorum_loss_probe)),
             enable_pre_vote: Some(true),
-            // The state's newest batches may be lost in a crash, so a restarted leader has to be
-            // elected before it leads: it then knows what was committed.
+            // A crash can lose the newest applied batches, so a restarted leader must be elected
+            // again to learn what was committed.
             enable_leader_restore: Some(false),
-            // A follower whose log is shorter than it was gets everything again. That it does not vote meanwhile is seen
-            // to before it takes part (`join`).
+            // A follower whose log has shrunk is replicated to from scratch. The `join` module
+            // ensures that it does not vote meanwhile.
             allow_log_reversion: Some(true),
             install_snapshot_timeout: millis::whole(self.snapshot_timeout),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_threshold),
             max_in_snapshot_log_to_keep: self.trailing_logs,
             purge_batch_size: self.trailing_logs.clamp(1, PURGE_BATCH),
-            // A follower gets a snapshot only if the log does not reach back far enough any more.
+            // Send a snapshot only if the entries that the follower needs have been purged.
             replication_lag_threshold: self.snapshot_threshold.saturating_mul(2),
             max_payload_entries: u64::try_from(self.append_entries.get()).unwrap_or(u64::MAX),
             ..Config::default()
@@ -435,7 +428,7 @@ impl RaftTuning {
     }
 }
 
-/// Entries are purged in lots of this size, because each purge is a write of its own.
+/// Entries are purged in batches of this size, because each purge is a separate write.
 const PURGE_BATCH: u64 = 1_024;
 
 #[cfg(test)]
@@ -445,7 +438,7 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[test]
-    fn defaults_are_valid_and_fit_openraft() {
+    fn defaults_are_valid_and_accepted_by_openraft() {
         let tuning = RaftTuning::default();
         assert_eq!(tuning.validate(), Ok(()));
         assert!(tuning.config(ClusterId(1), GroupId(1)).is_ok());
@@ -466,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn heartbeats_are_left_out_after_appends_as_far_as_the_election_allows() {
+    fn appends_replace_heartbeats_as_far_as_the_election_timeout_allows() {
         let least = |tuning: &RaftTuning| {
             tuning.config(ClusterId(1), GroupId(1)).unwrap().heartbeat_min_interval
         };
@@ -479,7 +472,7 @@ mod tests {
     }
 
     #[test]
-    fn contradictions_name_both_values() {
+    fn validation_errors_name_both_values() {
         let tuning = RaftTuning { lease: MS * 150, ..RaftTuning::default() };
         let error = tuning.validate().unwrap_err();
         assert_eq!(
@@ -488,7 +481,7 @@ mod tests {
         );
         let minute = Duration::from_secs(60);
         let tuning = RaftTuning { lease: minute, lease_request_timeout: minute * 2, ..RaftTuning::default() };
-        assert!(tuning.validate().unwrap_err().to_string().contains("other nodes believe"));
+        assert!(tuning.validate().unwrap_err().to_string().contains("the maximum lease duration"));
         let tuning = RaftTuning { trailing_logs: 300_000, ..RaftTuning::default() };
         let expected = OptionsError::KeepsMoreThanItBuilds { keep: 300_000, every: 200_000 };
         assert_eq!(tuning.validate(), Err(expected));

@@ -1,16 +1,16 @@
-//! Where leadership belongs: with the node that most commands come from.
+//! Leader placement: moves leadership to the node that proposes most commands.
 //!
-//! A command of the leader's own is committed after one round trip, another node's after two: to the
-//! leader, and from it to a majority. Where calls come to one site, and the sites are far apart, a
-//! leader elsewhere doubles what callers wait for. So each node says in its lease requests how many
-//! commands it has proposed and how far away the leader is, and a leader that sees another node
-//! propose most of them, for a while, and from far, hands over.
+//! The leader commits its own commands in one round trip. A follower's commands take two: one to
+//! the leader, and one from the leader to a quorum. If calls arrive at one PoP and the PoPs are far
+//! apart, a leader elsewhere doubles the setup delay. Each node therefore reports its number of
+//! proposals and its round-trip time in its lease requests, and the leader transfers leadership to
+//! a distant node that has proposed most commands for a while.
 //!
-//! It is not done between near nodes (`leader_affinity_min_rtt_ms`): there a round trip is nothing, and a
-//! node that both owns the calls and leads is the one whose death takes longest to get over.
+//! Leadership does not move between nearby nodes. Their round trip is negligible, and failover is
+//! slowest when the failed node is both the leader and the owner of the calls.
 //!
-//! Invariant: this decides nothing about safety. Leadership moves by openraft's own transfer, and
-//! only to a voter.
+//! Invariant: placement does not affect safety. It uses openraft's leadership transfer, and only to
+//! a voter.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +23,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::handle::RaftHandle;
 
-/// The commands that this node has proposed since it last told the leader. Clones count together.
+/// Counts the commands that this node has proposed since its last report to the leader. Clones
+/// share the counter.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProposalCount(Arc<AtomicU64>);
 
@@ -37,20 +38,20 @@ impl ProposalCount {
     }
 }
 
-/// What another node has told lately.
+/// The recent reports of one follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct ProposalOrigin {
     commands: u64,
     round_trip: Duration,
 }
 
-/// What the other nodes have told since the last tick. Clones share it. A field lock.
+/// The followers' reports since the last tick. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProposalOrigins(Arc<Mutex<BTreeMap<NodeId, ProposalOrigin>>>);
 
 impl ProposalOrigins {
-    /// A member says how many commands it has proposed since the last time, and how long it waits
-    /// for an answer of this node's.
+    /// Records a member's number of proposals since its last report, and its round-trip time to
+    /// this node.
     pub(crate) fn told(&self, node: NodeId, commands: u64, round_trip: Duration) {
         let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let origin = origins.entry(node).or_default();
@@ -63,34 +64,36 @@ impl ProposalOrigins {
     }
 }
 
-/// When a node is far enough for it to be worth it, and how long it must have proposed most.
+/// The thresholds for moving leadership: the minimum round-trip time, and how long a node must have
+/// proposed most commands.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HandoverRule {
     pub(crate) above: Duration,
     pub(crate) after: Duration,
-    /// How often the others tell. Ticks are longer, so that each sees something of everybody.
+    /// The interval between reports. A tick is at least twice as long, so that it includes a report
+    /// from every follower.
     pub(crate) told_every: Duration,
 }
 
-/// Decides when to hand over, tick by tick.
+/// Decides, tick by tick, when to transfer leadership.
 #[derive(Debug)]
 struct LeaderPlacement {
-    /// The round trip from which on it is worth it.
+    /// The minimum round-trip time that justifies a transfer.
     above: Duration,
-    /// Ticks in which nothing is decided any more.
+    /// The number of ticks until a transfer is allowed.
     rest: u32,
-    /// Who proposed most, and in how many ticks on end.
+    /// The node that proposed most commands, and for how many consecutive ticks.
     candidate: Option<(NodeId, u32)>,
 }
 
 impl LeaderPlacement {
-    /// For a node that begins to lead.
+    /// Returns the state for a node that has just become leader.
     const fn new(above: Duration) -> Self {
         Self { above, rest: TENURE, candidate: None }
     }
 
-    /// A tick has passed, in which this node and the others proposed so much. Says who should lead
-    /// in place of this node.
+    /// Processes the proposal counts of one tick, and returns the node to transfer leadership to,
+    /// if any.
     fn tick(&mut self, own: u64, others: &BTreeMap<NodeId, ProposalOrigin>) -> Option<NodeId> {
         self.rest = self.rest.saturating_sub(1);
         let sum = others.values().fold(own, |sum, other| sum.saturating_add(other.commands));
@@ -108,13 +111,13 @@ impl LeaderPlacement {
         if ticks < PATIENCE || self.rest > 0 {
             return None;
         }
-        // Should it not come to anything, it is not tried again at once.
+        // Start over, so that a failed transfer is not retried immediately.
         *self = Self::new(self.above);
         Some(node)
     }
 }
 
-/// Hands leadership to where the commands come from, until `cancel` is called.
+/// Moves leadership to where the commands originate, until `cancel` is triggered.
 pub(crate) async fn leader_affinity(
     handle: RaftHandle,
     proposed: ProposalCount,
@@ -142,14 +145,14 @@ pub(crate) async fn leader_affinity(
         let Some(node) = placement.tick(proposed.take(), &others) else { continue };
         tracing::info!(
             event = "leader.transferring", %node,
-            "most commands come from there: handing leadership over"
+            "transferring leadership to the node that proposes most commands"
         );
         let outcome = match handle.transfer_leader(node).await {
             Ok(()) => "moved",
             Err(error) => {
                 tracing::warn!(
                     event = "leader.transfer_failed", %node, %error,
-                    "leadership did not follow the calls"
+                    "failed to transfer leadership to the busiest node"
                 );
                 "failed"
             }
@@ -158,13 +161,14 @@ pub(crate) async fn leader_affinity(
     }
 }
 
-/// Ticks on end in which a node must have proposed most: [`HandoverRule::after`] is divided by it.
+/// The number of consecutive ticks in which a node must have proposed most commands. A tick lasts
+/// [`HandoverRule::after`] divided by this.
 const PATIENCE: u32 = 10;
 
-/// Ticks that a leader leads before it hands over, and between two attempts.
+/// The minimum number of ticks after an election, and between two attempts.
 const TENURE: u32 = 30;
 
-/// With fewer commands in a tick it does not matter who leads.
+/// With fewer commands per tick than this, the leader's location does not matter.
 const LEAST: u64 = 10;
 
 #[cfg(test)]
@@ -179,20 +183,20 @@ mod tests {
         BTreeMap::from([(NodeId(1), origin(one)), (NodeId(2), origin(two))])
     }
 
-    /// In which tick it hands over, and to whom.
+    /// Returns the tick in which leadership is transferred, and the target.
     fn hands_over(own: u64, others: &BTreeMap<NodeId, ProposalOrigin>) -> Option<(u32, NodeId)> {
         let mut placement = LeaderPlacement::new(ABOVE);
         (1..=100).find_map(|tick| Some((tick, placement.tick(own, others)?)))
     }
 
     #[test]
-    fn follows_the_node_that_proposes_most_after_its_tenure() {
+    fn leadership_moves_to_the_busiest_node_after_the_minimum_tenure() {
         assert_eq!(hands_over(10, &others(0, 90, FAR)), Some((TENURE, NodeId(2))));
         assert_eq!(hands_over(0, &others(600, 300, FAR)), Some((TENURE, NodeId(1))));
     }
 
     #[test]
-    fn stays_when_calls_are_spread_few_near_or_its_own() {
+    fn leadership_stays_when_calls_are_spread_few_nearby_or_local() {
         assert_eq!(hands_over(300, &others(300, 300, FAR)), None);
         assert_eq!(hands_over(40, &others(0, 60, FAR)), None);
         assert_eq!(hands_over(0, &others(0, LEAST - 1, FAR)), None);
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_moves_nothing() {
+    fn a_burst_does_not_move_leadership() {
         let mut placement = LeaderPlacement::new(ABOVE);
         for tick in 0..200 {
             let burst = tick % 10 < 9;
@@ -212,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_attempt_is_not_repeated_at_once() {
+    fn a_failed_transfer_is_not_retried_immediately() {
         let mut placement = LeaderPlacement::new(ABOVE);
         let seen = others(0, 90, FAR);
         let ticks: Vec<_> = (1..=100).filter(|_| placement.tick(0, &seen).is_some()).collect();

@@ -1,13 +1,12 @@
-//! Reads that show everything that was committed before they were asked for, at any node; and how old
-//! the state is that a node shows without asking.
+//! Linearizable reads on any node, and the staleness of local reads.
 //!
-//! A linearizable read asks the leader for the index up to which entries are committed; the leader
-//! answers when a majority has confirmed that it leads. The node then waits until it has applied that
-//! entry, and reads its own copy. Whatever was committed anywhere before the question was asked is in it.
+//! For a linearizable read, the node requests the commit index from the leader, which responds once
+//! a quorum has confirmed its leadership. The node waits until it has applied that index and then
+//! reads its own state, which now includes everything committed before the request.
 //!
-//! Each node asks so by itself, too, twice a second, on the leader's lease, without a round of its own:
-//! the moment of the last question that was answered, and whose entry is applied, is what the state is
-//! as old as. A node that is cut off gets no answers: its state grows older.
+//! Each node also requests the commit index twice a second, relying on the leader's lease instead
+//! of a quorum round. The age of its state is the time since the last such request whose index it
+//! has applied. On a partitioned node, the age keeps growing.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,34 +23,30 @@ use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
 use crate::network::wire::{ReadIndexAnswer, ReadIndexAsk};
 
-/// A read cannot be linearizable now.
+/// A linearizable read is not possible at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No leader that a majority follows answered in time.
-    #[error("no leader that a majority follows answered within {} ms", within.as_millis())]
+    #[error("no leader with a quorum responded within {} ms", within.as_millis())]
     NoMajority {
-        /// How long was waited.
         within: Duration,
     },
-    /// The leader answered, but this node has not applied what it named.
+    /// The leader responded, but this node has not applied the index in time.
     #[error("this node has not caught up with entry {index} within {} ms", within.as_millis())]
     Behind {
-        /// The entry that was to be applied.
         index: u64,
-        /// How long was waited.
         within: Duration,
     },
 }
 
-/// When the state was last known to be complete.
+/// When the state was last known to be up to date.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Freshness(Arc<Mutex<Option<Instant>>>);
 
 impl RaftHandle {
-    /// Waits until this node's state holds everything that was committed before this was called.
+    /// Waits until this node's state includes everything that was committed before the call.
     ///
     /// # Errors
-    /// [`ReadError`] after `within`.
+    /// [`ReadError`] if that takes longer than `within`.
     pub async fn linearize(&self, within: Duration) -> Result<(), ReadError> {
         let asked = clock::now();
         let end = asked + within;
@@ -72,15 +67,15 @@ impl RaftHandle {
         Ok(())
     }
 
-    /// How old the state is that this node shows: everything that was committed that long ago is in
-    /// it. `None` if that was never known since it started.
+    /// Returns an upper bound on the staleness of this node's state, or `None` if it has not been
+    /// up to date since startup.
     #[must_use]
     pub fn state_age(&self) -> Option<Duration> {
         let fresh = self.shared.fresh.get()?;
         Some(clock::now().saturating_duration_since(fresh))
     }
 
-    /// Asks the leader, whoever it is, for the index that is to be applied.
+    /// Requests the read index from the current leader.
     async fn read_index(&self, within: Duration, on_lease: bool) -> Option<u64> {
         let leadership: Leadership = self.shared.leadership.borrow().clone();
         if leadership.is_me {
@@ -111,14 +106,14 @@ impl RaftHandle {
     }
 }
 
-/// On the leader: the index up to which entries are committed, once it is sure to lead.
+/// Returns the read index once this node has confirmed that it is the leader.
 pub(crate) async fn here(raft: &RaftInstance, on_lease: bool) -> Option<u64> {
     let policy = if on_lease { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
     let linearizer = raft.get_read_linearizer(policy).await.ok()?;
     Some(linearizer.read_log_id().index())
 }
 
-/// Asks twice a second how far the state must be, and notes when it was.
+/// Requests the read index twice a second, and records when the state was up to date.
 pub(crate) async fn watch_freshness(
     handle: RaftHandle,
     mut leadership: watch::Receiver<Leadership>,
@@ -150,11 +145,11 @@ impl Freshness {
     }
 }
 
-/// Between two questions, as long as there is time.
+/// The delay between attempts to get the read index.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// How often it is looked whether an entry is applied.
+/// How often to check whether the index has been applied.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// How often a node asks by itself.
+/// The interval between staleness checks.
 const EVERY: Duration = Duration::from_millis(500);

@@ -1,15 +1,17 @@
-//! Makes the state of a backup that of a new cluster: its members, its slots, no calls.
+//! Turns the state from a backup into the initial state of a new cluster, with new members,
+//! reassigned slots and no calls.
 //!
-//! All nodes of the new cluster are restored from the same backup, and all of this follows from the
-//! backup and the members alone, so all of them begin with the same state, as if each had installed
-//! the same snapshot: the same entry applied last, the same membership, an empty log after it, and a
-//! vote in the backup's term, so that the next election is of a later one.
+//! All nodes of the new cluster are restored from the same backup, and the result depends only on
+//! the backup and the member list. They therefore start as if they had installed the same snapshot:
+//! with the same applied index and membership, an empty log, and a vote in the backup's term, so
+//! that the next election uses a later term.
 //!
-//! Calls that were up are ended as of the backup, by the switch: their peers have gone on without us,
-//! and what happened to them since is not known. Each gets its CDR, none a BYE. Tombstones go.
+//! Calls that were active in the backup are ended as of the backup time, because their fate since
+//! then is unknown. Each gets a CDR, but no BYE is sent. Tombstones are removed.
 //!
-//! Invariant: no call is billed beyond the moment of the backup.
-//! Invariant: ids of call detail records are of a later generation than the backup's.
+//! Invariants:
+//! - No call is billed beyond the time of the backup.
+//! - New CDR IDs belong to a later generation than those in the backup.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -28,70 +30,63 @@ use openraft::Membership;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::types::{LogId, Member, StoredMembership, Vote};
 
-/// What the state of a backup is made into.
+/// The input of a restore.
 #[derive(Debug)]
 pub struct Restore<'a> {
-    /// Holds the records of the backup, and nothing else.
+    /// An engine that holds exactly the records of the backup.
     pub engine: Arc<dyn Engine>,
-    /// An empty folder of snapshots.
+    /// An empty snapshot directory.
     pub snapshots: &'a SnapshotStore,
-    /// The group.
     pub group: GroupId,
-    /// The new cluster.
+    /// The ID of the new cluster.
     pub cluster: ClusterId,
-    /// Its members.
+    /// The members of the new cluster.
     pub members: BTreeMap<NodeId, Member>,
-    /// Versions of the configuration that take the place of the backup's: sealed with the new cluster's key.
+    /// The configuration versions that replace the backup's, encrypted with the new cluster's key.
     pub configs: Vec<ConfigVersion>,
     /// When the backup was taken.
     pub at: Millis,
-    /// The generation that begins; `None`: the one after the backup's.
+    /// The new generation, or `None` for the one after the backup's.
     pub generation: Option<u16>,
 }
 
-/// What was made of it.
+/// The result of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// Index of the last entry that counts as applied.
+    /// The applied index of the restored state.
     pub index: u64,
-    /// Calls that were ended.
+    /// The number of calls that were ended.
     pub calls_ended: u64,
-    /// Slots whose home or owner is no member, and that were dealt out anew.
+    /// The number of slots that were reassigned because their owner or preferred owner is not a
+    /// member.
     pub slots_dealt: u64,
 }
 
-/// Why it could not be done.
+/// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// Storage failed, or the records do not fit together.
-    #[error("the state of the backup cannot be put in place: {0}")]
+    /// Storage failed, or the records are inconsistent.
+    #[error("cannot restore the state from the backup: {0}")]
     Storage(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The state was never that of a formed cluster.
-    #[error("the backup is of a cluster that was not formed")]
+    #[error("the backup is from a cluster that was never formed")]
     NotFormed,
-    /// The generation is not a new one.
-    #[error("the backup is of generation {saved}, so {named} is not a new one: name a later one")]
+    #[error("generation {named} is not later than the backup's generation {saved}: choose a higher one")]
     OldGeneration {
-        /// The backup's.
         saved: u64,
-        /// What was asked for.
         named: u64,
     },
-    /// A call could not be ended.
-    #[error("call {call} of the backup cannot be ended: {reply:?}")]
+    #[error("cannot end call {call} from the backup: {reply:?}")]
     Call {
-        /// Which.
         call: holdline_model::CallId,
-        /// What apply said.
         reply: Reply,
     },
 }
 
 impl Restore<'_> {
-    /// Does it, durably. Blocks on the disk.
+    /// Performs the restore and makes it durable. Blocks on the disk.
     ///
     /// # Errors
-    /// See [`RestoreError`]; what the engine holds then is of no use.
+    /// See [`RestoreError`]. The engine's contents are unusable after an error.
     pub fn run(self) -> Result<Restored, RestoreError> {
         let store = StateStore::open(Arc::clone(&self.engine), self.group, self.snapshots)
             .map_err(storage)?;
@@ -123,7 +118,8 @@ impl Restore<'_> {
         Ok(Restored { index, calls_ended, slots_dealt })
     }
 
-    /// The cluster is the new one. Its members are there, whatever the old one has said of nodes with their numbers.
+    /// Sets the new cluster ID, and clears anything that the old cluster recorded against the new
+    /// members' IDs, such as a removal.
     fn take_members(
         &self,
         batch: &mut StateBatch,
@@ -140,7 +136,7 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Gives slots of nodes that are no members to members, in turn.
+    /// Reassigns the slots of non-members to members, round-robin.
     fn deal_slots(&self, batch: &mut StateBatch) -> Result<u64, RestoreError> {
         let owners = self.members.iter().filter(|(_, member)| member.role != NodeRole::Witness);
         let mut heirs = owners.map(|(node, _)| *node).collect::<Vec<_>>().into_iter().cycle();
@@ -168,7 +164,8 @@ impl Restore<'_> {
         slot
     }
 
-    /// Ends all calls and removes what is left of them; the last index used, and how many there were.
+    /// Ends all calls and removes their tombstones. Returns the last index used and the number of
+    /// calls.
     fn end_calls(&self, store: &StateStore, applied: &LogId) -> Result<(u64, u64), RestoreError> {
         let (reader, mut index, mut ended) = (store.reader(), applied.index, 0);
         for slot in reader.slots() {
@@ -245,7 +242,7 @@ impl Restore<'_> {
         }
     }
 
-    /// An empty log after the last entry, and a vote in its term.
+    /// Writes an empty log that starts after `last`, and a vote in its term.
     fn begin_log(&self, last: &LogId) -> Result<(), RestoreError> {
         let log = LogStore::open(Arc::clone(&self.engine), self.group, LogOptions::default())
             .map_err(storage)?;
@@ -253,25 +250,26 @@ impl Restore<'_> {
         let vote = Vote::new(last.leader_id.term, last.leader_id.node_id);
         let (told, outcome) = std::sync::mpsc::sync_channel(1);
         let on_durable = Box::new(move |written| {
-            // Whoever waits is this very function.
+            // The receiver is gone only if this function has already failed.
             let _ = told.send(written);
         });
         log.save_vote(to_bytes(&vote).map_err(storage)?, on_durable).map_err(storage)?;
         log.purge_to(last.index, to_bytes(last).map_err(storage)?).map_err(storage)?;
         outcome.recv().map_err(storage)?.map_err(storage)?;
-        // Dropping it waits for what is queued; then all of it is made durable.
+        // Dropping the log waits for its queued writes, which the flush then makes durable.
         drop(log);
         self.engine.flush_state().map_err(storage)
     }
 }
 
-/// The generation of a log index, and so of the ids of its call detail records: 0 until the first restore.
+/// Returns the generation of a log index, and therefore of its CDR IDs. It is 0 until the first
+/// restore.
 #[must_use]
 pub const fn generation_of(index: u64) -> u64 {
     index / GENERATION
 }
 
-/// Log indices of one generation: more than a cluster writes in its life.
+/// The number of log indexes in one generation, far more than a cluster writes in its lifetime.
 pub(crate) const GENERATION: u64 = 1_000_000_000_000;
 
 fn commit(batch: StateBatch, mark: &LogId) -> Result<(), RestoreError> {

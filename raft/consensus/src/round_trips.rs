@@ -1,8 +1,8 @@
-//! How far away the other members are: this node asks each of them every two seconds, and keeps the
-//! shortest of the latest answers, because what was longer waited for a processor.
+//! Measures the round-trip time to the other members. This node probes each one every two seconds
+//! and reports the minimum of the recent samples, because longer ones include scheduling delays.
 //!
-//! So it knows by itself who can be reached, too. All of it is told to operators; nothing is decided by it. The answers
-//! also say what time it is (`time`).
+//! The probes also show operators which members are reachable from this node, and carry the clocks
+//! that `time` uses.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,19 +19,19 @@ use crate::leadership::Leadership;
 use crate::network::peers::Peers;
 use crate::time::ask;
 
-/// The latest round trips to the other members. Clones share them. A field lock.
+/// The recent round-trip times to the other members. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoundTrips(Arc<Mutex<BTreeMap<NodeId, Known>>>);
 
-/// What is known of a member.
+/// The measurements for one member.
 #[derive(Clone, Debug, Default)]
 struct Known {
     latest: LatestRoundTrips,
-    /// When it answered last.
+    /// When the member last responded.
     answered: Option<Instant>,
 }
 
-/// The shortest of the latest answers of one node.
+/// The last 16 round-trip times to one node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LatestRoundTrips {
     times: [Option<Duration>; 16],
@@ -52,13 +52,13 @@ impl LatestRoundTrips {
 }
 
 impl RoundTrips {
-    /// By node; who has not answered yet is left out.
+    /// Returns the minimum recent round-trip time to each member that has responded.
     pub(crate) fn best(&self) -> BTreeMap<NodeId, Duration> {
         let all = self.lock();
         all.iter().filter_map(|(node, known)| Some((*node, known.latest.best()?))).collect()
     }
 
-    /// When each member answered last; who never did is left out.
+    /// Returns when each member last responded, omitting those that never have.
     pub(crate) fn answered(&self) -> BTreeMap<NodeId, Instant> {
         let all = self.lock();
         all.iter().filter_map(|(node, known)| Some((*node, known.answered?))).collect()
@@ -80,7 +80,7 @@ impl RoundTrips {
     }
 }
 
-/// Asks until `cancel` is called.
+/// Probes the members until `cancel` is triggered.
 pub(crate) async fn measure(
     round_trips: RoundTrips,
     peers: Peers,
@@ -99,7 +99,7 @@ pub(crate) async fn measure(
         let others = seen.members.iter().filter(|(node, _)| **node != peers.node());
         let asked = others.map(|(node, address)| {
             let (peers, node, address) = (&peers, *node, *address);
-            // One that does not answer is the concern of others.
+            // Ignore an unresponsive member here. The failure detector deals with it.
             async move { Some((node, timeout(WITHIN, ask(peers, node, address)).await.ok()??)) }
         });
         let heard: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
@@ -118,14 +118,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_of_the_latest_sixteen_counts() {
+    fn the_minimum_of_the_last_sixteen_samples_is_reported() {
         let round_trips = RoundTrips::default();
         assert_eq!(round_trips.best(), BTreeMap::new());
         for ms in [9, 1, 5].into_iter().chain([7; 15]) {
             round_trips.took(NodeId(2), Duration::from_millis(ms));
         }
         let best = |ms| BTreeMap::from([(NodeId(2), Duration::from_millis(ms))]);
-        assert_eq!(round_trips.best(), best(5), "the 1 ms was seventeen answers ago");
+        assert_eq!(round_trips.best(), best(5), "the 1 ms sample is too old");
         round_trips.retain(|node| node == NodeId(3));
         assert_eq!(round_trips.best(), BTreeMap::new());
     }

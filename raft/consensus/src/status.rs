@@ -1,4 +1,4 @@
-//! The state of the group as this node sees it: for the admin API and for people.
+//! This node's view of the Raft group, for the admin API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -11,59 +11,51 @@ use crate::leadership::as_std;
 use crate::store::applied_index;
 use crate::types::{LogId, Member, TypeConfig};
 
-/// The part a node plays.
+/// A node's Raft role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
-    /// It has no vote.
     Learner,
-    /// It follows a leader, or waits for one.
     Follower,
-    /// It asks for votes.
     Candidate,
-    /// It leads.
     Leader,
-    /// Its Raft has stopped.
+    /// The node's Raft has stopped.
     Stopped,
 }
 
-/// The state of the group as this node sees it.
+/// This node's view of the Raft group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// This node.
     pub node: NodeId,
-    /// Its part.
     pub role: Role,
-    /// The newest term it knows of.
+    /// The highest term that this node has seen.
     pub term: u64,
-    /// The leader it follows.
     pub leader: Option<NodeId>,
-    /// Index of the last entry in its log.
+    /// The index of the last entry in the log.
     pub last_log: Option<u64>,
-    /// Index of the last entry it knows to be committed.
+    /// The index of the last entry known to be committed.
     pub committed: Option<u64>,
-    /// Index of the last entry it has applied.
+    /// The index of the last applied entry.
     pub applied: Option<u64>,
-    /// Index of the last entry in its newest snapshot.
+    /// The index of the last entry in the newest snapshot.
     pub snapshot: Option<u64>,
-    /// Index of the last entry removed from its log.
+    /// The index of the last entry purged from the log.
     pub purged: Option<u64>,
-    /// Who has a vote.
     pub voters: BTreeSet<NodeId>,
     /// All members, learners included.
     pub members: BTreeMap<NodeId, Member>,
-    /// On the leader: how many entries each other member lacks.
+    /// On the leader: how many entries each other member lags by.
     pub lag: BTreeMap<NodeId, u64>,
-    /// On the leader: how long ago it sent what a majority last acknowledged.
+    /// On the leader: the time since it sent the last message that a quorum acknowledged.
     pub quorum_age: Option<Duration>,
-    /// On the leader: how many more voters may fail before there is no majority. `None` elsewhere,
-    /// because only the leader hears them all.
+    /// On the leader: how many more voters may fail without losing the quorum. `None` on other
+    /// nodes, because only the leader is in contact with all voters.
     pub failures_tolerated: Option<usize>,
 }
 
 impl RaftHandle {
-    /// Index of the last entry whose effects [`RaftHandle::state`] shows; unlike that of
-    /// [`RaftHandle::status`] it comes from the state itself, so it is never behind what was read
-    /// before.
+    /// Returns the index of the last entry that is visible through [`RaftHandle::state`]. Unlike
+    /// the index in [`RaftHandle::status`], it comes from the state itself, so it never lags behind
+    /// an earlier read.
     #[must_use]
     pub fn applied_index(&self) -> Option<u64> {
         let mark = self.shared.reader.applied()?;
@@ -72,13 +64,14 @@ impl RaftHandle {
 }
 
 impl RaftStatus {
-    /// [`Self::lag`] for people: the indices that a restore has leapt over are no entries.
+    /// Returns [`Self::lag`] for display, without the indexes that a restore skipped.
     #[must_use]
     pub fn entries_behind(&self, node: NodeId) -> Option<u64> {
         Some(of_this_generation(*self.lag.get(&node)?, self.last_log?))
     }
 
-    /// Reads the metrics. A member counts as failed if it acknowledged nothing for `silent_after`.
+    /// Builds the status from openraft's metrics. A member counts as failed if it has acknowledged
+    /// nothing for `silent_after`.
     pub(crate) fn read(
         metrics: &RaftMetrics<TypeConfig>,
         quorum_acked: Option<Instant>,
@@ -137,7 +130,7 @@ fn of_this_generation(lag: u64, last_log: u64) -> u64 {
     lag.min(last_log % crate::restore::GENERATION + 1)
 }
 
-/// How many voters were heard lately, the leader included.
+/// Returns the number of voters that responded recently, including the leader.
 fn reachable(
     metrics: &RaftMetrics<TypeConfig>,
     voters: &BTreeSet<NodeId>,
@@ -151,7 +144,7 @@ fn reachable(
     voters.iter().filter(|id| **id == metrics.id || heard(id).unwrap_or(false)).count()
 }
 
-/// How many of the `reachable` voters may fail before there is no majority of all `voters`.
+/// Returns how many of the `reachable` voters may fail without losing the quorum.
 fn tolerated(voters: usize, reachable: usize) -> usize {
     reachable.saturating_sub(voters / 2 + 1)
 }
@@ -161,13 +154,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_nothing_of_a_restored_log_lacks_only_its_entries() {
+    fn lag_excludes_the_indexes_that_a_restore_skipped() {
         let last = 2 * crate::restore::GENERATION + 40;
         assert_eq!((of_this_generation(last + 1, last), of_this_generation(7, last)), (41, 7));
     }
 
     #[test]
-    fn counts_how_many_more_may_fail() {
+    fn computes_the_failure_tolerance() {
         assert_eq!(tolerated(1, 1), 0);
         assert_eq!(tolerated(3, 3), 1);
         assert_eq!(tolerated(3, 2), 0);

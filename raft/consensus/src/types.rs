@@ -1,7 +1,7 @@
-//! The types that openraft is set up with: what an entry carries, what apply answers, what is known
-//! of a member.
+//! openraft's type parameters: the payload of an entry, the response from apply, and the
+//! description of a member.
 //!
-//! Invariant: the order of fields is the format in the log and on the wire.
+//! Invariant: the order of fields defines the log and wire formats.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,7 +11,7 @@ use holdline_model::{Name, NodeId, NodeRole, Reply};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// openraft's view of Holdline.
+    /// Holdline's openraft type configuration.
     pub TypeConfig:
         D = CommandBatch,
         R = Replies,
@@ -33,7 +33,7 @@ pub struct CommandBatch {
 }
 
 impl CommandBatch {
-    /// Sum of the commands' sizes, in bytes.
+    /// Returns the total size of the commands, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.commands.iter().map(Bytes::len).sum()
@@ -46,24 +46,22 @@ impl fmt::Display for CommandBatch {
     }
 }
 
-/// What apply answers: one reply for each command of the batch, in order. Empty for an entry that
-/// carries none.
+/// The response from apply: one reply for each command of the batch, in order. Empty for an entry
+/// without commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Replies(pub Vec<Reply>);
 
-/// What the membership says of a node.
+/// A node's entry in the membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Where other nodes reach it.
+    /// The node's RPC address.
     pub rpc: SocketAddr,
-    /// Its site.
     pub pop: Name,
-    /// Its part.
     pub role: NodeRole,
 }
 
 impl Default for Member {
-    /// A member that cannot be reached; openraft needs one to name nodes it knows nothing of.
+    /// Returns an unreachable placeholder, which openraft requires for unknown nodes.
     fn default() -> Self {
         Self {
             rpc: SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
@@ -73,15 +71,12 @@ impl Default for Member {
     }
 }
 
-/// Names an entry: the leader that proposed it, and its index.
+/// Identifies an entry by the leader that proposed it and its index.
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
-/// A log entry.
 pub(crate) type LogEntry = openraft::alias::EntryOf<TypeConfig>;
-/// A vote: which leader a node follows.
+/// A node's vote: the term and the leader that it follows.
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;
-/// A membership, with the entry that holds it.
+/// A membership, with the ID of the entry that contains it.
 pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-/// What a snapshot holds.
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
-/// A snapshot, with what it holds.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, crate::store::SnapshotData>;

@@ -144,7 +144,7 @@ async fn changes_of_members_say_how_many_may_fail_and_why_they_are_refused() {
     let problem = refused.problem();
     assert!(
         problem.detail.contains(
-            "of 2 voters 1 are alive, and 2 are needed (now 2 of 3, and 0 more may fail)"
+            "it leaves 2 voters, 1 alive and 2 needed (currently 2 of 3 are alive, and the failure tolerance is 0)"
         ),
         "{}",
         problem.detail

@@ -1,4 +1,4 @@
-//! Asks at the doors of nodes whose addresses are all that is known of them.
+//! The client of the join service, for nodes that are known only by address.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::join::{GreetingAnswer, JoinAnswer, JoinAsk, JoinGreeting, JoinRefusal
 use crate::network::peers::endpoint;
 use crate::options::RaftTuning;
 
-/// Calls at doors. Clones are the same.
+/// A client of the join service.
 #[derive(Clone, Debug)]
 pub struct JoinClient {
     show: TokenSigner,
@@ -22,14 +22,14 @@ pub struct JoinClient {
 }
 
 impl JoinClient {
-    /// Calls with this token.
+    /// Returns a client that authenticates with `secret`.
     #[must_use]
     pub fn new(token: &ClusterToken, connect: Connect, tuning: RaftTuning) -> Self {
         Self { show: TokenSigner::new(token, SpokenFormat::default()), connect, tuning }
     }
 
     fn client(&self, address: SocketAddr) -> DoorClient<InterceptedService<Channel, TokenSigner>> {
-        // A connection of its own each time: doors are asked seldom.
+        // Join requests are rare, so each one uses a new connection.
         let channel = self.connect.channel(endpoint(address, &self.tuning));
         DoorClient::with_interceptor(channel, self.show.clone())
             .max_decoding_message_size(ANSWER_BYTES)
@@ -43,7 +43,7 @@ impl JoinClient {
     ) -> Result<GreetingAnswer, Status> {
         let mut client = self.client(address);
         let asked = tokio::time::timeout(WITHIN, client.greet(greeting)).await;
-        let answered = asked.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+        let answered = asked.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
         Ok(answered?.into_inner())
     }
 
@@ -54,12 +54,12 @@ impl JoinClient {
     ) -> Result<JoinAnswer, Status> {
         let mut client = self.client(address);
         let asked = tokio::time::timeout(WITHIN * 5, client.join(ask)).await;
-        let answered = asked.map_err(|_| Status::deadline_exceeded("no answer in time"))?;
+        let answered = asked.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
         Ok(answered?.into_inner())
     }
 }
 
-/// Whether a status says that asking again is of no use.
+/// Returns the rejection that `status` represents, or `None` if a retry may succeed.
 pub(super) fn refusal(status: &Status) -> Option<JoinRefusal> {
     match status.code() {
         Code::Unauthenticated => Some(JoinRefusal::OtherKey),
@@ -74,5 +74,5 @@ pub(super) fn refusal(status: &Status) -> Option<JoinRefusal> {
 
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// Larger than any question or answer.
+/// The size limit for requests and responses.
 const ANSWER_BYTES: usize = 64 << 10;

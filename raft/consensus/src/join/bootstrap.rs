@@ -1,5 +1,5 @@
-//! What a node with an empty log does: it forms the group together with others that have none, or, if
-//! there is a group, asks to come back into it.
+//! Startup of a node with an empty log. It either forms a new group with other empty nodes or, if
+//! the group already exists, requests to rejoin it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ use crate::network::peers::Peers;
 use crate::options::WallClock;
 use crate::types::Member;
 
-/// Whether this node takes part in Raft, and lets others in. Clones are the same.
+/// Whether this node participates in Raft, and whether it admits new nodes. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Participation {
     is_open: Arc<AtomicBool>,
@@ -42,7 +42,7 @@ impl Participation {
         self.opened.notify_waiters();
     }
 
-    /// Waits until this node takes part. Cancel-safe.
+    /// Waits until this node participates. Cancel-safe.
     pub(crate) async fn opened(&self) {
         let opened = self.opened.notified();
         if !self.is_open() {
@@ -50,7 +50,7 @@ impl Participation {
         }
     }
 
-    /// Whether nodes that have never been here wait.
+    /// Returns whether the admission of new nodes is suspended.
     pub(crate) fn is_closed_to_new(&self) -> bool {
         self.is_closed_to_new.load(Ordering::Acquire)
     }
@@ -60,17 +60,17 @@ impl Participation {
     }
 }
 
-/// A node at the door.
+/// The state that a starting node needs to gain permission to participate in Raft.
 pub(crate) struct Bootstrap {
     pub(crate) cluster: ClusterId,
     pub(crate) me: NodeId,
-    /// The first members; empty for a node that joined.
+    /// The initial members. Empty for a node that joined later.
     pub(crate) members: BTreeMap<NodeId, Member>,
-    /// Its store was set aside: it comes back, or waits.
+    /// The node's store was quarantined, so it may only rejoin and never forms a group.
     pub(crate) set_aside: bool,
-    /// Who else may be asked.
+    /// Further addresses to contact.
     pub(crate) seeds: Vec<SocketAddr>,
-    /// Who it says that it is if it has to come back.
+    /// The identity that this node presents if it has to rejoin.
     pub(crate) joining: Joining,
     pub(crate) callers: JoinClient,
     pub(crate) wall: WallClock,
@@ -82,20 +82,21 @@ pub(crate) struct Bootstrap {
     pub(crate) dismissed: watch::Sender<Option<Dismissal>>,
 }
 
-/// What the answers of the others mean.
+/// The next step, given the other nodes' responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Decision {
-    /// A majority has no log.
+    /// A majority of the initial members has an empty log.
     Form,
-    /// There is a group.
+    /// The group already exists.
     ComeBack,
-    /// Nobody knows yet.
+    /// Too few nodes have responded.
     Wait,
-    /// There is no way in.
+    /// This node cannot join.
     TurnAway(String),
 }
 
-/// Asks around until a node without a log may take part in Raft, or is turned away.
+/// Polls the other nodes until this node, which has an empty log, may participate in Raft or is
+/// rejected.
 pub(crate) async fn enter(bootstrap: &Bootstrap) {
     let mut rounds = 0_u32;
     loop {
@@ -130,13 +131,15 @@ impl Bootstrap {
         if self.set_aside {
             tracing::warn!(
                 event = "join.no_log",
-                "this node's store was set aside, and no member with a log answers: start the others; if none has a log, restore a backup (docs/backup.md)"
+                "this node's store was quarantined, and no member with a log responds: start \
+                 the other nodes, or restore a backup if none has a log \
+                 (docs/how-to/backup-and-restore.md)"
             );
         } else {
             tracing::info!(
                 event = "bootstrap.waiting",
                 members,
-                "waiting until a majority of the first members is there"
+                "waiting for a majority of the initial members"
             );
         }
     }
@@ -154,7 +157,7 @@ impl Bootstrap {
         join_all(addresses.into_iter().map(greet)).await
     }
 
-    /// From now on this node votes, takes entries and may lead.
+    /// Allows this node to vote, accept entries and become leader.
     pub(crate) fn open(&self) {
         self.raft.runtime_config().elect(true);
         self.participation.open();
@@ -165,18 +168,19 @@ impl Bootstrap {
     }
 
     async fn form(&self) {
-        // Open before it asks for votes: the others may ask this node, too.
+        // Participate before requesting votes, because the other nodes may request ours at the same
+        // time.
         self.open();
         match self.raft.initialize(self.members.clone()).await {
             Ok(()) => tracing::info!(
                 event = "bootstrap.formed",
                 members = self.members.len(),
-                "the group is formed"
+                "formed the Raft group"
             ),
-            // A member was quicker, and has sent its log already.
+            // Another member was faster and has already sent its log.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => {
-                self.turn_away(format!("the group cannot be formed: {error}"));
+                self.turn_away(format!("cannot form the Raft group: {error}"));
             }
         }
     }
@@ -184,7 +188,7 @@ impl Bootstrap {
     async fn come_back(&self) {
         tracing::warn!(
             event = "join.rejoining",
-            "this node's log is empty although its cluster exists: it asks to come back as a learner"
+            "this node's log is empty but its cluster exists; requesting to rejoin as a learner"
         );
         match self.ask_to_come_back(self.set_aside).await {
             Ok(()) => self.open(),
@@ -192,7 +196,7 @@ impl Bootstrap {
         }
     }
 
-    /// Has the leader take this node's vote away until it has everything again.
+    /// Requests that the leader demote this node to a learner until it has caught up.
     pub(super) async fn ask_to_come_back(&self, had_store: bool) -> Result<(), JoinError> {
         let mut seeds = self.seeds.clone();
         seeds.extend(self.members.iter().filter(|(id, _)| **id != self.me).map(|(_, m)| m.rpc));
@@ -217,11 +221,11 @@ fn decide(
             }
             Ok(GreetingAnswer::OtherCluster) => {
                 return Decision::TurnAway(format!(
-                    "{address} is of another cluster: correct cluster.name or cluster.members"
+                    "{address} belongs to another cluster: check cluster.name and cluster.members"
                 ));
             }
             Err(Some(refusal)) => {
-                return Decision::TurnAway(format!("{address} turns this node away: {refusal}"));
+                return Decision::TurnAway(format!("{address} rejected this node: {refusal}"));
             }
             Err(None) => {}
         }
@@ -257,28 +261,28 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_without_a_log_forms_the_group() {
+    fn a_majority_with_empty_logs_forms_the_group() {
         assert_eq!(decided(1, &[]), Decision::Form);
         assert_eq!(decided(3, &[]), Decision::Wait);
         assert_eq!(decided(3, &[(at(3), Err(None))]), Decision::Wait);
         assert_eq!(decided(3, &[empty(2)]), Decision::Form);
         assert_eq!(decided(5, &[empty(2)]), Decision::Wait);
-        assert_eq!(decided(5, &[empty(2), empty(2)]), Decision::Wait, "each counts once");
+        assert_eq!(decided(5, &[empty(2), empty(2)]), Decision::Wait, "each node counts once");
         assert_eq!(decided(5, &[empty(2), empty(3)]), Decision::Form);
-        assert_eq!(decided(3, &[empty(7)]), Decision::Wait, "a stranger does not count");
+        assert_eq!(decided(3, &[empty(7)]), Decision::Wait, "a non-member does not count");
     }
 
     #[test]
-    fn one_member_with_a_log_is_enough_not_to_form_another_group() {
+    fn one_member_with_a_log_prevents_forming_a_second_group() {
         assert_eq!(decided(5, &[empty(2), empty(3), member(4)]), Decision::ComeBack);
         assert_eq!(decided(0, &[member(4)]), Decision::ComeBack);
         assert_eq!(decided(0, &[]), Decision::Wait, "a node that joined never forms a group");
     }
 
     #[test]
-    fn another_key_or_cluster_turns_it_away() {
+    fn a_wrong_key_or_cluster_is_rejected() {
         let refused = (at(9), Err(Some(JoinRefusal::OtherKey)));
-        let Decision::TurnAway(why) = decided(3, &[refused]) else { panic!("it was let in") };
+        let Decision::TurnAway(why) = decided(3, &[refused]) else { panic!("the node was not rejected") };
         assert!(why.contains("127.0.0.1:9") && why.contains("cluster.key"), "{why}");
         let other = decided(3, &[(at(9), Ok(GreetingAnswer::OtherCluster))]);
         assert!(matches!(other, Decision::TurnAway(why) if why.contains("another cluster")));

@@ -1,6 +1,6 @@
-//! What is asked and answered at the door.
+//! The messages of the join service.
 //!
-//! Invariant: the order of fields and variants is the format on the wire.
+//! Invariant: the order of fields and variants defines the wire format.
 
 use std::net::SocketAddr;
 
@@ -10,97 +10,89 @@ use serde::{Deserialize, Serialize};
 
 use crate::join::JoinRefusal;
 
-/// Somebody asks how the cluster is.
+/// A request for a node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinGreeting {
-    /// The cluster that it takes this one for.
+    /// The cluster that the sender expects.
     pub(crate) cluster: ClusterId,
-    /// Who asks.
     pub(crate) from: NodeId,
 }
 
-/// How the cluster is, as the node that was asked knows.
+/// A node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum GreetingAnswer {
-    /// It has no log.
+    /// The node has an empty log.
     Empty {
-        /// Which node.
         node: NodeId,
     },
-    /// It is a member of a group that exists.
+    /// The node is a member of an existing group.
     Member {
-        /// Which node.
         node: NodeId,
-        /// The member that leads, as it knows.
+        /// The address of the leader, if known.
         leader: Option<SocketAddr>,
-        /// When the node that asks was removed, if it was.
+        /// When the requesting node was removed, if it was.
         removed_at: Option<Millis>,
     },
-    /// It is of another cluster.
+    /// The node belongs to another cluster.
     OtherCluster,
 }
 
-/// Somebody asks to be let in.
+/// A request for admission to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinAsk {
-    /// The cluster that it means, if it knows.
+    /// The cluster that the sender expects, if it knows one.
     pub(crate) cluster: Option<ClusterId>,
-    /// The number that it has or wants; `None`: any.
+    /// The node ID that the sender has or wants, or `None` to have one assigned.
     pub(crate) node: Option<NodeId>,
-    /// It is a member that lost its data.
+    /// The sender is a member that lost its data.
     pub(crate) again: bool,
     /// The node knows that it once had a store. A newly started leader may have no record of that.
     pub(crate) had_store: bool,
-    /// Tells one attempt from another; not 0.
+    /// Distinguishes join attempts. Never 0.
     pub(crate) nonce: u64,
-    /// Where other nodes reach it.
+    /// The sender's RPC address.
     pub(crate) rpc: SocketAddr,
-    /// Its site.
     pub(crate) pop: Name,
-    /// Its part.
     pub(crate) role: NodeRole,
-    /// The time by its clock.
+    /// The sender's wall clock.
     pub(crate) at: Millis,
 }
 
-/// The answer to one who asks to be let in.
+/// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JoinAnswer {
-    /// It is a member now.
+    /// The node was admitted.
     Welcome {
         /// The cluster's name.
         cluster: String,
-        /// Its number.
+        /// The admitted node's ID.
         node: NodeId,
-        /// Where the others gossip.
+        /// The gossip addresses of the other members.
         gossip: Vec<SocketAddr>,
     },
-    /// Another node leads; ask there.
+    /// This node is not the leader. Retry at the given address.
     AskLeader(Option<SocketAddr>),
-    /// Not now; ask again.
+    /// A temporary failure. Retry later.
     Later(String),
-    /// Never.
+    /// A permanent failure.
     Refused(JoinRefusal),
 }
 
-/// A node says how much its store has made durable.
+/// A node's report of how many log writes its store has synced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecallAsk {
-    /// Its cluster.
     pub(crate) cluster: ClusterId,
-    /// Which node.
     pub(crate) from: NodeId,
-    /// How much that is.
     pub(crate) synced: SyncedWrites,
 }
 
-/// What another one remembers of it.
+/// The result of comparing that report with earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecallAnswer {
-    /// Which node answers.
+    /// The responding node.
     pub(crate) node: NodeId,
-    /// It leads.
+    /// The responding node is the leader.
     pub(crate) leads: bool,
-    /// There was more: the store is older than it was.
+    /// The sender once reported more, so its store was rolled back.
     pub(crate) remembers_more: bool,
 }

@@ -1,5 +1,4 @@
-//! A node that has never been a member asks for a number and a place, until it is let in or turned
-//! away.
+//! Requests a node ID and membership, retrying until the node is admitted or rejected.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,52 +8,50 @@ use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 use crate::join::ask::refusal;
 use crate::join::{JoinAnswer, JoinAsk, JoinClient, JoinRefusal};
 
-/// Who asks to be let in.
+/// The identity of a node that wants to join.
 #[derive(Clone, Debug)]
 pub struct Joining {
-    /// The cluster, if it was named.
+    /// The expected cluster, if one is configured.
     pub cluster: Option<ClusterId>,
-    /// The number that it has or wants, if any.
+    /// The node ID that the node has or wants, if any.
     pub node: Option<NodeId>,
-    /// It is a member that lost its data.
+    /// The node is a member that lost its data.
     pub again: bool,
     /// The node knows that it once had a store, which was quarantined or rolled back.
     pub had_store: bool,
-    /// Tells this attempt from others; not 0.
+    /// Distinguishes this join attempt from others. Must not be 0.
     pub nonce: u64,
-    /// Where other nodes reach it.
+    /// The node's RPC address.
     pub rpc: SocketAddr,
-    /// Its site.
     pub pop: Name,
-    /// Its part.
     pub role: NodeRole,
 }
 
-/// A node that was let in.
+/// The result of a successful join.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Joined {
     /// The cluster's name.
     pub cluster: String,
-    /// Its number.
+    /// The ID of the admitted node.
     pub node: NodeId,
-    /// Where the others gossip.
+    /// The gossip addresses of the other members.
     pub gossip: Vec<SocketAddr>,
 }
 
-/// A node was turned away.
+/// The cluster rejected the node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster at {seed} turns this node away: {refusal}")]
+#[error("the cluster at {seed} rejected this node: {refusal}")]
 pub struct JoinError {
-    /// Who said so.
+    /// The address of the rejecting member.
     pub seed: SocketAddr,
-    /// Why.
     pub refusal: JoinRefusal,
 }
 
-/// Asks until an answer is final. Cancel-safe: asking again gets the same number.
+/// Retries until it receives a final response. Cancel-safe: a repeated request gets the same node
+/// ID.
 ///
 /// # Errors
-/// The node was turned away.
+/// The cluster rejected the node.
 pub async fn join(
     callers: &JoinClient,
     seeds: &[SocketAddr],
@@ -65,8 +62,8 @@ pub async fn join(
     loop {
         let mut asked: Vec<SocketAddr> = Vec::new();
         let mut next: Vec<SocketAddr> = seeds.to_vec();
-        let mut why = "there is no seed".to_owned();
-        // What a member gives as its reason says more than that another is away.
+        let mut why = "no seed address is configured".to_owned();
+        // A reason from a member is more useful to log than a failure to reach another one.
         let mut told = None;
         while let Some(seed) = next.pop() {
             if asked.contains(&seed) {
@@ -76,11 +73,11 @@ pub async fn join(
             let turned_away = |refusal| JoinError { seed, refusal };
             match callers.join(seed, ask(joining, now())).await {
                 Ok(JoinAnswer::Welcome { cluster, node, gossip }) => {
-                    tracing::info!(event = "join.accepted", %node, %cluster, "this node is let in");
+                    tracing::info!(event = "join.accepted", %node, %cluster, "this node was admitted to the cluster");
                     return Ok(Joined { cluster, node, gossip });
                 }
                 Ok(JoinAnswer::AskLeader(leader)) => {
-                    why = format!("{seed} does not lead");
+                    why = format!("{seed} is not the leader");
                     next.extend(leader);
                 }
                 Ok(JoinAnswer::Later(text)) => told = Some(format!("{seed}: {text}")),
@@ -93,7 +90,7 @@ pub async fn join(
         }
         if round.is_multiple_of(LOG_EVERY) {
             let why = told.unwrap_or(why);
-            tracing::warn!(event = "join.waiting", %why, "this node waits to be let in; asking again");
+            tracing::warn!(event = "join.waiting", %why, "waiting to be admitted to the cluster; retrying");
         }
         round = round.wrapping_add(1);
         tokio::time::sleep(PAUSE).await;

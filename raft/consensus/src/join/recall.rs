@@ -1,13 +1,16 @@
-//! Whether a node's disk was set back: to a snapshot of its machine, or to an older copy.
+//! Rollback detection: finds out whether a node's disk was reverted to a machine snapshot or an
+//! older copy.
 //!
-//! What it had acknowledged since counted towards majorities, and what it had voted may not be voted again. The node
-//! cannot see that this is gone, but others can: each node tells the others once a second how many writes of its log it
-//! has synced, and they keep the number in memory. A node that starts asks them before it takes part in Raft. Has one of
-//! them heard of more, the leader takes its vote away, and it comes back as one that lost its data.
+//! Such a node has lost entries that counted towards quorums, and could vote twice in a term. It
+//! cannot detect this itself, but its peers can. Once a second, each node reports how many log
+//! writes it has synced, and its peers keep that count in memory. A starting node checks with them
+//! before it participates in Raft. If a peer has seen a higher count, the leader demotes the node,
+//! and it rejoins as a node that lost its data.
 //!
-//! It waits for a majority, which nothing is decided without anyway, or for the leader. Others answer before they
-//! take part themselves, so that nodes that start together do not wait for each other. If all of them were set back
-//! and started, nobody remembers anything, and they go on with what they have.
+//! The check waits for responses from a majority, without which nothing could be committed anyway,
+//! or from the leader. Nodes respond before they participate themselves, so nodes that start
+//! together do not deadlock. If all nodes are rolled back and restarted together, no peer has a
+//! count, and they continue with the data that they have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,24 +24,24 @@ use tokio::time::{sleep, timeout};
 
 use crate::join::{Bootstrap, Dismissal, RecallAnswer, RecallAsk};
 
-/// What the other members have said of their stores. Clones share it. A field lock.
+/// The sync counts that other members have reported, for each of their stores. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StoreMemory(Arc<Mutex<BTreeMap<NodeId, Vec<SyncedWrites>>>>);
 
 impl StoreMemory {
-    /// Whether a node has said anything of its store.
+    /// Returns whether `node` has ever reported a sync count.
     pub(super) fn knows(&self, node: NodeId) -> bool {
         self.lock().contains_key(&node)
     }
 
-    /// Notes what a node says of its store, and whether there was more once.
+    /// Records a node's report, and returns whether it shows a rollback.
     pub(super) fn remembers_more(&self, node: NodeId, said: SyncedWrites) -> bool {
         let mut all = self.lock();
         let stores = all.entry(node).or_default();
         let known = stores.iter().position(|known| known.store == said.store);
         let is_latest = known.is_none_or(|at| at + 1 == stores.len());
         match known.and_then(|at| stores.get_mut(at)) {
-            // The node has had another store since.
+            // The node has reported a newer store since, so this one is an old copy.
             Some(_) if !is_latest => true,
             Some(known) => {
                 let had = known.count;
@@ -62,21 +65,22 @@ impl StoreMemory {
 
 #[cfg(test)]
 impl StoreMemory {
-    /// Forgets what a node has said.
+    /// Forgets the reports of `node`.
     pub(crate) fn forget(&self, node: NodeId) {
         self.lock().remove(&node);
     }
 
-    /// How many writes a node has said that its store has.
+    /// Returns the highest sync count reported for the node's current store.
     pub(crate) fn count(&self, node: NodeId) -> u64 {
         let all = self.lock();
         all.get(&node).and_then(|stores| stores.last()).map_or(0, |known| known.count)
     }
 }
 
-/// Asks the others until a node with a log may take part in Raft, or has to come back without it.
+/// Polls the other nodes until this node, which has a log, may participate in Raft or is found to
+/// be rolled back.
 pub(crate) async fn recall(bootstrap: &Bootstrap) {
-    // Then the membership in the log is known.
+    // Wait for openraft to start, so that the membership in the log is known.
     let _running = bootstrap.raft.with_raft_state(|_| ()).await;
     let mut rounds = 0_u32;
     loop {
@@ -98,20 +102,22 @@ pub(crate) async fn recall(bootstrap: &Bootstrap) {
                 event = "storage.rollback_check_waiting",
                 voters = voters.len(),
                 answered,
-                "waiting until a majority answers"
+                "waiting for a quorum to respond to the rollback check"
             );
         }
         sleep(PAUSE).await;
     }
 }
 
-/// Goes on telling the others how much is durable here, and stops the node if one of them remembers more.
+/// Reports this node's sync count periodically, and evicts the node if a peer has seen a higher
+/// one.
 pub(crate) async fn tell(bootstrap: &Bootstrap) {
     loop {
         let answers = bootstrap.ask_what_they_remember().await;
         if let Some(by) = answers.iter().find(|answer| answer.remembers_more) {
             let why = format!(
-                "this node's store was set back while it ran, as node {} remembers: start it again, and it gets everything from the others",
+                "node {} reports that this node's store was rolled back while it was \
+                 running: restart this node, and it will recover its data from the others",
                 by.node
             );
             bootstrap.dismissed.send_replace(Some(Dismissal::TurnedAway(why)));
@@ -122,13 +128,13 @@ pub(crate) async fn tell(bootstrap: &Bootstrap) {
 }
 
 impl Bootstrap {
-    /// Who votes, as far as this node knows.
+    /// Returns the voters known to this node.
     fn voters(&self) -> BTreeSet<NodeId> {
         let known = self.observer.leadership().voters;
         if known.is_empty() { self.members.keys().copied().collect() } else { known }
     }
 
-    /// Where others may be, and who, if that is known.
+    /// Returns the addresses of possible peers, with their node IDs where known.
     fn others(&self) -> BTreeMap<SocketAddr, Option<NodeId>> {
         let mut others: BTreeMap<_, _> = self.seeds.iter().map(|seed| (*seed, None)).collect();
         let first = self.members.iter().map(|(node, member)| (member.rpc, Some(*node)));
@@ -153,17 +159,20 @@ impl Bootstrap {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// The store is older than it was. It is kept until the leader has taken this node's vote away: if most nodes were
-    /// set back, nobody leads, and what they have may be all there is.
+    /// Handles a detected rollback. The store is kept until the leader has demoted this node: if
+    /// most nodes were rolled back, there is no leader, and their stores may be the only copies
+    /// left.
     async fn lose_store(&self, by: NodeId) {
         holdline_metrics::storage_rollbacks_total().increment(1);
         let what = format!(
-            "it is older than node {by} remembers it: this machine was set back to a snapshot, or an older copy was put back"
+            "it is older than node {by} last saw it: the machine was reverted to a snapshot, \
+             or an older copy was restored"
         );
         tracing::error!(
             event = "storage.rollback_detected",
             store = what,
-            "this node has lost what it had promised to keep, and waits to come back as a learner; if all machines were set back, restart all nodes"
+            "this node has lost acknowledged log entries and is waiting to rejoin as a \
+             learner; if all machines were rolled back, restart all nodes"
         );
         let dismissal = match self.ask_to_come_back(true).await {
             Ok(()) => Dismissal::SetBack(what),
@@ -173,14 +182,15 @@ impl Bootstrap {
     }
 }
 
-/// Whether nobody else has to be asked: a majority has answered, this node included, or the leader.
+/// Returns whether the responses suffice: they come from a majority (counting this node) or include
+/// the leader.
 fn is_enough(me: NodeId, voters: &BTreeSet<NodeId>, answers: &[RecallAnswer]) -> bool {
     let known: BTreeSet<_> = answers.iter().map(|answer| answer.node).chain([me]).collect();
     let answered = known.intersection(voters).count();
     answered * 2 > voters.len() || answers.iter().any(|answer| answer.leads)
 }
 
-/// So many stores of one node are remembered.
+/// The number of stores remembered for each node.
 const STORES: usize = 8;
 const PAUSE: Duration = Duration::from_millis(50);
 const LOG_EVERY: u32 = 100;
@@ -195,22 +205,22 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_has_less_than_it_had_or_was_given_up_is_known() {
+    fn a_lower_count_or_a_superseded_store_is_a_rollback() {
         let memory = StoreMemory::default();
         let more = |store, count| memory.remembers_more(NodeId(2), said(store, count));
         assert!(!more(7, 10) && !more(7, 10) && !more(7, 11));
         assert!(more(7, 10));
-        assert!(more(7, 10), "it stays known");
-        assert!(!memory.remembers_more(NodeId(3), said(7, 1)), "another node's");
-        assert!(!more(8, 1), "an exchanged disk");
-        assert!(more(7, 500), "the store of before");
+        assert!(more(7, 10), "it is still detected");
+        assert!(!memory.remembers_more(NodeId(3), said(7, 1)), "another node's store");
+        assert!(!more(8, 1), "a replaced disk");
+        assert!(more(7, 500), "the previous store");
         assert!(!more(8, 1));
         assert!((100..200).all(|store| !more(store, 1)));
         assert_eq!(memory.lock()[&NodeId(2)].len(), STORES);
     }
 
     #[test]
-    fn a_majority_or_the_leader_is_enough() {
+    fn a_majority_or_the_leader_suffices() {
         let answer =
             |node, leads| RecallAnswer { node: NodeId(node), leads, remembers_more: false };
         let enough = |voters: u64, answers: &[RecallAnswer]| {
@@ -218,9 +228,9 @@ mod tests {
         };
         assert!(enough(1, &[]) && !enough(2, &[]) && !enough(3, &[]));
         assert!(enough(3, &[answer(2, false)]) && !enough(5, &[answer(2, false)]));
-        assert!(!enough(5, &[answer(2, false), answer(2, false)]), "each counts once");
-        assert!(!enough(3, &[answer(9, false)]), "a stranger does not count");
-        assert!(enough(5, &[answer(9, true)]), "all others were exchanged meanwhile");
+        assert!(!enough(5, &[answer(2, false), answer(2, false)]), "each node counts once");
+        assert!(!enough(3, &[answer(9, false)]), "a non-member does not count");
+        assert!(enough(5, &[answer(9, true)]), "all other members were replaced meanwhile");
         let others = (2..=4).map(NodeId).collect();
         assert!(!is_enough(NodeId(1), &others, &[answer(2, false)]), "a learner has no vote");
     }

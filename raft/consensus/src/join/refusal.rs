@@ -1,4 +1,4 @@
-//! Why a node is turned away at the door.
+//! The reasons for rejecting a join request.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,124 +8,119 @@ use serde::{Deserialize, Serialize};
 
 use crate::membership::Tolerance;
 
-/// How far the clock of a node that joins may be off.
+/// The maximum clock skew of a joining node.
 pub const CLOCK_LIMIT: Duration = Duration::from_secs(5);
 
-/// Why a node is turned away. Asking again is of no use before something is changed.
+/// The reason why a node was rejected. Retrying is pointless until the cause is fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
-    /// It means another cluster.
+    /// The node expects another cluster.
     #[error(
-        "it is cluster \"{ours}\", not the one in cluster.name: correct the name, leave it out, or join another seed"
+        "the cluster is named \"{ours}\", which does not match cluster.name: correct or \
+         remove that key, or join through another seed"
     )]
     OtherCluster {
-        /// The cluster's name.
+        /// The cluster's actual name.
         ours: String,
     },
-    /// Its clock is off.
+    /// The node's clock skew exceeds [`CLOCK_LIMIT`].
     #[error(
-        "this node's clock is {off_ms} ms {} the cluster's, and {} ms are allowed: set it (NTP), then start again",
+        "this node's clock is {off_ms} ms {} the cluster's, and the limit is {} ms: \
+         synchronize it (NTP), then start the node again",
         if *ahead { "ahead of" } else { "behind" }, CLOCK_LIMIT.as_millis()
     )]
     ClockOff {
-        /// By how much.
         off_ms: u64,
-        /// Whether it is ahead.
         ahead: bool,
     },
-    /// The number was given out before.
+    /// The requested node ID was used before.
     #[error(
-        "number {node} was used before, and numbers are never used again (the highest is {highest}): leave node.id out, and the cluster gives one"
+        "node ID {node} was used before, and IDs are never reused (the highest is \
+         {highest}): remove node.id to have the cluster assign one"
     )]
     NodeTaken {
-        /// Which number.
         node: NodeId,
-        /// The highest that was ever used.
+        /// The highest ID ever used.
         highest: NodeId,
     },
-    /// A node of that number is alive.
+    /// A node with this ID is running.
     #[error(
-        "node {node} is alive at {rpc}: two processes must not be the same node; correct node.id, or end the other one"
+        "node {node} is already running at {rpc}: correct node.id, or stop the other process"
     )]
     NodeAlive {
-        /// Which node.
         node: NodeId,
-        /// Where it is.
         rpc: SocketAddr,
     },
-    /// A node with data is at that address.
+    /// The address belongs to an existing member.
     #[error(
-        "{rpc} is the address of node {node}: start it with the data it had, or remove it first: holdline member remove {node}"
+        "{rpc} is the address of node {node}: start that node with its data, or remove it \
+         first with: holdline member remove {node}"
     )]
     AddressTaken {
-        /// The address.
         rpc: SocketAddr,
-        /// Whose it is.
         node: NodeId,
     },
-    /// The member lives elsewhere.
+    /// The member is registered at another address.
     #[error(
-        "node {node} is reached at {rpc}, not where this node listens: give it another number by joining (cluster.join), and replace that one: holdline member replace {node} NEW"
+        "node {node} is registered at {rpc}, not at this node's address: join as a new node \
+         (cluster.join), then run: holdline member replace {node} NEW"
     )]
     OtherAddress {
-        /// Which node.
         node: NodeId,
-        /// Where it is known to be.
+        /// The registered address.
         rpc: SocketAddr,
     },
-    /// It was removed.
+    /// The node was removed.
     #[error(
-        "node {node} was removed from the cluster (at {at} ms since 1970): it does not come back; empty its data folder and join with a new number"
+        "node {node} was removed from the cluster (at Unix time {at} ms) and cannot rejoin: \
+         empty its data directory and join with a new ID"
     )]
     Removed {
-        /// Which node.
         node: NodeId,
-        /// When.
         at: Millis,
     },
-    /// No node of that number is known.
-    #[error("node {node} is no member: set cluster.join instead of cluster.members")]
+    /// No member has this ID.
+    #[error("node {node} is not a member: set cluster.join instead of cluster.members")]
     Unknown {
-        /// Which node.
         node: NodeId,
     },
-    /// There are as many members as there may be.
-    #[error("the cluster has {limit} members, and no more may be: remove one first")]
+    #[error("the cluster already has the maximum of {limit} members: remove one first")]
     Full {
-        /// How many.
         limit: u32,
     },
-    /// The member lost its data, and cannot be spared until it has it again.
+    /// The member lost its data, and demoting it would lose the quorum.
     #[error(
-        "its data is gone, and without its vote there is no majority (of {} voters {} are alive, {} needed): start the others first",
+        "its data is lost, and there is no quorum without its vote ({} voters, {} alive, {} \
+         needed): start the other nodes first",
         after.voters, after.alive, after.needed
     )]
     Needed {
-        /// How it would be.
+        /// The quorum after the demotion.
         after: Tolerance,
     },
-    /// The key is another cluster's.
-    #[error("{OTHER_KEY}: set cluster.key (or key_file) to the cluster's")]
+    /// The node has a different cluster key.
+    #[error("{OTHER_KEY}: set cluster.key or cluster.key_file to the key of this cluster")]
     OtherKey,
-    /// The format is another version's.
-    #[error("it speaks another format ({0}): run the version of Holdline that the cluster runs")]
+    /// The node has no format version in common with the cluster.
+    #[error("it uses an incompatible format ({0}): run the same version of Holdline as the cluster")]
     OtherFormat(String),
-    /// It asks as another node than its certificate names.
+    /// The requested node ID does not match the node's certificate.
     #[error(
-        "its certificate is node {node}'s, and it asks as another: correct node.id, or issue its own: holdline ca issue"
+        "its certificate is for node {node}, but it requests another ID: correct node.id, or \
+         issue a matching certificate with: holdline ca issue"
     )]
     OtherCertificate {
-        /// Whom the certificate names.
+        /// The node that the certificate names.
         node: NodeId,
     },
 }
 
-/// What a connection fails with, as [`Connect`](holdline_rpc::Connect) makes it, when the other side has another
-/// key.
-pub const OTHER_KEY: &str = "the cluster's key is another one";
+/// The error text of a [`Connect`](holdline_rpc::Connect) failure when the peer has a different
+/// cluster key.
+pub const OTHER_KEY: &str = "the cluster key does not match";
 
 impl JoinRefusal {
-    /// The word in metrics.
+    /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
@@ -145,7 +140,7 @@ impl JoinRefusal {
         }
     }
 
-    /// Judges a clock that showed `theirs` when ours shows `ours`.
+    /// Returns a rejection if `theirs` differs from `ours` by more than [`CLOCK_LIMIT`].
     #[must_use]
     pub fn of_clock(theirs: Millis, ours: Millis) -> Option<Self> {
         let off_ms = theirs.0.abs_diff(ours.0);
@@ -159,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_may_be_off_by_five_seconds_and_not_more() {
+    fn clock_skew_of_up_to_five_seconds_is_accepted() {
         let ours = Millis(1_000_000);
         assert_eq!(JoinRefusal::of_clock(Millis(1_005_000), ours), None);
         assert_eq!(JoinRefusal::of_clock(Millis(995_000), ours), None);

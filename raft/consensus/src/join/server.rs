@@ -1,4 +1,4 @@
-//! Answers at the door of every node.
+//! The handlers of the join service.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::options::WallClock;
 use crate::status::Role;
 use crate::types::Member;
 
-/// The door of one node.
+/// The join service of one node.
 #[derive(Clone)]
 pub(crate) struct JoinServer {
     pub(crate) cluster: ClusterId,
@@ -26,9 +26,10 @@ pub(crate) struct JoinServer {
     pub(crate) handle: RaftHandle,
     pub(crate) participation: Participation,
     pub(crate) wall: WallClock,
-    /// Its store was set aside: while it has no log, it must not count as a node that never had one.
+    /// This node's store was quarantined. While its log is empty, it must not be counted as a node
+    /// that never had one.
     pub(crate) set_aside: bool,
-    /// It had no log when it started.
+    /// This node started with an empty log.
     pub(crate) is_empty: bool,
 }
 
@@ -38,8 +39,8 @@ impl JoinServer {
             return GreetingAnswer::OtherCluster;
         }
         let node = self.handle.shared.peers.node();
-        // The first entry is the membership that the first members write by themselves; a second one
-        // takes a leader that a majority has elected.
+        // The initial members each write the first entry (the membership) on their own. A second
+        // entry proves that a majority elected a leader.
         let has_history = self.handle.shared.observer.last_log().is_some_and(|last| last > 0);
         if self.is_outside() || !has_history {
             return GreetingAnswer::Empty { node };
@@ -49,7 +50,7 @@ impl JoinServer {
         GreetingAnswer::Member { node, leader, removed_at }
     }
 
-    /// Whether it has no log, and was not let in yet.
+    /// Returns whether this node has an empty log and has not been admitted yet.
     fn is_outside(&self) -> bool {
         self.is_empty && !self.participation.is_open()
     }
@@ -66,7 +67,7 @@ impl JoinServer {
             return refused(refusal, &ask);
         }
         if !self.participation.is_open() {
-            return JoinAnswer::Later("it has not been let in itself".to_owned());
+            return JoinAnswer::Later("it has not been admitted yet itself".to_owned());
         }
         let status = self.handle.status();
         if status.role != Role::Leader {
@@ -74,15 +75,15 @@ impl JoinServer {
             return JoinAnswer::AskLeader(leader);
         }
         if !ask.again && self.handle.shared.reader.cluster().is_none() {
-            return JoinAnswer::Later("the cluster was not formed yet".to_owned());
+            return JoinAnswer::Later("the cluster has not been formed yet".to_owned());
         }
-        // With its data or without.
+        // A removed node is rejected whether or not it still has its data.
         if let Some((node, at)) = ask.node.and_then(|node| Some((node, self.removed_at(node)?))) {
             return refused(JoinRefusal::Removed { node, at }, &ask);
         }
         let lead = self.handle.lead();
         let Ok(_turn) = lead.turn() else {
-            return JoinAnswer::Later("another change of the members is under way".to_owned());
+            return JoinAnswer::Later("another membership change is in progress".to_owned());
         };
         let let_in = match ask.again {
             true => self.again(&ask).await,
@@ -92,7 +93,7 @@ impl JoinServer {
             Ok(node) => {
                 tracing::info!(
                     event = "member.joined", %node, rpc = %ask.rpc, again = ask.again,
-                    "a node is let in"
+                    "admitted a node"
                 );
                 holdline_metrics::join_requests_total("accepted").increment(1);
                 self.welcome(node)
@@ -104,10 +105,10 @@ impl JoinServer {
         }
     }
 
-    /// One that has never been here.
+    /// Admits a node that has never been a member.
     async fn newcomer(&self, ask: &JoinAsk) -> Result<NodeId, JoinAnswer> {
         if self.participation.is_closed_to_new() {
-            let why = "the cluster's key is being exchanged: it joins with the new one, after that";
+            let why = "a cluster key rotation is in progress: join with the new key when it has finished";
             return Err(JoinAnswer::Later(why.to_owned()));
         }
         let lead = self.handle.lead();
@@ -127,10 +128,10 @@ impl JoinServer {
         Ok(node)
     }
 
-    /// A member that lost its data.
+    /// Readmits a member that lost its data.
     async fn again(&self, ask: &JoinAsk) -> Result<NodeId, JoinAnswer> {
         let Some(node) = ask.node else {
-            return Err(JoinAnswer::Later("it has not said which node it is".to_owned()));
+            return Err(JoinAnswer::Later("the request has no node ID".to_owned()));
         };
         let status = self.handle.status();
         let Some(member) = status.members.get(&node) else {
@@ -145,7 +146,8 @@ impl JoinServer {
         if raft.last_applied.is_none_or(|applied| applied.leader_id.term < raft.current_term) {
             return Err(JoinAnswer::Later("the leader has not caught up yet".to_owned()));
         }
-        // One of the first members that comes late: it has never been there, and so forgot nothing.
+        // An initial member that starts late has never participated, so it has forgotten nothing
+        // and keeps its vote.
         let is_known = shared.reader.node(node).is_some() || shared.memory.knows(node);
         if !is_known && !ask.had_store {
             return Ok(node);
@@ -155,7 +157,7 @@ impl JoinServer {
         if node == status.node
             || contact.is_some_and(|it| matches!(it.verdict, Liveness::Alive | Liveness::Stuck))
         {
-            // It may have died a moment ago.
+            // The other process may have died only a moment ago, so this is a temporary failure.
             return Err(JoinAnswer::Later(JoinRefusal::NodeAlive { node, rpc }.to_string()));
         }
         self.handle.lead().forgive(node).await.map_err(|error| later(&error))?;
@@ -170,7 +172,7 @@ impl JoinServer {
     }
 }
 
-/// What a change that was not made means at the door.
+/// Converts a failed membership change to a join response.
 fn later(error: &ChangeError) -> JoinAnswer {
     JoinAnswer::Refused(match *error {
         ChangeError::Rejected(Rejection::NodeUsed { node, highest }) => {
@@ -180,7 +182,7 @@ fn later(error: &ChangeError) -> JoinAnswer {
             JoinRefusal::AddressTaken { rpc, node }
         }
         ChangeError::TooMany { limit } => JoinRefusal::Full { limit },
-        // The others may be back in a moment.
+        // The other nodes may come back soon.
         ChangeError::LosesMajority { after, .. } => {
             return JoinAnswer::Later(JoinRefusal::Needed { after }.to_string());
         }
@@ -191,7 +193,7 @@ fn later(error: &ChangeError) -> JoinAnswer {
 fn refused(refusal: JoinRefusal, ask: &JoinAsk) -> JoinAnswer {
     let reason = refusal.as_str();
     holdline_metrics::join_requests_total(reason).increment(1);
-    tracing::warn!(event = "member.rejected", rpc = %ask.rpc, reason, %refusal, "a node is turned away");
+    tracing::warn!(event = "member.rejected", rpc = %ask.rpc, reason, %refusal, "rejected a join request");
     JoinAnswer::Refused(refusal)
 }
 
@@ -202,7 +204,7 @@ impl door_server::Door for JoinServer {
         request: Request<JoinGreeting>,
     ) -> Result<Response<GreetingAnswer>, Status> {
         if self.set_aside && self.is_outside() {
-            return Err(Status::unavailable("its store was damaged and set aside"));
+            return Err(Status::unavailable("its store is corrupt and was quarantined"));
         }
         Ok(Response::new(self.greeted(&request.into_inner())))
     }
@@ -212,7 +214,7 @@ impl door_server::Door for JoinServer {
         let RecallAsk { cluster, from, synced } = request.into_inner();
         let shared = &self.handle.shared;
         if cluster != self.cluster || Certified::other_than(shown, from).is_some() {
-            return Err(Status::permission_denied("it is of another cluster, or another node"));
+            return Err(Status::permission_denied("the request names another cluster, or does not match its certificate"));
         }
         if shared.peers.is_cut(from) {
             return Err(Status::unavailable("the link is cut"));
@@ -225,7 +227,7 @@ impl door_server::Door for JoinServer {
     async fn join(&self, request: Request<JoinAsk>) -> Result<Response<JoinAnswer>, Status> {
         let shown = certified(&request);
         let ask = request.into_inner();
-        // With an operator's certificate a node gets no number that this does not name.
+        // A node may request only the ID that its certificate names.
         let other = shown.filter(|shown| ask.node.unwrap_or_default() != shown.0);
         if let Some(Certified(node)) = other {
             return Ok(Response::new(refused(JoinRefusal::OtherCertificate { node }, &ask)));

@@ -1,5 +1,5 @@
-//! A member that hears of no leader, or is refused its lease, asks the others whether it was removed:
-//! a node that is removed is not told, because it is no member any more.
+//! Lets a member without a lease find out whether it was removed. The leader does not notify a
+//! removed node, because it is no longer a member.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::join::{
 use crate::leadership::Leadership;
 use crate::lease::Lease;
 
-/// What the task works with.
+/// The dependencies of the [`watch`] task.
 pub(crate) struct DoorWatch {
     pub(crate) cluster: ClusterId,
     pub(crate) me: NodeId,
@@ -28,7 +28,7 @@ pub(crate) struct DoorWatch {
     pub(crate) dismissed: watch::Sender<Option<Dismissal>>,
 }
 
-/// Asks now and then while there is no lease, until `cancel` is called.
+/// Polls the other nodes while this node has no lease, until `cancel` is triggered.
 pub(crate) async fn watch(watch: DoorWatch, cancel: CancellationToken) {
     loop {
         tokio::select! {

@@ -1,4 +1,4 @@
-//! The lease itself: a time, readable by everybody without a lock.
+//! The lease: an expiry time that any thread can read without a lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -9,11 +9,11 @@ use holdline_model::mutant;
 use crate::clock::{self, ClockOffsets};
 use crate::store::PendingSyncs;
 
-/// Until when this node may act as owner. Clones are the same lease.
+/// The time until which this node may act as the owner of its slots. Clones share the lease.
 ///
-/// Whoever is about to act (send, bind, let a timer fire) asks [`Lease::is_valid`] with the time of
-/// its action. There is no message when a lease ends: it ends by itself, however stuck the rest is,
-/// and also when the machine has stood still since, whatever its monotonic clock says.
+/// Code that is about to act (send, bind an address, fire a timer) must call [`Lease::is_valid`]
+/// with the current time. Expiry is not signalled: a lease ends by itself, even if every task is
+/// stuck. It also ends if the machine has been paused, whatever the monotonic clock shows.
 #[derive(Clone, Debug)]
 pub struct Lease {
     cell: Arc<Cell>,
@@ -21,18 +21,18 @@ pub struct Lease {
 
 #[derive(Debug)]
 struct Cell {
-    /// What `until` counts from.
+    /// The origin of `until`.
     base: Instant,
-    /// Nanoseconds; 0 before the first grant.
+    /// The expiry, in nanoseconds since `base`. 0 before the first grant.
     until: AtomicU64,
-    /// How the clocks stood to each other when the latest grant was asked for.
+    /// The clock offsets at the time of the last granted request.
     boot_ahead: AtomicI64,
     wall_ahead: AtomicI64,
-    /// The leader said that calls may fail over to this node.
+    /// The leader reported that calls may fail over to this node.
     safe: AtomicBool,
-    /// This node wants none.
+    /// This node has declined to hold a lease.
     declined: AtomicBool,
-    /// Whether its disk hangs.
+    /// Detects a stalled disk.
     pending: PendingSyncs,
 }
 
@@ -51,7 +51,7 @@ impl Lease {
         }
     }
 
-    /// Whether this node may act as owner at `now`.
+    /// Returns whether this node may act as owner at `now`.
     #[must_use]
     pub fn is_valid(&self, now: Instant) -> bool {
         let until = self.cell.until.load(Ordering::Acquire);
@@ -61,27 +61,28 @@ impl Lease {
         self.nanos(now) < until && !ClockOffsets::read().shows_a_gap_since(self.granted())
     }
 
-    /// When the lease ends or ended; `None` if there never was one.
+    /// Returns when the lease ends or ended, or `None` if none was ever granted.
     #[must_use]
     pub fn valid_until(&self) -> Option<Instant> {
         let until = self.cell.until.load(Ordering::Acquire);
         (until > 0).then(|| self.cell.base + Duration::from_nanos(until))
     }
 
-    /// Whether calls may fail over to this node, as the leader last said. It counts only together
-    /// with a valid lease.
+    /// Returns whether the leader last reported that calls may fail over to this node. Meaningful
+    /// only while the lease is valid.
     #[must_use]
     pub fn is_safe(&self) -> bool {
         self.cell.safe.load(Ordering::Acquire)
     }
 
-    /// From now on this node wants no lease, or wants one again: it cannot reach those whose calls it has. Its slots move as
-    /// if it were dead. Returns how it was before.
+    /// Stops or resumes requesting leases, and returns the previous setting. A node declines when
+    /// it cannot reach its SIP peers; its slots then move as if it were dead.
     pub fn decline(&self, declined: bool) -> bool {
         self.cell.declined.swap(declined, Ordering::AcqRel)
     }
 
-    /// Whether this node is to have no lease, because it wants none or its disk hangs.
+    /// Returns whether this node must not hold a lease, because it has declined or its disk has
+    /// stalled.
     #[must_use]
     pub fn is_declined(&self) -> bool {
         self.cell.declined.load(Ordering::Acquire) || self.cell.pending.hang()
@@ -91,8 +92,9 @@ impl Lease {
         self.cell.safe.store(safe, Ordering::Release);
     }
 
-    /// A grant that lasts until then, and was asked for when the clocks stood so. An earlier end than the present one
-    /// changes nothing: each grant holds by itself, unless the machine has stood still since. One task alone grants.
+    /// Applies a grant that lasts until `until` and was requested at the given clock offsets. Each
+    /// grant is valid on its own, so an earlier expiry does not shorten the lease, unless the
+    /// machine was paused since the previous grant. Only one task may call this.
     pub(crate) fn extend(&self, until: Instant, asked: ClockOffsets) {
         let until = self.nanos(until);
         if asked.shows_a_gap_since(self.granted()) {
@@ -100,7 +102,8 @@ impl Lease {
         } else {
             self.cell.until.fetch_max(until, Ordering::AcqRel);
         }
-        // After the time: in between the lease seems to have ended, never to last.
+        // Store the offsets last. A concurrent reader may then see a valid lease as expired, but
+        // never the reverse.
         self.cell.boot_ahead.store(asked.boot, Ordering::Release);
         self.cell.wall_ahead.store(asked.wall, Ordering::Release);
     }
@@ -110,7 +113,7 @@ impl Lease {
         ClockOffsets { boot, wall: self.cell.wall_ahead.load(Ordering::Acquire) }
     }
 
-    /// Nanoseconds since the base: 584 years fit.
+    /// Converts to nanoseconds since `base`. A `u64` covers 584 years.
     fn nanos(&self, at: Instant) -> u64 {
         u64::try_from(at.saturating_duration_since(self.cell.base).as_nanos()).unwrap_or(u64::MAX)
     }
@@ -121,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_valid_up_to_its_end_and_not_at_it() {
+    fn is_valid_until_just_before_its_expiry() {
         let lease = Lease::new(PendingSyncs::default());
         let now = clock::now();
         assert!(!lease.is_valid(now));
@@ -134,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shorter_grant_does_not_end_a_longer_one() {
+    fn a_shorter_grant_does_not_shorten_the_lease() {
         let lease = Lease::new(PendingSyncs::default());
         let end = clock::now() + Duration::from_millis(300);
         lease.extend(end, ClockOffsets::read());
@@ -143,12 +146,12 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_from_before_the_machine_stood_still_counts_no_more() {
+    fn a_lease_from_before_a_machine_pause_is_void() {
         const PAUSE: i64 = 3_000_000_000;
         let now = clock::now();
         let end = now + Duration::from_millis(300);
         let running = ClockOffsets::read();
-        // The clock that counts on is 3 s ahead by now, or the one that was set right is.
+        // Either the boot clock or the corrected wall clock has gained 3 s since the grant.
         for before in [
             ClockOffsets { boot: running.boot - PAUSE, ..running },
             ClockOffsets { wall: running.wall - PAUSE, ..running },
@@ -159,7 +162,7 @@ mod tests {
             let shorter = end - Duration::from_millis(100);
             lease.extend(shorter, running);
             assert!(lease.is_valid(now));
-            assert_eq!(lease.valid_until(), Some(shorter), "nothing is left of the old one");
+            assert_eq!(lease.valid_until(), Some(shorter), "the old grant is discarded");
         }
     }
 }

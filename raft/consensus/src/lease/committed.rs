@@ -1,14 +1,16 @@
-//! What was committed when, as the leader saw it: what a node must have applied by now to be taken for alive. PURE.
+//! A short history of the commit index, which determines how much a node must have applied to count
+//! as alive. Pure.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The commit index of some moments, oldest first.
+/// Samples of the commit index, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct CommitMarks(VecDeque<(Instant, u64)>);
 
 impl CommitMarks {
-    /// So much is committed at `now`. What lies more than `within` back is forgotten but for the last.
+    /// Records the commit index at `now`. Of the samples older than `within`, only the newest is
+    /// kept.
     pub(crate) fn note(&mut self, now: Instant, committed: u64, within: Duration) {
         if self.0.back().is_none_or(|(_, last)| *last < committed) {
             self.0.push_back((now, committed));
@@ -18,7 +20,7 @@ impl CommitMarks {
         }
     }
 
-    /// What was committed `within` before `now`; `None` if that is not known.
+    /// Returns the commit index as of `within` before `now`, or `None` if it is unknown.
     pub(crate) fn due(&self, now: Instant, within: Duration) -> Option<u64> {
         let old = self.0.iter().take_while(|(at, _)| *at + within <= now);
         old.last().map(|(_, committed)| *committed)
@@ -31,7 +33,7 @@ mod tests {
     use crate::clock;
 
     #[test]
-    fn what_was_committed_a_second_ago_is_due_and_nothing_else_is_kept() {
+    fn the_commit_index_of_a_second_ago_is_due_and_older_samples_are_dropped() {
         let second = Duration::from_secs(1);
         let base = clock::now();
         let at = |ms| base + Duration::from_millis(ms);

@@ -1,4 +1,5 @@
-//! When the leader heard whom: noted by the RPC server and the probes, judged by `verdict`.
+//! The leader's failure detector. The RPC server and the probes record contacts here, and `verdict`
+//! classifies them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +10,8 @@ use holdline_model::NodeId;
 use crate::lease::committed::CommitMarks;
 use crate::lease::{Contact, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome, verdict};
 
-/// The leader's notes. Clones share them. A field lock: no call holds it while waiting.
+/// The leader's record of its contact with each member. Clones share state. The lock is never held
+/// across an await.
 #[derive(Clone, Debug)]
 pub(crate) struct FailureDetector {
     rules: LeaseTimes,
@@ -19,43 +21,42 @@ pub(crate) struct FailureDetector {
 
 #[derive(Debug, Default)]
 struct ContactNotes {
-    /// The term led in, and since when; `None` while this node does not lead. Later by as much as the
-    /// leases of earlier leaders may be longer than ours.
+    /// The term in which this node leads, and since when, or `None` if it is not the leader. The
+    /// time is shifted later by as much as an earlier leader's leases may exceed ours.
     leading: Option<(u64, Instant)>,
-    /// As many as there are members.
+    /// One entry for each other member.
     nodes: BTreeMap<NodeId, Contact>,
-    /// Who holds a lease only after having applied so much: all entries of earlier terms.
+    /// The index that a node must apply before it gets a lease. It covers all entries of earlier
+    /// terms.
     floor: Option<u64>,
-    /// What was committed when, in this term.
+    /// The history of the commit index in this term.
     committed: CommitMarks,
-    /// The nodes whose slots are being moved, or were. It outlives a term, since a proposal may.
+    /// The nodes whose slots are being moved, or were moved. A fence outlives the term, because a
+    /// proposal can.
     fences: BTreeMap<NodeId, Fenced>,
 }
 
-/// Why a node gets no lease for now.
+/// The fence state of one node.
 #[derive(Clone, Copy, Debug, Default)]
 struct Fenced {
-    /// How many fences stand.
+    /// The number of active fences.
     standing: u32,
-    /// What the node must have applied when none stands.
+    /// The index that the node must apply after the last fence is lifted.
     applied: Option<u64>,
 }
 
-/// What the leader knows of the nodes. On another node: nothing.
+/// The leader's view of the other members. Empty on any other node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contacts {
-    /// Since when this node leads, by its clock; `None` if it does not.
+    /// When this node became leader, or `None` if it is not the leader.
     pub leader_since: Option<Instant>,
-    /// What is known of each other member.
     pub nodes: BTreeMap<NodeId, NodeContact>,
 }
 
-/// What the leader knows of a node, and what it thinks of it.
+/// The leader's view of one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeContact {
-    /// What it knows.
     pub contact: Contact,
-    /// What it thinks.
     pub verdict: Liveness,
 }
 
@@ -68,8 +69,8 @@ impl FailureDetector {
         &self.rules
     }
 
-    /// This node leads in `term`, with these other members, and its log ends with `last_log`. What
-    /// was heard in an earlier term counts no more.
+    /// Records that this node leads in `term`, with the given other members and a log that ends at
+    /// `last_log`. Contacts from an earlier term are discarded.
     pub(crate) fn lead(
         &self,
         term: u64,
@@ -88,21 +89,21 @@ impl FailureDetector {
         notes.nodes = others.map(|n| (n, known.get(&n).copied().unwrap_or_default())).collect();
     }
 
-    /// This node does not lead.
+    /// Records that this node is not the leader.
     pub(crate) fn follow(&self) {
         let mut notes = self.lock();
         notes.leading = None;
         notes.nodes = BTreeMap::new();
     }
 
-    /// So much is committed now.
+    /// Records the current commit index.
     pub(crate) fn committed(&self, index: Option<u64>, now: Instant) {
         let within = self.rules.applies_within();
         self.lock().committed.note(now, index.unwrap_or(0), within);
     }
 
-    /// A lease request came from `node`, which has applied the entries up to `applied`. Says
-    /// whether it may have a lease: if so, it cannot be fenced before the lease has ended.
+    /// Records a lease request from `node`, whose applied index is `applied`. Returns whether the
+    /// lease may be granted. If so, the node cannot be declared dead before that lease has ended.
     pub(crate) fn heard(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
         let mut notes = self.lock();
         let may = notes.may_hold(node, applied);
@@ -113,17 +114,18 @@ impl FailureDetector {
         may && keeps_up
     }
 
-    /// Whether the leader itself, `node`, may hold its lease: what holds for the others holds for it.
+    /// Returns whether the leader itself, `node`, may hold a lease. The same conditions apply as
+    /// for followers.
     pub(crate) fn may_lead(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
         let notes = self.lock();
         let due = notes.committed.due(now, self.rules.applies_within());
-        // Who is alone has nobody to leave the slots to.
+        // A single node has no other node to take over its slots.
         let keeps_up = applied >= due || notes.nodes.is_empty();
         notes.leading.is_some() && notes.may_hold(node, applied) && keeps_up
     }
 
-    /// Puts up a fence: the node gets no lease before the fence is taken down. `is_alive`: its slots are moved
-    /// although it is alive; otherwise the fence stands only if the node is dead.
+    /// Fences `node`, so that it gets no lease until the fence is lifted, and returns whether it
+    /// did. Unless `is_alive` marks a planned move, only a dead or stuck node is fenced.
     pub(crate) fn fence(&self, node: NodeId, is_alive: bool, now: Instant) -> bool {
         let mut notes = self.lock();
         let Some((_, since)) = notes.leading else { return false };
@@ -137,7 +139,7 @@ impl FailureDetector {
         true
     }
 
-    /// Takes a fence down: the node gets a lease when it has applied the entries up to `last_log`.
+    /// Lifts a fence. The node gets a lease once it has applied the entries up to `last_log`.
     pub(crate) fn unfence(&self, node: NodeId, last_log: Option<u64>) {
         if let Some(fence) = self.lock().fences.get_mut(&node) {
             fence.standing = fence.standing.saturating_sub(1);
@@ -145,7 +147,7 @@ impl FailureDetector {
         }
     }
 
-    /// The nodes that are to be asked now; they count as asked from now on.
+    /// Returns the nodes that are due for a probe, and marks them as probed.
     pub(crate) fn nodes_to_probe(&self, now: Instant) -> Vec<NodeId> {
         let mut notes = self.lock();
         let Some((_, since)) = notes.leading else { return Vec::new() };
@@ -164,7 +166,7 @@ impl FailureDetector {
         silent
     }
 
-    /// What came of the probe that was sent at `sent`.
+    /// Records the outcome of the probe that was sent at `sent`.
     pub(crate) fn probed(&self, node: NodeId, sent: Instant, outcome: ProbeOutcome) {
         let mut notes = self.lock();
         let probe = notes.nodes.get_mut(&node).and_then(|contact| contact.probe.as_mut());
@@ -192,7 +194,7 @@ impl FailureDetector {
 }
 
 impl ContactNotes {
-    /// Whether the node is not fenced, and knows of all slots that were taken from it.
+    /// Returns whether the node is not fenced and has applied every move of its slots.
     fn may_hold(&self, node: NodeId, applied: Option<u64>) -> bool {
         let fence = self.fences.get(&node).copied().unwrap_or_default();
         fence.standing == 0 && applied >= self.floor.max(fence.applied)

@@ -1,4 +1,4 @@
-//! The leader's part: keeps the notes on the members, asks those who are silent.
+//! The leader's task that updates the failure detector and probes silent members.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::leadership::{Leadership, RaftObserver};
 use crate::lease::{FailureDetector, ProbeOutcome};
 use crate::network::peers::{Lane, Peers};
 
-/// Watches over the members while this node leads, until `cancel` is called.
+/// Monitors the members while this node is the leader, until `cancel` is triggered.
 pub(crate) async fn watch_nodes(
     failure_detector: FailureDetector,
     peers: Peers,
@@ -25,7 +25,8 @@ pub(crate) async fn watch_nodes(
     let mut tick = interval(failure_detector.rules().suspect_after() / 8);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leads = note(&failure_detector, &peers, &observer, &leadership.borrow_and_update());
-    // At most one for each member: a node is asked again only after the last probe has ended.
+    // Bounded by the number of members, because a node is not probed again until its last probe has
+    // finished.
     let mut probes = FuturesUnordered::new();
     loop {
         tokio::select! {

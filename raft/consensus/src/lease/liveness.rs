@@ -1,98 +1,97 @@
-//! Alive, suspect or dead: the leader's judgement of a node. PURE.
+//! Classifies a node as alive, suspect, stuck or dead. Pure.
 
 use std::time::{Duration, Instant};
 
-/// What the leader thinks of a node.
+/// The leader's classification of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Liveness {
-    /// It was heard lately.
+    /// The node requested a lease recently.
     Alive,
-    /// It has been silent for half a lease or more, or began to fall behind.
+    /// The node has been silent for at least half a lease, or has started to fall behind.
     Suspect,
-    /// It asks for its lease and gets none, because it does not apply what was committed a while ago: its disk
-    /// hangs, or it has much to catch up with. It holds no lease: its slots are to be moved.
+    /// The node requests leases but is denied them, because it is not applying committed entries:
+    /// its disk has stalled, or it is far behind. Its lease has expired, and its slots must be
+    /// moved.
     Stuck,
-    /// It holds no lease, and did not answer when asked: its slots are to be moved.
+    /// The node's lease has expired and it is unreachable. Its slots must be moved.
     Dead,
 }
 
-/// The times that a verdict depends on.
+/// The durations that determine liveness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseTimes {
-    /// How long a lease runs at most, from the moment its request was sent.
+    /// The maximum lease duration, counted from when the request was sent.
     pub lease: Duration,
-    /// What is waited beyond that, for clocks that run at different rates.
+    /// The extra wait after a lease expires, to allow for clock drift.
     pub margin: Duration,
-    /// A node that is silent for so long is dead even if it answers probes: it cannot hold a lease.
+    /// A node that sends no lease request for this long is dead even if it responds to probes.
     pub lease_request_timeout: Duration,
 }
 
 impl Liveness {
-    /// Whether the node holds no lease, so that its slots are to be moved.
+    /// Returns whether the node's lease has certainly expired, so that its slots must be moved.
     #[must_use]
     pub fn holds_nothing(self) -> bool {
         self >= Self::Stuck
     }
 }
 
-/// What the leader knows of a node.
+/// The leader's record of its contact with a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
-    /// When a lease request from it was last received.
+    /// When the last lease request was received.
     pub heard: Option<Instant>,
     /// The last probe.
     pub probe: Option<LivenessProbe>,
-    /// Since when each of its requests was refused because it had not applied what it should have.
+    /// Since when every request has been denied because the node's applied index lags.
     pub behind: Option<Instant>,
 }
 
-/// A question whether the node is alive.
+/// A liveness probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LivenessProbe {
-    /// When it was sent.
     pub sent: Instant,
-    /// What came of it.
     pub outcome: ProbeOutcome,
 }
 
-/// What came of a probe.
+/// The outcome of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProbeOutcome {
-    /// Nothing yet.
+    /// The probe is still in flight.
     Waiting,
-    /// The node answered.
+    /// The node responded.
     Answered,
-    /// It did not, or could not be reached.
+    /// The probe failed or timed out.
     Failed,
 }
 
 impl LeaseTimes {
-    /// A node that is silent for so long is asked.
+    /// Returns how long a node may be silent before it is probed.
     #[must_use]
     pub fn suspect_after(&self) -> Duration {
         self.lease / 2
     }
 
-    /// What was committed so long ago a node must have applied to get a lease.
+    /// Returns how soon a node must apply a committed entry to keep getting leases.
     #[must_use]
     pub fn applies_within(&self) -> Duration {
         self.lease_request_timeout / 2
     }
 
-    /// A node cannot hold a lease after being silent for so long.
+    /// Returns the silence after which a node cannot hold a lease.
     #[must_use]
     pub fn dead_after(&self) -> Duration {
         self.lease + self.margin
     }
 }
 
-/// Judges a node at `now`, for a leader that leads since `leader_since`.
+/// Classifies a node at `now`, for a leader that has led since `leader_since`.
 ///
-/// Invariant: `Dead` and `Stuck` are said no earlier than `lease + margin` after the last request that may have been
-/// granted and after the leader became leader.
+/// Invariant: the result is `Dead` or `Stuck` no earlier than `lease + margin` after both the last
+/// request that may have been granted and `leader_since`.
 ///
-/// A leader that was itself paused finds everybody silent; that is why a probe that was sent after
-/// half a lease of silence must have failed before anybody is dead.
+/// A leader that was itself paused finds every node silent. A node is therefore declared dead only
+/// after a probe that was sent after half a lease of silence has completed.
 #[must_use]
 pub fn verdict(
     rules: &LeaseTimes,
@@ -121,7 +120,7 @@ pub fn verdict(
     }
 }
 
-/// Whether the node asked for its lease lately.
+/// Returns whether the node requested a lease recently.
 fn is_heard(rules: &LeaseTimes, contact: &Contact, now: Instant) -> bool {
     let silent = contact.heard.map(|heard| now.saturating_duration_since(heard));
     silent.is_some_and(|silent| silent < rules.suspect_after())

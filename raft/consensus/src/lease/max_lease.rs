@@ -1,20 +1,23 @@
-//! The longest lease that anybody may still hold of an earlier leader.
+//! Tracks the longest lease that an earlier leader may have granted and a node may still hold.
 //!
-//! Leaders whose options differ grant leases of different length: while a changed configuration is
-//! rolled out, one node after the other. A leader must not declare a node dead before the leases of
-//! the leaders before it have ended, too.
+//! While a configuration change is rolled out node by node, leaders grant leases of different
+//! durations. A leader must not declare a node dead before the leases of earlier leaders have
+//! expired too.
 //!
-//! Every message of a leader says how long its leases are ([`HEADER`]); whoever acknowledges one
-//! notes that first. A vote says what its voter has noted. Say leader A granted a lease when a
-//! majority had last acknowledged what A sent at `q`, so that the lease ends before `q + lease(A)`,
-//! and B is elected later. The majority that elects B has a node in common with that one. That node
-//! noted `lease(A)` at `q` or later, and B hears of it, before it leads, by that node's vote, or is
-//! that node. What was noted at `t` is forgotten at `t + lease(A)`, when all that hangs on that
-//! acknowledgement has ended.
+//! Every message from a leader carries its lease duration ([`HEADER`]), and a node records that
+//! duration before it acknowledges the message. A vote carries the longest duration that the voter
+//! has recorded.
 //!
-//! A node that restarts must not forget: a lease that is longer than its own lies in its data folder
-//! before anything of that leader is acknowledged, and counts as noted at the moment of the restart;
-//! so does its own.
+//! Suppose that leader A grants a lease when its latest quorum acknowledgement is for a message
+//! sent at `q`, so that the lease expires before `q + lease(A)`, and that B is elected later. B's
+//! majority shares a node with that quorum. This node recorded `lease(A)` at `q` or later, and
+//! either is B or reports the duration in its vote, so B knows it before it leads. A duration
+//! recorded at `t` is forgotten at `t + lease(A)`, when every lease based on that acknowledgement
+//! has expired.
+//!
+//! The record must survive a restart. A duration longer than the node's own is therefore written to
+//! the data directory before the acknowledgement, as is the node's own duration. After a restart,
+//! the stored value counts as newly recorded.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,16 +35,17 @@ use crate::clock;
 use crate::millis;
 use crate::offload::offload;
 
-/// Of a request: how long the leases are that its sender grants. Of an answer to a vote: the longest
-/// lease that the voter has noted. In milliseconds.
+/// In a request, the duration of the leases that the sender grants. In a vote response, the longest
+/// duration that the voter has recorded. In milliseconds.
 const HEADER: &str = "holdline-lease-ms";
 
-/// Longer leases than any configuration asks for are not believed.
+/// The upper bound on a lease duration. No valid configuration reaches it, and larger reported
+/// values are clamped to it.
 pub(crate) const LONGEST: Duration = Duration::from_secs(60);
 
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 
-/// What this node has noted of leases. Clones share it. A field lock.
+/// The lease durations that this node has recorded. Clones share state.
 #[derive(Clone, Debug)]
 pub(crate) struct MaxLease {
     own: Duration,
@@ -51,17 +55,17 @@ pub(crate) struct MaxLease {
 
 #[derive(Debug, Default)]
 struct LeaseNotes {
-    /// Leases that are longer than our own, and when each is forgotten.
+    /// Durations longer than our own, with the time at which each is forgotten.
     until: BTreeMap<Duration, Instant>,
-    /// What lies in the data folder.
+    /// The duration stored in the data directory.
     kept: Duration,
 }
 
 impl MaxLease {
-    /// For a node whose own leases are that long.
+    /// Loads the record for a node whose own lease duration is `own`.
     ///
     /// # Errors
-    /// What lies in the data folder cannot be read or written.
+    /// The file in the data directory cannot be read or written.
     pub(crate) fn open(own: Duration, kept: NumberFile, now: Instant) -> io::Result<Self> {
         let before = kept.read()?.map_or(Duration::ZERO, Duration::from_millis).min(LONGEST);
         let mut notes = LeaseNotes { until: BTreeMap::new(), kept: before };
@@ -74,10 +78,10 @@ impl MaxLease {
         Ok(Self { own, kept, notes: Arc::new(Mutex::new(notes)) })
     }
 
-    /// Notes that leases of that length are granted. On return it is durable.
+    /// Durably records that a leader grants leases of this duration.
     ///
     /// # Errors
-    /// It cannot be kept: nothing of that leader may be acknowledged.
+    /// The file cannot be written. The leader's message must not be acknowledged then.
     pub(crate) fn note(&self, lease: Duration, now: Instant) -> io::Result<()> {
         if lease <= self.own {
             return Ok(());
@@ -92,15 +96,15 @@ impl MaxLease {
         Ok(())
     }
 
-    /// By how much the longest lease that may still be held is longer than our own.
+    /// Returns by how much the longest lease that may still be held exceeds our own duration.
     pub(crate) fn excess(&self, now: Instant) -> Duration {
         let mut notes = self.lock();
         notes.until.retain(|_, until| *until > now);
         notes.until.last_key_value().map_or(Duration::ZERO, |(lease, _)| *lease - self.own)
     }
 
-    /// What lies in the data folder and is not true any more is replaced, so that the next start
-    /// does not wait for it. Blocks on the disk then.
+    /// Replaces a stored duration that has become obsolete, so that the next start does not wait
+    /// for it. May block on the disk.
     fn tidy(&self, now: Instant) -> io::Result<()> {
         let longest = self.own + self.excess(now);
         let mut notes = self.lock();
@@ -111,18 +115,18 @@ impl MaxLease {
         Ok(())
     }
 
-    /// Says on a request how long our leases are.
+    /// Adds our own lease duration to a request.
     pub(crate) fn sign(&self, request: &mut MetadataMap) {
         request.insert(HEADER, MetadataValue::from(millis::whole(self.own)));
     }
 
-    /// Says on a vote what is noted here.
+    /// Adds the longest recorded duration to a vote response.
     pub(crate) fn tell(&self, answer: &mut MetadataMap) {
         let longest = self.own + self.excess(clock::now());
         answer.insert(HEADER, MetadataValue::from(millis::whole(longest)));
     }
 
-    /// Notes what a message says.
+    /// Records the duration in a message's metadata.
     pub(crate) fn heard(&self, message: &MetadataMap) -> Result<LeaseHeard, Status> {
         let heard = LeaseHeard { lease: said(message)?, longest: self.clone() };
         heard.again()?;
@@ -134,7 +138,7 @@ impl MaxLease {
     }
 }
 
-/// Tidies up now and then until `cancel` is called.
+/// Periodically replaces an obsolete stored duration, until `cancel` is triggered.
 pub(crate) async fn tidy(longest: MaxLease, tasks: TaskTracker, cancel: CancellationToken) {
     loop {
         tokio::select! {
@@ -145,7 +149,7 @@ pub(crate) async fn tidy(longest: MaxLease, tasks: TaskTracker, cancel: Cancella
         if let Ok(Err(error)) = offload(&tasks, move || longest.tidy(clock::now())).await {
             tracing::warn!(
                 event = "lease.write_failed", %error,
-                "the longest lease of before stays in the data folder: the next start waits for it"
+                "failed to update the stored lease duration; failover after the next start may be slower"
             );
         }
     }
@@ -157,7 +161,7 @@ fn said(message: &MetadataMap) -> Result<Duration, Status> {
     Ok(Duration::from_millis(ms.ok_or_else(invalid)?).min(LONGEST))
 }
 
-/// What the first message of a stream said of leases.
+/// The lease duration that a stream's metadata announced.
 #[derive(Clone, Debug)]
 pub(crate) struct LeaseHeard {
     lease: Duration,
@@ -165,14 +169,15 @@ pub(crate) struct LeaseHeard {
 }
 
 impl LeaseHeard {
-    /// Notes it for another message of the stream: before that is acknowledged.
+    /// Records the duration again. Must be called before each message of the stream is
+    /// acknowledged.
     pub(crate) fn again(&self) -> Result<(), Status> {
         self.longest.note(self.lease, clock::now()).map_err(|error| {
             tracing::error!(
                 event = "lease.entries_rejected", %error,
-                "a leader's entries are refused: how long its leases are cannot be written to the data folder"
+                "rejected the leader's entries: cannot write its lease duration to the data directory"
             );
-            Status::unavailable(format!("how long the leader's leases are cannot be kept: {error}"))
+            Status::unavailable(format!("cannot store the leader's lease duration: {error}"))
         })
     }
 }
@@ -188,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_longer_lease_counts_until_it_must_have_ended() {
+    fn a_longer_lease_counts_until_it_has_certainly_expired() {
         let folder = tempfile::tempdir().unwrap();
         let now = clock::now();
         let longest = open(&folder, 300 * MS, now);
@@ -197,32 +202,32 @@ mod tests {
         longest.note(700 * MS, now).unwrap();
         longest.note(500 * MS, now + 400 * MS).unwrap();
         assert_eq!(longest.excess(now + 699 * MS), 400 * MS);
-        assert_eq!(longest.excess(now + 700 * MS), 200 * MS, "the other leader's is still held");
+        assert_eq!(longest.excess(now + 700 * MS), 200 * MS, "the other leader's lease may still be held");
         assert_eq!(longest.excess(now + 900 * MS), Duration::ZERO);
     }
 
     #[test]
-    fn a_restart_forgets_neither_a_leader_nor_what_was_granted_before() {
+    fn recorded_durations_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         let now = clock::now();
         open(&folder, 300 * MS, now).note(700 * MS, now).unwrap();
         let again = open(&folder, 300 * MS, now);
         assert_eq!(again.excess(now + 699 * MS), 400 * MS);
         again.tidy(now + 699 * MS).unwrap();
-        assert_eq!(open(&folder, 300 * MS, now).excess(now), 400 * MS, "too early to tidy up");
+        assert_eq!(open(&folder, 300 * MS, now).excess(now), 400 * MS, "too early to replace it");
         again.tidy(now + 700 * MS).unwrap();
         assert_eq!(open(&folder, 300 * MS, now).excess(now), Duration::ZERO);
-        // Its own options were changed: what it has granted was longer.
+        // The node's own duration was shortened, so leases that it granted earlier may be longer.
         assert_eq!(open(&folder, 100 * MS, now).excess(now), 200 * MS);
     }
 
     #[test]
-    fn what_cannot_be_kept_is_not_acknowledged() {
+    fn a_duration_that_cannot_be_stored_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let now = clock::now();
         let longest = open(&folder, 300 * MS, now);
         std::fs::remove_dir_all(folder.path()).unwrap();
-        assert!(longest.note(300 * MS, now).is_ok(), "there is nothing to keep");
+        assert!(longest.note(300 * MS, now).is_ok(), "nothing needs to be stored");
         assert!(longest.note(301 * MS, now).is_err());
         assert_eq!(longest.excess(now), Duration::ZERO);
     }

@@ -1,34 +1,36 @@
-//! Who may act as owner, and who is dead (`docs/architecture/ownership.md`).
+//! Leases and failure detection: which node may act as owner, and which is dead.
 //!
-//! A node acts as owner only while it holds its [`Lease`]. It asks the leader for one again and
-//! again; the leader, which notes when it heard whom ([`Contacts`]), grants it while a majority
-//! follows it. The leader's own lease is its majority's latest acknowledgement.
+//! A node acts as the owner of its slots only while it holds a [`Lease`]. It renews the lease
+//! continually at the leader, which records each request ([`Contacts`]) and grants it as long as
+//! the leader has a quorum. The leader's own lease derives from its latest quorum acknowledgement.
 //!
-//! Why a lease has always ended before its holder is declared dead. Say a lease request is sent at
-//! `s`, received at `r`, and granted when a majority had last acknowledged what the leader sent at
-//! `q`. The grant is for `lease - (r - q)` from `s`, so it ends before `r + lease` and also before
-//! `q + lease`.
-//! - Declared dead by the leader that granted it: not before `r + lease + margin`.
-//! - Declared dead by a later leader, elected at `e`: not before `e + lease + margin`, its own lease or, if
-//!   that is longer, that of any leader before it (`max_lease`). Each
-//!   majority that elects has a node in common with the majority that acknowledged, and that node
-//!   acknowledged before it voted, so `q < e`. This needs no assumption about when the granting
-//!   leader learns that it was deposed, and holds for a leadership that was handed over, too.
-//! - A leader's own lease ends at `q + election_max`, which is less than `q + lease`.
+//! # A lease expires before its holder is declared dead
 //!
-//! Why a node that is heard again does not act for slots that were taken from it. The node that moves
-//! slots puts up a fence first, which stands only if the other node is dead, and keeps it until
-//! the move is decided: meanwhile the other gets no lease. Afterwards, and after each election, a
-//! node gets one only when it has applied what the leader's log then held, moves included. The same fence stands
-//! around a node that is alive and loses slots by plan, and what holds for the others holds for the leader itself.
+//! Suppose that a request is sent at `s`, received at `r`, and granted when the latest quorum
+//! acknowledgement is for a message sent at `q`. The grant lasts `lease - (r - q)` from `s`, so it
+//! expires before both `r + lease` and `q + lease`.
+//! - The granting leader declares the node dead no earlier than `r + lease + margin`.
+//! - A later leader, elected at `e`, declares it dead no earlier than `e + lease + margin`, using
+//!   the longest lease duration of any earlier leader (`max_lease`). The electing majority shares a
+//!   node with the acknowledging one, and that node acknowledged before it voted, so `q < e`. This
+//!   holds regardless of when the old leader learns that it was deposed, and also after a
+//!   leadership transfer.
+//! - A leader's own lease expires at `q + election_max`, which is before `q + lease`.
 //!
-//! Alive is who applies, not who asks: a node that has not applied what was committed a second ago (its disk hangs, or
-//! it has a long way to catch up) gets no lease, and is [`Liveness::Stuck`] when its last one has ended.
+//! # A returning node does not act for slots that it has lost
 //!
-//! A lease ends, too, when the machine has stood still (`clock`), and nobody asks for one before it knows the cluster's
-//! time (`time`).
+//! Before the leader moves a dead node's slots, it fences the node, which gets no lease until the
+//! move has an outcome. After that, and after every election, a node gets a lease only once it has
+//! applied everything that the leader's log then held, including the moves. Planned moves fence a
+//! live node in the same way. The same rules apply to the leader itself.
 //!
-//! It does not move slots: the node does, when a [`Liveness`] is `Dead`.
+//! # Other conditions
+//!
+//! A node that has not applied what was committed a second ago (by default) gets no lease, and
+//! becomes [`Liveness::Stuck`] when its last one expires. A lease also ends when the machine is
+//! paused (`clock`), and a node requests none until it knows the cluster time (`time`).
+//!
+//! This module does not move slots. The node does that, based on [`Liveness`].
 
 mod cell;
 mod committed;

@@ -1,4 +1,5 @@
-//! Keeps this node's lease: asks the leader, or, on the leader, follows its majority.
+//! Renews this node's lease: a follower requests it from the leader, and the leader derives it from
+//! its quorum acknowledgements.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,7 +19,7 @@ use crate::network::wire::{LeaseAnswer, LeaseAsk, LeaseRequest};
 use crate::placement::ProposalCount;
 use crate::round_trips::LatestRoundTrips;
 
-/// Renews the lease until `cancel` is called.
+/// Renews the lease until `cancel` is triggered.
 pub(crate) async fn renew(
     lease: Lease,
     peers: Peers,
@@ -41,7 +42,7 @@ pub(crate) async fn renew(
         if !settled {
             pause /= 4;
         } else if leader.is_me {
-            // Who is alone has nobody to leave its slots to.
+            // A single node cannot decline, because no other node could take over its slots.
             if !lease.is_declined() || leader.members.len() == 1 {
                 own(&lease, &peers, &observer, &failure_detector);
                 let left = lease.valid_until().map(|end| end.duration_since(clock::now()));
@@ -51,7 +52,8 @@ pub(crate) async fn renew(
             let applied = observer.applied();
             let stream = streams.entry(address).or_insert_with(LeaseStream::new);
             let said = LeaseAsk {
-                // Who has applied nothing gets no lease, and is soon taken for stuck.
+                // Reporting no applied index declines the lease, and the leader soon classifies the
+                // node as stuck.
                 applied: applied.filter(|_| !lease.is_declined()),
                 proposed: proposed.take(),
                 round_trip_us: micros(stream.round_trip.best().unwrap_or_default()),
@@ -70,26 +72,29 @@ pub(crate) async fn renew(
     }
 }
 
-/// When to ask again. A leader whose leases are shorter than ours, because it started with other times, would take us
-/// for silent if we kept to our own pace.
+/// Returns the delay until the next request. A leader configured with shorter leases would consider
+/// this node silent if it kept its own renewal interval.
 fn until_next(renew: Duration, granted: Option<Duration>) -> Duration {
     granted.map_or(renew, |time| renew.min(time * 3 / 8))
 }
 
-/// When the leader looks at its majority again: the sooner, the less is `left` of its lease. That is shorter than the
-/// others', and at their pace would end although an acknowledgement is there.
+/// Returns the delay until the leader next extends its own lease, which shrinks with the time
+/// `left`. That lease is shorter than a follower's, so at the normal interval it could expire
+/// although a newer acknowledgement is available.
 fn until_next_look(renew: Duration, left: Duration) -> Duration {
     (left / 4).clamp(renew / 8, renew)
 }
 
-/// Has this node know the cluster's time, unless it does. A clock that is wrong is set while no lease is held.
+/// Synchronises this node with the cluster time if necessary, and returns whether it is
+/// synchronised.
 async fn settle(lease: &Lease, peers: &Peers, leadership: &Leadership) -> bool {
     let time = peers.time();
     time.is_known() || time.settle(peers, leadership, || lease.is_valid(clock::now())).await
 }
 
-/// The leader's lease runs as long as openraft lets it lead without hearing a majority. It gets it as the others get
-/// theirs: when it has applied what may have taken slots from it, and goes on applying.
+/// Extends the leader's own lease for as long as openraft lets it lead without a new quorum
+/// acknowledgement. Like a follower, the leader must have applied all slot moves and must keep up
+/// with the commit index.
 fn own(lease: &Lease, peers: &Peers, observer: &RaftObserver, failure_detector: &FailureDetector) {
     let awake = peers.time().awake_since();
     let ahead = ClockOffsets::read();
@@ -100,7 +105,7 @@ fn own(lease: &Lease, peers: &Peers, observer: &RaftObserver, failure_detector: 
     }
 }
 
-/// The stream to one leader, and how far away that is.
+/// The stream to one leader, with its recent round-trip times.
 struct LeaseStream {
     pool: ExchangePool<LeaseRequest, LeaseAnswer>,
     round_trip: LatestRoundTrips,
@@ -129,7 +134,7 @@ async fn ask(
     }
     let request = peers.envelope(node, ask);
     let limit = peers.tuning().lease_renew * 2;
-    // Read before the request leaves: the lease runs from no later than its sending.
+    // Read the clocks before sending, so that the lease starts no later than the request.
     let (ahead, sent) = (ClockOffsets::read(), clock::now());
     let open = |asked| async move { peers.client(address, Lane::Pulse).leases(asked).await };
     let asked = stream.pool.ask(request, open);
@@ -152,9 +157,9 @@ async fn ask(
     granted
 }
 
-/// What the leader grants to a request that came in no later than `now`: less by as much as the
-/// majority's acknowledgement is old, so that the lease ends before another leader may take the
-/// node for dead (see the module's page).
+/// Returns the leader's response to a request that was received no later than `now`. The lease is
+/// shortened by the age of the quorum acknowledgement, so that it expires before another leader can
+/// declare the node dead (see the `lease` module).
 pub(crate) fn grant(
     acked: Option<Instant>,
     now: Instant,
@@ -177,7 +182,7 @@ mod tests {
     const LEASE: Duration = Duration::from_millis(300);
 
     #[test]
-    fn grants_less_by_the_age_of_the_majority() {
+    fn a_grant_is_shortened_by_the_age_of_the_quorum_acknowledgement() {
         let now = clock::now() + Duration::from_secs(1);
         let acked = now - Duration::from_millis(40);
         let granted = LeaseAnswer::Granted { time: Duration::from_millis(260), safe: true };
@@ -185,20 +190,20 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_keeps_its_lease_while_its_majority_answers_late_but_in_time() {
+    fn a_leader_keeps_its_lease_while_acknowledgements_are_slow_but_in_time() {
         let ms = Duration::from_millis;
-        // Heartbeats leave 50 ms apart, and their answers take 120.
+        // Heartbeats are sent every 50 ms, and their responses take 120 ms.
         let acked = |now: Duration| ms(crate::millis::whole(now - ms(120)) / 50 * 50);
         let mut now = ms(1_000);
         for _ in 0..100 {
             let end = acked(now) + LEADS_FOR;
             now += until_next_look(ms(90), end - now);
-            assert!(now < end, "it ended at {end:?} and was renewed at {now:?}");
+            assert!(now < end, "it expired at {end:?} and was renewed at {now:?}");
         }
     }
 
     #[test]
-    fn refuses_without_a_majority() {
+    fn no_lease_is_granted_without_a_quorum() {
         let now = clock::now() + Duration::from_secs(1);
         assert_eq!(grant(None, now, LEADS_FOR, LEASE, true), LeaseAnswer::Refused);
         let acked = Some(now - LEADS_FOR);

@@ -1,5 +1,6 @@
-//! A leader whose disk hangs is heard by all: nobody else would ever take over. So it looks whether its log is synced, and
-//! whether what is in it gets applied, and hands leadership on if not; also if it wants no lease for itself.
+//! Makes an unhealthy leader step down. A leader whose disk has stalled still sends heartbeats, so
+//! no other node would start an election. The leader therefore transfers leadership if its log is
+//! not being synced and applied, or if it has declined its own lease.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::clock;
 use crate::handle::RaftHandle;
 use crate::lease::committed::CommitMarks;
 
-/// Watches over this node while it leads, until `cancel` is called.
+/// Monitors this node while it is the leader, until `cancel` is triggered.
 pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
     let within = handle.shared.failure_detector.rules().applies_within();
     let mut marks = CommitMarks::default();
@@ -32,7 +33,7 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         }
         next_try = Instant::now() + PAUSE;
         let status = handle.status();
-        // Without a majority nothing is committed anywhere, and nobody would be elected.
+        // Without a quorum, no node can commit and none could be elected.
         let leads =
             status.quorum_age.is_some_and(|age| age < handle.shared.peers.tuning().election_max);
         let others = status.lag.iter().filter(|(node, _)| status.voters.contains(node));
@@ -41,13 +42,14 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
         };
         tracing::error!(
             event = "leader.resigning", to = %next,
-            "this node hands leadership on: its disk hangs, or it cannot reach its peers"
+            "transferring leadership: this node's disk has stalled, or it cannot reach its SIP peers"
         );
         if let Err(error) = handle.transfer_leader(*next).await {
-            tracing::warn!(event = "leader.transfer_failed", %error, "leadership was not handed on");
+            tracing::warn!(event = "leader.transfer_failed", %error, "failed to transfer leadership");
         }
     }
 }
 
-/// Between two attempts: if the others' disks are no better, leadership is not to go round.
+/// The delay between attempts, so that leadership does not circulate rapidly when all disks are
+/// slow.
 const PAUSE: Duration = Duration::from_secs(5);

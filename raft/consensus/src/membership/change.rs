@@ -1,4 +1,4 @@
-//! What can be changed about the members, and why a change is refused.
+//! Membership changes, and the reasons why they fail.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,45 +9,40 @@ use serde::{Deserialize, Serialize};
 
 use crate::membership::Tolerance;
 
-/// A change of the members.
+/// A change to the membership or leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberChange {
-    /// A node is expected at an address: it gets a number.
+    /// Reserves a node ID for a node that will join from this address.
     Expect {
-        /// Where other nodes will reach it.
+        /// The node's RPC address.
         rpc: SocketAddr,
-        /// Its site.
         pop: Name,
-        /// Its part.
         role: NodeRole,
     },
-    /// A node gets a vote.
+    /// Makes a learner a voter.
     Promote {
-        /// Which node.
         node: NodeId,
     },
-    /// A node loses its vote, and stays.
+    /// Makes a voter a learner.
     Demote {
-        /// Which node.
         node: NodeId,
     },
-    /// A node goes for good.
+    /// Removes a node permanently.
     Remove {
-        /// Which node.
         node: NodeId,
-        /// Who gets its home slots and addresses; chosen if not named.
+        /// The node that inherits its preferred slots and virtual IPs. Chosen automatically if
+        /// `None`.
         heir: Option<NodeId>,
     },
-    /// A node takes another one's place: its vote, its home slots and its addresses.
+    /// Replaces a node. The new one inherits its vote, preferred slots and virtual IPs.
     Replace {
-        /// Who goes.
         old: NodeId,
-        /// Who comes: a member already.
+        /// Must already be a member.
         new: NodeId,
     },
-    /// Another node leads.
+    /// Transfers leadership.
     Transfer {
-        /// Which node; the one that is furthest along if not named.
+        /// The new leader. If `None`, the live voter with the least lag.
         to: Option<NodeId>,
     },
 }
@@ -55,119 +50,97 @@ pub enum MemberChange {
 impl fmt::Display for MemberChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Expect { rpc, .. } => write!(f, "expect a node at {rpc}"),
-            Self::Promote { node } => write!(f, "give node {node} a vote"),
-            Self::Demote { node } => write!(f, "take the vote of node {node}"),
+            Self::Expect { rpc, .. } => write!(f, "add a node at {rpc}"),
+            Self::Promote { node } => write!(f, "promote node {node}"),
+            Self::Demote { node } => write!(f, "demote node {node}"),
             Self::Remove { node, .. } => write!(f, "remove node {node}"),
-            Self::Replace { old, new } => write!(f, "put node {new} in the place of node {old}"),
-            Self::Transfer { to: Some(node) } => write!(f, "have node {node} lead"),
-            Self::Transfer { to: None } => write!(f, "have another node lead"),
+            Self::Replace { old, new } => write!(f, "replace node {old} with node {new}"),
+            Self::Transfer { to: Some(node) } => write!(f, "transfer leadership to node {node}"),
+            Self::Transfer { to: None } => write!(f, "transfer leadership to another node"),
         }
     }
 }
 
-/// A change that was made.
+/// The result of a successful change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangedMembership {
-    /// The node that was changed, or that leads.
+    /// The node that was changed, or the new leader.
     pub node: NodeId,
-    /// How it was before.
     pub before: Tolerance,
-    /// How it is now.
     pub after: Tolerance,
 }
 
-/// Why a change was not made.
+/// The reason why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ChangeError {
-    /// Only the leader changes members, and this node is not it.
-    #[error("no leader that a majority follows could be asked")]
+    /// This node is not the leader, and could not reach one.
+    #[error("no leader with a quorum could be reached")]
     NotLeader,
-    /// Another change is under way.
-    #[error("another change of the members is under way")]
+    #[error("another membership change is in progress")]
     Busy,
-    /// The node is no member.
-    #[error("node {node} is no member")]
+    #[error("node {node} is not a member")]
     UnknownNode {
-        /// Which node.
         node: NodeId,
     },
-    /// The node votes already.
-    #[error("node {node} votes already")]
+    #[error("node {node} is already a voter")]
     IsVoter {
-        /// Which node.
         node: NodeId,
     },
-    /// The node has no vote to lose, or to lead with.
-    #[error("node {node} has no vote")]
+    /// Only a voter can be demoted or become leader.
+    #[error("node {node} is not a voter")]
     NoVoter {
-        /// Which node.
         node: NodeId,
     },
-    /// A witness cannot do that.
-    #[error("node {node} is a witness: it owns no calls")]
+    /// A witness cannot inherit slots.
+    #[error("node {node} is a witness and cannot own calls")]
     Witness {
-        /// Which node.
         node: NodeId,
     },
-    /// The node is not alive.
     #[error("node {node} is not alive")]
     NotAlive {
-        /// Which node.
         node: NodeId,
     },
-    /// The node lacks too much.
-    #[error("node {node} still lacks {entries} entries of the log")]
+    /// The node lags too far behind the leader.
+    #[error("node {node} is still {entries} log entries behind")]
     CatchingUp {
-        /// Which node.
         node: NodeId,
-        /// How many.
         entries: u64,
     },
-    /// There would be no majority during or after the change.
+    /// There would be no quorum during or after the change.
     #[error(
-        "that would lose the majority: of {} voters {} are alive, and {} are needed (now {} of {}, and {} more may fail)",
+        "the change would lose the quorum: it leaves {} voters, {} alive and {} needed \
+         (currently {} of {} are alive, and the failure tolerance is {})",
         after.voters, after.alive, after.needed, before.alive, before.voters,
         before.may_fail().unwrap_or(0)
     )]
     LosesMajority {
-        /// How it is.
         before: Tolerance,
-        /// How it would be.
         after: Tolerance,
     },
-    /// There are as many members as there may be.
-    #[error("there are {limit} members, and no more may be")]
+    #[error("the cluster already has the maximum of {limit} members")]
     TooMany {
-        /// How many.
         limit: u32,
     },
-    /// Nobody took the node's slots in time.
-    #[error("node {node} still owns {slots} slots, which nobody took")]
+    /// The node's slots were not moved in time.
+    #[error("node {node} still owns {slots} slots that no other node has taken over")]
     SlotsStay {
-        /// Which node.
         node: NodeId,
-        /// How many.
         slots: u32,
     },
-    /// The replicated state refused it.
+    /// Apply rejected the command.
     #[error("{0}")]
     Rejected(Rejection),
-    /// The outcome is unknown.
     #[error("the outcome is unknown: the change was proposed but not confirmed in time")]
     Undecided,
-    /// Leadership was not taken over in time.
-    #[error("node {node} did not take over in time")]
+    /// The leadership transfer timed out.
+    #[error("node {node} did not become leader in time")]
     NotTakenOver {
-        /// Who should have.
         node: NodeId,
     },
-    /// No other member that is up has some of the records. Since format 5.
-    #[error("only node {node} has call detail records {records}")]
+    /// The node to be removed has CDRs that no other live member has.
+    #[error("node {node} has the only copy of CDRs {records}")]
     HasOnlyCopy {
-        /// Who should go.
         node: NodeId,
-        /// Which records.
         records: CdrRange,
     },
 }

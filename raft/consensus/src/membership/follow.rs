@@ -1,4 +1,4 @@
-//! Finds the leader and has it make a change, wherever this node stands.
+//! Sends a membership change to the leader, from any node.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use crate::membership::{ChangeError, ChangedMembership, MemberChange};
 use crate::network::peers::Lane;
 
 impl RaftHandle {
-    /// Changes the members, through the leader. Not cancel-safe: a change that was begun goes on. One that was not is
-    /// not begun any more when `gone` says that nobody waits for it.
+    /// Changes the membership through the leader. If `gone` is cancelled, a change that has not
+    /// started yet is abandoned; one that has started runs to completion. Not cancel-safe.
     ///
     /// # Errors
-    /// [`ChangeError`]; nothing was changed, unless it says that the outcome is unknown.
+    /// See [`ChangeError`]. Nothing was changed, unless the error is [`ChangeError::Undecided`].
     pub async fn change_members(
         &self,
         change: MemberChange,
@@ -30,7 +30,8 @@ impl RaftHandle {
                 Some((leader, address)) => {
                     let message = self.shared.peers.envelope(leader, change.clone());
                     let mut client = self.shared.peers.client(address, Lane::Log);
-                    // The leader hears that nobody waits, and finishes what it has begun.
+                    // Dropping the request tells the leader that the caller has gone. It still
+                    // finishes a change that it has started.
                     let asked = tokio::time::timeout(left, client.members(message));
                     let answer = tokio::select! {
                         answer = asked => answer,
@@ -39,7 +40,7 @@ impl RaftHandle {
                     match answer {
                         Ok(Ok(answer)) => answer.into_inner(),
                         Ok(Err(status)) => {
-                            tracing::debug!(%leader, %status, "the leader could not be asked");
+                            tracing::debug!(%leader, %status, "failed to send a membership change to the leader");
                             Err(ChangeError::NotLeader)
                         }
                         Err(_) => Err(ChangeError::Undecided),
@@ -51,12 +52,13 @@ impl RaftHandle {
             if outcome != Err(ChangeError::NotLeader) || is_over {
                 return outcome;
             }
-            // Until another leads; a leader that has just stepped back may be asked again.
+            // Wait for a new leader, but only briefly, because the same leader may be worth
+            // retrying.
             let _news = tokio::time::timeout(PAUSE, leadership.changed()).await;
         }
     }
 }
 
-/// How long a change may take, with slots that move first and a leader that steps back.
+/// The timeout for a change, including slot moves and a leadership transfer.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Carries changes of the members out, on the leader.
+//! Executes membership changes on the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::proposal::ProposeError;
 use crate::status::{RaftStatus, Role};
 use crate::types::{Member, TypeConfig};
 
-/// The leader's part of a change.
+/// The leader's side of a membership change.
 pub(crate) struct MembershipLeader {
     handle: RaftHandle,
 }
@@ -33,10 +33,11 @@ impl RaftHandle {
         MembershipLeader { handle: self.clone() }
     }
 
-    /// Makes a change that this node, the leader, has decided upon by how the members are now.
+    /// Executes a change that this node, the leader, derived from the current membership. It does
+    /// not wait for other changes, because they could invalidate that decision.
     ///
     /// # Errors
-    /// [`ChangeError`], [`ChangeError::Busy`] among them if another change is under way.
+    /// See [`ChangeError`]; in particular [`ChangeError::Busy`] if another change is in progress.
     pub async fn change_members_now(
         &self,
         change: MemberChange,
@@ -47,8 +48,8 @@ impl RaftHandle {
 }
 
 impl MembershipLeader {
-    /// Makes a change that somebody asks for, after those that are under way: it is judged by what
-    /// they have left. None is begun that nobody waits for any more.
+    /// Executes a requested change after those in progress, and validates it against their result.
+    /// The change is abandoned if `gone` is cancelled before it starts.
     pub(crate) async fn change(
         &self,
         change: MemberChange,
@@ -60,14 +61,14 @@ impl MembershipLeader {
             tracing::info!(
                 event = "membership.change_abandoned",
                 ?change,
-                "a change of the members is not begun: nobody waits for it"
+                "abandoned a membership change: the requester has disconnected"
             );
             return Err(ChangeError::NotLeader);
         }
         self.change_in_turn(turn, change).await
     }
 
-    /// Makes a change while the turn is held.
+    /// Executes a change while the membership lock is held.
     async fn change_in_turn(
         &self,
         _turn: MutexGuard<'_, ()>,
@@ -78,14 +79,14 @@ impl MembershipLeader {
             Ok(done) => {
                 tracing::info!(
                     event = "membership.changed", ?change, node = %done.node,
-                    "the members were changed"
+                    "changed the membership"
                 );
                 "ok"
             }
             Err(error) => {
                 tracing::info!(
                     event = "membership.change_failed", ?change, %error,
-                    "a change of the members was not made"
+                    "a membership change failed"
                 );
                 "rejected"
             }
@@ -94,7 +95,7 @@ impl MembershipLeader {
         outcome
     }
 
-    /// The turn, unless another change is under way: for what was decided by how the members are now.
+    /// Takes the membership lock, or fails if another change is in progress.
     pub(crate) fn turn(&self) -> Result<MutexGuard<'_, ()>, ChangeError> {
         self.shared().changing.try_lock().map_err(|_| ChangeError::Busy)
     }
@@ -218,7 +219,8 @@ impl MembershipLeader {
         let status = self.status();
         let node = match to {
             Some(node) => node,
-            // Without one, what keeps another member from leading is the answer.
+            // If no member is eligible, pick any other one, so that the error explains why it
+            // cannot lead.
             None => {
                 let others = status.members.keys().find(|id| **id != status.node).copied();
                 self.successor(&status).or(others).unwrap_or(status.node)
@@ -237,20 +239,20 @@ impl MembershipLeader {
         Ok(self.unchanged(node))
     }
 
-    /// The home slots of a node that is no member any more become another's.
+    /// Records a node's removal, and gives its preferred slots to its successor.
     pub(crate) async fn bury(&self, node: NodeId, heir: Option<NodeId>) -> Result<(), ChangeError> {
         let at = self.shared().wall.now();
         let remove = RemoveNode { node, heir, at };
         self.propose(&Command::RemoveNode(remove)).await.map(drop)
     }
 
-    /// A learner is added.
+    /// Adds a learner.
     pub(crate) async fn add(&self, node: NodeId, member: Member) -> Result<(), ChangeError> {
         let nodes = BTreeMap::from([(node, member)]);
         self.write(ChangeMembers::AddNodes(nodes), true).await
     }
 
-    /// A member lost its data: it loses its vote until it has everything again.
+    /// Demotes a member that lost its data. It is promoted again when it has caught up.
     pub(crate) async fn forgive(&self, node: NodeId) -> Result<(), ChangeError> {
         if !self.status().voters.contains(&node) {
             return Ok(());
@@ -264,7 +266,7 @@ impl MembershipLeader {
         self.write(ChangeMembers::RemoveVoters(BTreeSet::from([node])), true).await
     }
 
-    /// Refuses one more member than there may be.
+    /// Fails if the cluster already has the maximum number of members.
     pub(crate) fn check_room(&self) -> Result<(), ChangeError> {
         let limit = limits::MAX_MEMBERS;
         if self.status().members.len() < limit {
@@ -284,7 +286,7 @@ impl MembershipLeader {
         Ok(())
     }
 
-    /// Refuses a node that could not vote at once.
+    /// Fails unless `node` is a member, alive and caught up.
     fn check_fit(&self, status: &RaftStatus, node: NodeId) -> Result<(), ChangeError> {
         if !status.members.contains_key(&node) {
             return Err(ChangeError::UnknownNode { node });
@@ -304,7 +306,7 @@ impl MembershipLeader {
         }
     }
 
-    /// Refuses a change without a majority before or after it.
+    /// Fails unless a quorum is alive both before and after the change.
     fn check(
         &self,
         add: Option<NodeId>,
@@ -331,7 +333,8 @@ impl MembershipLeader {
         ChangedMembership { node, before: now, after: now }
     }
 
-    /// Who gets the home slots of a node that goes: the one that was named, or whoever has fewest.
+    /// Returns the node that inherits the preferred slots of `node`: the named one, or else the
+    /// eligible node with the fewest.
     fn heir(
         &self,
         status: &RaftStatus,
@@ -346,7 +349,8 @@ impl MembershipLeader {
                 && self.state().node(*heir).is_some()
         };
         if let Some(heir) = named {
-            // One that replaces another gets its vote by the same change.
+            // The named successor need not be a voter yet, because a replacement is promoted by the
+            // same change.
             let known = status.members.get(&heir);
             return match known.map(|member| member.role) {
                 None => Err(ChangeError::UnknownNode { node: heir }),
@@ -359,7 +363,7 @@ impl MembershipLeader {
         Ok(heir)
     }
 
-    /// Moves a node's slots away, and waits until it owns none.
+    /// Drains a node, and waits until it owns no slots.
     async fn empty(&self, node: NodeId) -> Result<(), ChangeError> {
         if self.owned(node) == 0 {
             return Ok(());
@@ -399,7 +403,8 @@ impl MembershipLeader {
         self.propose(&Command::HoldNode(HoldNode { node, held, at })).await.map(drop)
     }
 
-    /// A leader that goes has another lead first; that one makes the change.
+    /// If `node` is this leader, transfers leadership and fails with `NotLeader`, so that the
+    /// caller retries at the new leader.
     async fn step_back_if_me(
         &self,
         node: NodeId,
@@ -426,7 +431,7 @@ impl MembershipLeader {
         })
     }
 
-    /// Who should lead next: alive, no witness if possible, furthest along.
+    /// Returns the best next leader: a live voter, preferably not a witness, with the least lag.
     fn successor(&self, status: &RaftStatus) -> Option<NodeId> {
         let alive = self.votes().alive;
         let may = status.voters.iter().filter(|id| **id != status.node && alive.contains(id));
@@ -463,12 +468,12 @@ impl MembershipLeader {
     }
 }
 
-/// Gives a node a number.
+/// Assigns a node ID.
 pub(crate) async fn admit(handle: &RaftHandle, ask: AdmitNode) -> Result<NodeId, ChangeError> {
     admit_node(handle, ask).await
 }
 
-/// Whether a member has nearly everything: it could act at once.
+/// Returns whether a member is close enough to the end of the log to take over calls immediately.
 pub(crate) fn ready(last_log: Option<u64>, applied: Option<u64>) -> bool {
     let behind = last_log.unwrap_or(0).saturating_sub(applied.unwrap_or(0));
     applied.is_some() && behind <= CAUGHT_UP
@@ -477,7 +482,7 @@ pub(crate) fn ready(last_log: Option<u64>, applied: Option<u64>) -> bool {
 async fn admit_node(handle: &RaftHandle, ask: AdmitNode) -> Result<NodeId, ChangeError> {
     match propose(handle, &Command::AdmitNode(Box::new(ask))).await? {
         Reply::Node(node) => Ok(node),
-        // No reply that apply gives to this command.
+        // Apply never gives any other reply to this command.
         _ => Err(ChangeError::Undecided),
     }
 }
@@ -515,7 +520,7 @@ fn refused(error: ClientWriteError<TypeConfig>) -> ChangeError {
         ClientWriteError::ChangeMembershipError(error) => {
             tracing::warn!(
                 event = "membership.change_rejected", %error,
-                "a change of the members was refused by Raft"
+                "Raft rejected a membership change"
             );
             ChangeError::Busy
         }
@@ -525,15 +530,15 @@ fn refused(error: ClientWriteError<TypeConfig>) -> ChangeError {
     }
 }
 
-/// A member that lacks no more entries than this is caught up.
+/// A member that lags by at most this many entries counts as caught up.
 pub(crate) const CAUGHT_UP: u64 = 1_000;
 
-/// How long a node's slots may take to move away.
+/// The timeout for moving a node's slots away.
 const SLOTS_WITHIN: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(20);
 
-/// How long a change waits for those before it: less than who asked for it waits.
+/// How long a change waits for earlier ones. Shorter than the requester's timeout.
 const TURN_WITHIN: Duration = Duration::from_secs(15);
 
-/// How long a change may take to be committed.
+/// The timeout for committing a change.
 const WRITE_WITHIN: Duration = Duration::from_secs(5);

@@ -1,19 +1,20 @@
-//! Who is a member, who votes: changes of it, one at a time, by joint consensus.
+//! Membership changes, made one at a time by joint consensus.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `tolerance` | how many may fail, before and after a change; PURE |
-//! | `change` | what can be changed, and why not |
-//! | `lead` | carries a change out on the leader |
-//! | `follow` | finds the leader and asks it |
+//! | `tolerance` | failure tolerance before and after a change (pure) |
+//! | `change` | the changes and their errors |
+//! | `lead` | executes a change on the leader |
+//! | `follow` | sends a change to the leader |
+//! | `records` | protects the last copy of CDRs |
 //!
-//! A change is refused before anything is written if it would lose the majority: that of the voters
-//! before and that of the voters after it both have to be alive, since joint consensus needs both.
-//! A node that is removed or demoted gives its slots away first.
+//! A change that would lose the quorum is rejected before anything is written. Joint consensus
+//! needs a live majority of both the old and the new voters. A node is drained before it is removed
+//! or demoted.
 //!
-//! Invariant: one change at a time.
-//! Invariant: a node's number is taken from the roster, which never gives one twice
-//! (`raft/apply/src/admit_node.rs`).
+//! Invariants:
+//! - Only one change is in progress at a time.
+//! - Node IDs come from the roster, which never reuses one (`raft/apply/src/admit_node.rs`).
 
 mod change;
 mod follow;

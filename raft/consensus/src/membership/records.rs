@@ -1,4 +1,5 @@
-//! Whether a member that is to go is the last one to have some call detail records: new members fetch them for a while.
+//! Prevents the removal of the last member that has certain CDRs. New members need some time to
+//! fetch them.
 
 use futures::future::join_all;
 use holdline_model::{Format, NodeId};
@@ -11,7 +12,8 @@ use crate::membership::lead::CAUGHT_UP;
 use crate::network::peers::Lane;
 use crate::status::RaftStatus;
 
-/// Refuses if others lack what `node` has. One that does not answer, or is far behind, counts as having nothing.
+/// Fails if `node` has CDRs that all other members lack. A member that does not respond, or lags
+/// far behind, is assumed to have none.
 pub(super) async fn check_copies(
     handle: &RaftHandle,
     status: &RaftStatus,
@@ -35,7 +37,7 @@ pub(super) async fn check_copies(
     }
 }
 
-/// What all others lack and one does not, by what each lacks.
+/// Returns the first range that one node has and all others lack, given the gaps of each.
 fn only_copy(
     own: &[CdrRange],
     others: impl IntoIterator<Item = Vec<CdrRange>>,
@@ -70,11 +72,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_stays_as_long_as_nobody_else_has_its_records() {
+    fn finds_the_records_that_only_one_member_has() {
         let id = |index| CdrId { index, position: 0 };
         let range = |from, to| CdrRange { from: id(from), to: id(to) };
         let nothing = vec![CdrRange::ALL];
-        assert_eq!(only_copy(&[], [vec![range(1, 9)], vec![]]), None, "another has all");
+        assert_eq!(only_copy(&[], [vec![range(1, 9)], vec![]]), None, "another member has all of them");
         let others = [vec![range(1, 5), range(7, 9)], vec![range(4, 8)]];
         assert_eq!(only_copy(&[], others.clone()), Some(range(4, 5)));
         assert_eq!(only_copy(&[range(4, 5)], others), Some(range(7, 8)));
@@ -82,7 +84,7 @@ mod tests {
         assert_eq!(
             only_copy(&nothing, [vec![range(1, 9)], nothing.clone()]),
             None,
-            "it lacks them, too"
+            "this member lacks them too"
         );
     }
 }

@@ -1,32 +1,30 @@
-//! How many voters may fail, before and after a change. PURE.
+//! Failure tolerance before and after a membership change. Pure.
 
 use std::collections::BTreeSet;
 
 use holdline_model::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Who votes, and which of them are alive.
+/// The voters and the live members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Votes {
-    /// Who votes.
     pub voters: BTreeSet<NodeId>,
-    /// Who is alive, with or without a vote.
+    /// The live members, including learners.
     pub alive: BTreeSet<NodeId>,
 }
 
-/// How many voters may fail.
+/// The counts that determine the failure tolerance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tolerance {
-    /// How many vote.
     pub voters: u32,
-    /// How many of them are alive.
+    /// The number of live voters.
     pub alive: u32,
-    /// How many are needed.
+    /// The quorum size.
     pub needed: u32,
 }
 
 impl Tolerance {
-    /// How many more may fail; `None` if too few are alive already.
+    /// Returns how many more voters may fail, or `None` if the quorum is already lost.
     #[must_use]
     pub fn may_fail(&self) -> Option<u32> {
         self.alive.checked_sub(self.needed)
@@ -34,7 +32,7 @@ impl Tolerance {
 }
 
 impl Votes {
-    /// How it is now.
+    /// Returns the current counts.
     #[must_use]
     pub fn tolerance(&self) -> Tolerance {
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
@@ -43,7 +41,7 @@ impl Votes {
         Tolerance { voters: count(self.voters.len()), alive: count(alive), needed: count(needed) }
     }
 
-    /// How it would be with these voters added and those removed.
+    /// Returns the state after adding one voter, removing one, or both.
     #[must_use]
     pub fn after(&self, add: Option<NodeId>, remove: Option<NodeId>) -> Self {
         let mut voters = self.voters.clone();
@@ -69,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn says_how_many_may_fail_before_and_after() {
+    fn computes_the_failure_tolerance_before_and_after_a_change() {
         let three = votes(&[1, 2, 3], &[1, 2, 3, 4]);
         assert_eq!(may_fail(&three), Some(1));
         assert_eq!(may_fail(&three.after(Some(NodeId(4)), None)), Some(1));
@@ -82,7 +80,7 @@ mod tests {
         let one_down = votes(&[1, 2, 3], &[1, 2]);
         assert_eq!(may_fail(&one_down), Some(0));
         assert_eq!(may_fail(&one_down.after(None, Some(NodeId(2)))), None);
-        // The dead one may go: then the two that are left are all.
+        // Removing the dead voter is allowed, because both remaining voters are alive.
         assert_eq!(may_fail(&one_down.after(None, Some(NodeId(3)))), Some(0));
         let alone = votes(&[1], &[1]);
         assert_eq!(may_fail(&alone.after(None, Some(NodeId(1)))), None);

@@ -1,18 +1,19 @@
-//! Replication: one stream of appends to a follower, and its answers, for as long as it leads to
-//! something. A call for each append would cost several times as much as the append itself.
+//! Replication to one follower, as a single long-lived stream of appends and responses. A separate
+//! gRPC call for each append would cost several times as much as the append.
 //!
-//! A follower hears that the commit index has moved up to [`COMMIT_HOLD`] later, and so applies many entries at once:
-//! nobody waits for that but its own apply. Meanwhile appends with entries repeat the index that it knows, and the one
-//! without entries, for which openraft asks as soon as the index moves, is held back.
+//! The follower learns of a new commit index up to [`COMMIT_HOLD`] late, so that it applies many
+//! entries at once. Only its own apply depends on that index. Meanwhile, appends with entries
+//! repeat the old index, and the commit-only append that openraft issues for each new index is
+//! withheld.
 //!
-//! A follower that no majority waits for (see `spare`) is not sent entries one by one: after each
-//! append the stream rests for `non_quorum_delay`, and takes what has come meanwhile together.
+//! A non-quorum follower (see `delayed_followers`) receives entries in batches: after each append,
+//! the stream waits for `non_quorum_delay` and then sends everything that has accumulated.
 //!
-//! A follower that could not be reached is left alone for a moment (`reconnect`), here: openraft waits only
-//! when it is asked for the first append, and that is asked for only over a connection.
+//! The `reconnect` delay after a failed connection is applied here. openraft backs off only when
+//! the first append is pulled from it, and that happens only once a connection exists.
 //!
-//! Invariant: an answer is passed on only for something that was sent; one that was held back and
-//! overtaken has none of its own.
+//! Invariant: a response is passed on only for an append that was sent. A withheld append that is
+//! superseded gets none.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -37,17 +38,18 @@ type AppendRequest = AppendEntriesRequest<TypeConfig>;
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 type AppendOutcomes<'s> = BoxStream<'s, AppendResult>;
 
-/// How long a move of the commit index is kept from a follower.
+/// How long the leader may withhold a new commit index from a follower.
 const COMMIT_HOLD: Duration = Duration::from_millis(10);
 
-/// A follower that was just sent more entries than this has some catching up to do: no rest for it.
+/// A follower whose last append had more entries than this is catching up, so its next append is
+/// not delayed.
 const REST_AFTER: usize = 256;
 
-/// How often a resting stream looks whether a prompt follower is late.
+/// How often a delayed stream checks whether a quorum follower is late.
 const LOOK_EVERY: Duration = Duration::from_millis(8);
 
-/// Opens the stream. It ends when `input` does, when the follower refuses something, or when it
-/// does not answer in time.
+/// Opens the stream. It ends when `input` ends, or when the follower rejects an append or fails to
+/// respond in time.
 pub(super) fn open<'s, S>(
     link: &'s mut MemberNetwork,
     input: S,
@@ -86,23 +88,23 @@ where
     }
 }
 
-/// What is sent.
+/// The sending half of an append stream.
 struct OutgoingAppends<S> {
     input: S,
-    /// It has no entries.
+    /// A withheld append that carries only a commit index.
     held: Option<AppendRequest>,
-    /// The commit index that was sent last.
+    /// The last commit index sent.
     told: Option<LogId>,
-    /// Ends when a newer one has to be sent.
+    /// Fires when a newer commit index must be sent.
     due: Option<Pin<Box<Sleep>>>,
     /// Entries were sent on this stream, so more are likely to follow.
     had_entries: bool,
     ended: bool,
-    /// Until when more entries are waited for, if the follower is spare then.
+    /// The end of the delay that applies if the target is a non-quorum follower.
     rest_until: Option<Instant>,
 }
 
-/// What decides when a follower is sent entries.
+/// The inputs that decide whether appends to a follower are delayed.
 #[derive(Clone, Debug)]
 struct AppendPace {
     followers: Followers,
@@ -121,7 +123,7 @@ where
     let (peers, target) = (link.peers.clone(), link.target);
     let hold = peers.tuning().non_quorum_delay;
     let pace = AppendPace { followers: peers.followers().clone(), target, hold };
-    // Boxed: it is moved with each append.
+    // Boxed because `unfold` moves its state for every append.
     let start = Box::new((OutgoingAppends::new(input), peers, pace, unanswered));
     stream::unfold(start, move |mut all| async move {
         let (state, peers, pace, unanswered) = &mut *all;
@@ -140,8 +142,8 @@ impl<S> OutgoingAppends<S> {
         Self { input, held, told, due, had_entries: false, ended: false, rest_until: None }
     }
 
-    /// Lets entries come together while nobody waits for this follower. What comes meanwhile is read
-    /// from the log in one go.
+    /// Lets entries accumulate while no quorum depends on this follower. They are then read from
+    /// the log in one batch.
     async fn rest(&mut self, pace: &AppendPace) {
         let Some(until) = self.rest_until.take() else { return };
         loop {
@@ -154,7 +156,7 @@ impl<S> OutgoingAppends<S> {
                 holdline_metrics::raft_appends_expedited_total().increment(1);
                 return;
             }
-            // That a prompt follower is late is nothing that happens, so it has to be looked for.
+            // No event signals that a quorum follower is late, so poll for it.
             let _ = timeout(left.min(LOOK_EVERY), pace.followers.hurried()).await;
         }
     }
@@ -198,8 +200,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
         self.held.take()
     }
 
-    /// Whether the follower may hear of this commit index later. Of an append with entries only if the last of them is
-    /// not committed: when it is, openraft asks for another append.
+    /// Returns whether the request's commit index may be withheld for now. It may not if the
+    /// request's last entry is already committed, because openraft would then have no reason to
+    /// send another append.
     fn may_keep_commit(&mut self, request: &AppendRequest) -> bool {
         let is_last =
             request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
@@ -207,7 +210,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
             return false;
         }
         let due = self.due.get_or_insert_with(|| Box::pin(sleep(COMMIT_HOLD)));
-        // Entries tell it early, so that they seldom leave it to an append of its own.
+        // An append with entries carries the index after half the delay, so that a separate append
+        // is seldom needed.
         let early = if request.entries.is_empty() { Duration::ZERO } else { COMMIT_HOLD / 2 };
         tokio::time::Instant::now() + early < due.deadline()
     }
@@ -230,7 +234,7 @@ fn incoming(
     }))
 }
 
-/// The next answer; nothing if the stream has ended in order.
+/// Returns the next response, or `None` if the stream ended cleanly.
 async fn answer(
     link: &MemberNetwork,
     answers: &mut Streaming<AppendOutcome>,
@@ -248,7 +252,8 @@ async fn answer(
                 return Ok(answer);
             }
             Ok(Err(status)) => return Err(failure(&status)),
-            // Nobody waits for an answer, or not for long yet.
+            // An idle stream is not an error. Fail only if an append has gone unacknowledged for
+            // too long.
             Err(_) => {
                 let oldest = unanswered.oldest();
                 if oldest.is_some_and(|sent| clock::now().duration_since(sent) >= limit) {
@@ -268,8 +273,8 @@ fn late(link: &MemberNetwork, limit: Duration) -> RPCError<TypeConfig> {
     })
 }
 
-/// The follower's side: what comes in goes to openraft, its answers go back in order. The first
-/// message that is refused ends the stream.
+/// Serves the follower's side: passes appends to openraft and returns its responses in order. The
+/// first rejected message ends the stream.
 pub(super) fn serve(
     raft: &crate::RaftInstance,
     open: impl Fn(Append) -> Result<AppendRequest, Status> + Send + 'static,
@@ -336,7 +341,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_hears_of_commits_in_lots_however_many_entries_come() {
+    async fn commit_indexes_are_batched_while_entries_flow() {
         let (to, mut outgoing) = start();
         let mut told = Vec::new();
         for index in 1..=9 {
@@ -345,7 +350,7 @@ mod tests {
             }
             to.unbounded_send(request(1, index)).unwrap();
             let sent = outgoing.next().await.unwrap();
-            assert_eq!(sent.entries.len(), 1, "the one in between is dropped");
+            assert_eq!(sent.entries.len(), 1, "the commit-only append is dropped");
             told.push(commit(&sent));
             tokio::time::advance(COMMIT_HOLD / 5).await;
         }
@@ -353,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn entries_that_are_all_committed_say_so_since_nothing_may_follow() {
+    async fn fully_committed_entries_carry_the_commit_index() {
         let (to, mut outgoing) = start();
         for index in [1, 10] {
             to.unbounded_send(request(1, index)).unwrap();
@@ -362,7 +367,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_commit_index_alone_goes_when_nothing_else_does() {
+    async fn a_commit_index_is_sent_alone_when_no_entries_follow() {
         let (to, mut outgoing) = start();
         to.unbounded_send(request(1, 1)).unwrap();
         to.unbounded_send(request(0, 2)).unwrap();
@@ -372,12 +377,12 @@ mod tests {
         assert_eq!(commit(&outgoing.next().await.unwrap()), 2);
         to.unbounded_send(request(0, 3)).unwrap();
         drop(to);
-        assert_eq!(commit(&outgoing.next().await.unwrap()), 3, "at the end it goes at once");
+        assert_eq!(commit(&outgoing.next().await.unwrap()), 3, "it is sent immediately when the input ends");
         assert!(outgoing.next().await.is_none());
     }
 
-    /// A pace towards node 3 of three, led by node 1, with a stream to node 2 that has been asked
-    /// for something `ago`.
+    /// Returns the delay state for node 3 of three. Node 1 leads, and sent node 2 an append `ago`
+    /// that is still unacknowledged.
     fn pace(ago: Duration) -> (AppendPace, impl Sized) {
         let followers = Followers::default();
         followers.lead(NodeId(1), &(1..=3).map(NodeId).collect());
@@ -388,7 +393,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_to_a_spare_follower_rests_until_somebody_is_late_or_gone() {
+    async fn a_non_quorum_follower_is_delayed_until_a_quorum_follower_is_late_or_gone() {
         let (_to, mut outgoing) = start();
         let minute = Duration::from_secs(60);
         let (late, _open) = pace(Duration::from_secs(1));
@@ -404,7 +409,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_probe_goes_at_once() {
+    async fn the_first_append_is_sent_immediately() {
         let (to, mut outgoing) = start();
         to.unbounded_send(request(0, 7)).unwrap();
         let first = outgoing.next();

@@ -1,8 +1,8 @@
-//! What openraft sends to the other nodes.
+//! The client side of openraft's RPCs.
 //!
-//! Time limits come from openraft's `RPCOption`, except for appends with entries: openraft would
-//! give them three quarters of a heartbeat, less than one slow sync of the follower's disk, and send
-//! everything again. They get `append_timeout`.
+//! Timeouts come from openraft's `RPCOption`, except that appends with entries use
+//! `append_timeout`. openraft would allow them three quarters of a heartbeat, which is less than
+//! one slow disk sync on the follower, and would then resend everything.
 
 use std::future::Future;
 use std::iter;
@@ -34,11 +34,11 @@ use crate::network::wire::{Append, AppendOutcome};
 use crate::store::{SnapshotData, Snapshots};
 use crate::types::{Member, Snapshot, TypeConfig, Vote};
 
-/// The answers to a stream of appends.
+/// The responses to a stream of appends.
 type AppendAnswers<'s> =
     BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
-/// Makes clients for openraft.
+/// Creates clients for openraft.
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
     peers: Peers,
@@ -80,7 +80,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// A client for one node, for one purpose.
+/// A client for one node and one [`Lane`].
 #[derive(Debug)]
 pub(crate) struct MemberNetwork {
     pub(super) peers: Peers,
@@ -88,9 +88,9 @@ pub(crate) struct MemberNetwork {
     pub(super) target: NodeId,
     address: SocketAddr,
     lane: Lane,
-    /// For single appends: heartbeats.
+    /// Carries single appends, which are heartbeats.
     single: ExchangePool<Append, AppendOutcome>,
-    /// When the last stream of appends could not be opened; `None` if it could.
+    /// When opening the last append stream failed, or `None` if it succeeded.
     pub(super) failed_at: Option<Instant>,
 }
 
@@ -99,14 +99,14 @@ impl MemberNetwork {
         self.peers.client(self.address, self.lane)
     }
 
-    /// Waits if a stream could not be opened a moment ago.
+    /// Waits out the `reconnect` delay if the last attempt to open a stream failed.
     pub(super) async fn rest_after_failure(&self) {
         let Some(failed_at) = self.failed_at else { return };
         let since = clock::now().saturating_duration_since(failed_at);
         tokio::time::sleep(self.peers.tuning().reconnect.saturating_sub(since)).await;
     }
 
-    /// Waits for an answer, but not longer than `limit`.
+    /// Waits up to `limit` for the response.
     async fn within<T>(
         &self,
         action: RPCTypes,
@@ -165,7 +165,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
     {
         match self.lane {
             Lane::Log => append_stream::open(self, input),
-            // A heartbeat is one message, and must not wait behind a large append.
+            // A heartbeat is a single message and must not wait behind a large append.
             Lane::Pulse | Lane::Bulk => stream_append_sequential(self, input, option),
         }
     }
@@ -179,7 +179,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         let mut client = self.client();
         let voted = async {
             let answer = client.vote(message).await?;
-            // Before the vote counts.
+            // Record the voter's longest lease before its vote counts (see `lease::max_lease`).
             self.peers.longest().heard(answer.metadata())?;
             Ok(answer)
         };
@@ -216,7 +216,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
                 snapshot_stream::frames(&self.peers, snapshots, to, vote, snapshot, wanted.from);
             let sent = Box::pin(client.snapshot(frames));
             let answer = self.within(RPCTypes::InstallSnapshot, limit + takes * 2, sent).await;
-            // What was refused may be damaged here.
+            // The receiver may have rejected the file because our copy is corrupt.
             answer.inspect_err(|_| snapshots.doubt())
         };
         tokio::select! {
@@ -236,8 +236,8 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
             .await
     }
 
-    /// A node that comes back is replicated to at once; one that stays away costs a refused
-    /// connection now and then, and one that needs a snapshot can wait for it a little longer.
+    /// Retries replication at a short, fixed interval, so that a restarted node catches up quickly.
+    /// Snapshot transfers are costlier and back off exponentially.
     fn backoff(&self) -> Option<Backoff> {
         let first = self.peers.tuning().reconnect;
         Some(match self.lane {
@@ -247,16 +247,16 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
     }
 }
 
-/// Pauses that become longer, up to [`LONGEST_PAUSE`].
+/// Returns delays that double, up to [`MAX_SNAPSHOT_BACKOFF`].
 fn doubling(first: Duration) -> impl Iterator<Item = Duration> + Send + 'static {
     iter::successors(Some(first), |last| Some((*last * 2).min(LONGEST_PAUSE)))
 }
 
-/// How long a node that needs a snapshot is left alone at most when it does not answer.
+/// The longest delay between attempts to send a snapshot to an unresponsive node.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 
-/// A node that refuses or cannot be reached is left alone for a moment; anything else may be
-/// tried again at once.
+/// Converts a gRPC status for openraft, which backs off after `Unreachable` and retries a `Network`
+/// error immediately.
 pub(super) fn failure(status: &Status) -> RPCError<TypeConfig> {
     let lasting = matches!(
         status.code(),

@@ -1,17 +1,19 @@
-//! Which followers need not be told of an entry at once.
+//! Decides which followers receive entries immediately and which receive them in delayed batches.
 //!
-//! An entry is committed when a majority has it on disk: the leader and, of two followers, the
-//! quicker one. Those whom a majority does not need (one of two, two of four, and learners) are
-//! *spare*: they are sent entries in lots, `non_quorum_delay` apart, so that a lot costs them one append,
-//! one sync and one batch of apply, and not as many as it has entries. The others are *prompt*.
+//! An entry is committed once a majority has it on disk. The followers needed for that majority are
+//! *quorum followers*. The rest (one of two, two of four, and all learners) are *non-quorum
+//! followers*. They receive entries in batches, `non_quorum_delay` apart, so that a batch costs
+//! them one append, one sync and one apply instead of one for each entry.
 //!
-//! Who is prompt changes as followers do: one whose stream ends is replaced at once; while one is
-//! late with an answer nobody is spare; and one that a spare follower outruns by far changes places
-//! with it, so that the nearest site is waited for, not the first that connected. Of two that are as quick, the one that
-//! proposes far more is prompt: it is awake for each entry anyway, and the other can sleep.
+//! The roles adapt:
+//! - A quorum follower whose stream ends is replaced immediately.
+//! - While a quorum follower's response is late, no voter is delayed.
+//! - A much faster follower replaces a slower one, so commits wait for the nearest PoP.
+//! - Of two equally fast followers, the one that proposes far more commands is preferred, because
+//!   it wakes up for every entry anyway.
 //!
-//! Invariant: this decides only when an append is sent, never what is in it nor who counts. A spare
-//! follower is behind by `non_quorum_delay` at most, by less than the shortest election time-out.
+//! Invariant: this module affects only when an append is sent, never its content or who counts
+//! towards a quorum. The delay is shorter than the minimum election timeout.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,29 +22,30 @@ use std::time::{Duration, Instant};
 use holdline_model::NodeId;
 use tokio::sync::Notify;
 
-/// The followers as the leader's appends see them. Clones are the same.
+/// The leader's record of its followers' roles and latencies. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Followers {
     inner: Arc<Mutex<FollowersState>>,
-    /// Somebody who was spare may have become prompt.
+    /// Notified when the set of quorum followers changes.
     hurry: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
 struct FollowersState {
-    /// Followers that make a majority together with the leader; `None` while this node follows.
+    /// The number of followers that form a quorum with the leader, or `None` if this node is not
+    /// the leader.
     needed: Option<usize>,
-    /// Followers that vote.
+    /// The voters other than this node.
     voters: BTreeSet<NodeId>,
     streams: BTreeMap<NodeId, UnansweredAppends>,
-    /// How long answers to entries take, smoothed. Outlives the streams.
+    /// The smoothed latency of appends with entries. It outlives the streams.
     latency: BTreeMap<NodeId, Duration>,
-    /// Commands that each has proposed, the older ones counting less and less.
+    /// An exponentially decaying count of the commands that each follower has proposed.
     proposed: BTreeMap<NodeId, u64>,
     prompt: BTreeSet<NodeId>,
 }
 
-/// When each append was sent that has no answer yet, in order. Clones are the same.
+/// The send times of unacknowledged appends, oldest first. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct UnansweredAppends {
     sent: Arc<Mutex<VecDeque<SentTo>>>,
@@ -55,7 +58,7 @@ struct SentTo {
 }
 
 impl Followers {
-    /// This node leads: so many vote, itself included.
+    /// Records that this node is the leader. `voters` includes this node.
     pub(crate) fn lead(&self, me: NodeId, voters: &BTreeSet<NodeId>) {
         let mut inner = self.lock();
         inner.needed = Some(voters.len() / 2);
@@ -63,14 +66,14 @@ impl Followers {
         self.choose(inner);
     }
 
-    /// This node does not lead, or does not know yet with whom.
+    /// Records that this node is not the leader.
     pub(crate) fn follow(&self) {
         let mut inner = self.lock();
         inner.needed = None;
         self.choose(inner);
     }
 
-    /// A stream to a follower is open.
+    /// Registers an open stream to `follower` until the returned guard is dropped.
     pub(super) fn opened(&self, follower: NodeId, unanswered: &UnansweredAppends) -> OpenFollower {
         let mut inner = self.lock();
         inner.streams.insert(follower, unanswered.clone());
@@ -78,7 +81,7 @@ impl Followers {
         OpenFollower { followers: self.clone(), follower, unanswered: unanswered.clone() }
     }
 
-    /// The oldest append to a follower was answered at `now`.
+    /// Records that the oldest outstanding append to `follower` was acknowledged at `now`.
     pub(super) fn answered(&self, follower: NodeId, unanswered: &UnansweredAppends, now: Instant) {
         let Some(sent) = unanswered.pop() else { return };
         if !sent.has_entries {
@@ -93,14 +96,14 @@ impl Followers {
         }
     }
 
-    /// A follower says how many commands it has proposed since it last said so.
+    /// Records how many commands `follower` has proposed since its last report.
     pub(super) fn told(&self, follower: NodeId, commands: u64) {
         let mut inner = self.lock();
         let known = inner.proposed.entry(follower).or_default();
         *known = (*known - known.div_ceil(8)).saturating_add(commands);
     }
 
-    /// Whether entries for `follower` may wait for others.
+    /// Returns whether appends to `follower` may be delayed.
     pub(super) fn is_spare(&self, follower: NodeId, now: Instant) -> bool {
         let inner = self.lock();
         let Some(needed) = inner.needed else { return false };
@@ -111,7 +114,7 @@ impl Followers {
         is_spare && inner.prompt.iter().all(|prompt| inner.is_on_time(*prompt, now))
     }
 
-    /// Resolves when somebody who was spare may have become prompt. Cancel-safe.
+    /// Waits until the set of quorum followers changes. Cancel-safe.
     pub(super) async fn hurried(&self) {
         self.hurry.notified().await;
     }
@@ -132,7 +135,8 @@ impl Followers {
 }
 
 impl FollowersState {
-    /// Keeps those who are prompt as far as they still can be, and fills up with the quickest.
+    /// Keeps the quorum followers that are still eligible, and fills vacancies with the fastest of
+    /// the others.
     fn choose(&mut self) {
         let needed = self.needed.unwrap_or(0);
         let (voters, streams) = (&self.voters, &self.streams);
@@ -148,7 +152,8 @@ impl FollowersState {
         self.prompt.extend(others.into_iter().take(missing));
     }
 
-    /// Takes a prompt one's place away if `follower` outruns it by far, or is as quick and proposes far more.
+    /// Replaces a quorum follower with `follower` if that is much faster, or equally fast and
+    /// proposes far more commands. Returns whether it did.
     fn may_replace(&mut self, follower: NodeId) -> bool {
         if self.prompt.contains(&follower) || !self.voters.contains(&follower) {
             return false;
@@ -191,7 +196,7 @@ impl UnansweredAppends {
     }
 }
 
-/// An open stream: when this is dropped, the follower cannot be prompt any more.
+/// The guard of an open stream. Dropping it makes the follower ineligible as a quorum follower.
 #[derive(Debug)]
 pub(super) struct OpenFollower {
     followers: Followers,
@@ -203,7 +208,7 @@ impl Drop for OpenFollower {
     fn drop(&mut self) {
         let mut inner = self.followers.lock();
         let known = inner.streams.get(&self.follower);
-        // Another stream may have been opened in place of this one.
+        // A newer stream may have replaced this one.
         if known.is_some_and(|known| Arc::ptr_eq(&known.sent, &self.unanswered.sent)) {
             inner.streams.remove(&self.follower);
             self.followers.choose(inner);
@@ -211,10 +216,11 @@ impl Drop for OpenFollower {
     }
 }
 
-/// A prompt follower is late when an answer takes four times as long as usual, and at least this.
+/// A quorum follower is late when a response takes four times its usual latency, and at least this
+/// long.
 const LATE: Duration = Duration::from_millis(10);
 
-/// Differences below this are not worth changing places for.
+/// Latency differences below this do not justify swapping roles.
 const MARGIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]
@@ -230,7 +236,7 @@ mod tests {
         open: Option<OpenFollower>,
     }
 
-    /// Node 1 leads all of `1..=size`, and has a stream to each of the others.
+    /// Returns the state of leader 1 in a cluster of `1..=size`, with a stream to each follower.
     fn led(size: u64) -> (Followers, Vec<Follower>) {
         let followers = Followers::default();
         followers.lead(NodeId(1), &(1..=size).map(NodeId).collect());
@@ -254,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn those_whom_a_majority_does_not_need_are_spare() {
+    fn followers_that_a_quorum_does_not_need_are_delayed() {
         let now = clock::now();
         for (size, expected) in [(2, vec![]), (3, vec![3]), (4, vec![4]), (5, vec![4, 5])] {
             let (followers, all) = led(size);
@@ -263,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_spare_while_a_prompt_one_is_late_or_this_node_does_not_lead() {
+    fn no_voter_is_delayed_while_a_quorum_follower_is_late_or_this_node_is_not_the_leader() {
         let (followers, all) = led(3);
         let now = clock::now();
         all[0].unanswered.push(now, true);
@@ -279,7 +285,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_ends_makes_the_spare_one_prompt_at_once() {
+    async fn a_quorum_follower_whose_stream_ends_is_replaced_immediately() {
         let (followers, mut all) = led(3);
         let now = clock::now();
         let hurried = followers.hurried();
@@ -287,10 +293,10 @@ mod tests {
         assert!(futures::poll!(&mut hurried).is_pending());
         all[0].open = None;
         hurried.await;
-        assert_eq!(spare(&followers, &all, now), [2], "3 is prompt now");
+        assert_eq!(spare(&followers, &all, now), [2], "3 is now the quorum follower");
         let _open = followers.opened(NodeId(2), &all[0].unanswered);
-        assert_eq!(spare(&followers, &all, now), [2], "and stays prompt");
-        // A stream that was replaced does no harm when it ends.
+        assert_eq!(spare(&followers, &all, now), [2], "3 keeps that role");
+        // The end of a stream that was already replaced has no effect.
         let newer = UnansweredAppends::default();
         let newer = followers.opened(NodeId(3), &newer);
         all[1].open = None;
@@ -300,12 +306,12 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_outrun_by_far_changes_places() {
+    fn a_much_faster_follower_replaces_a_quorum_follower() {
         let (followers, all) = led(3);
         let now = clock::now();
         answer(&followers, &all[0], now, 5 * MS);
         answer(&followers, &all[1], now, 2 * MS);
-        assert_eq!(spare(&followers, &all, now), [3], "not far enough");
+        assert_eq!(spare(&followers, &all, now), [3], "the difference is too small");
         for _ in 0..40 {
             answer(&followers, &all[0], now, 60 * MS);
             answer(&followers, &all[1], now, 20 * MS);
@@ -314,11 +320,11 @@ mod tests {
         for _ in 0..40 {
             answer(&followers, &all[0], now, 15 * MS);
         }
-        assert_eq!(spare(&followers, &all, now), [2], "and does not change back for little");
+        assert_eq!(spare(&followers, &all, now), [2], "a small difference does not swap them back");
     }
 
     #[test]
-    fn one_that_proposes_far_more_is_prompt_unless_it_is_slower() {
+    fn a_follower_that_proposes_far_more_is_preferred_unless_it_is_slower() {
         let now = clock::now();
         for (proposed, took, expected) in [(100, MS, 2), (30, MS, 3), (100, 3 * MS, 3)] {
             let (followers, all) = led(3);
@@ -333,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_to_bare_commit_indices_say_nothing_about_the_disk() {
+    fn commit_only_appends_do_not_affect_the_latency_estimate() {
         let (followers, all) = led(3);
         let now = clock::now();
         answer(&followers, &all[0], now, 5 * MS);
@@ -345,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn learners_are_spare() {
+    fn learners_are_delayed() {
         let (followers, _all) = led(3);
         let learner = UnansweredAppends::default();
         let _open = followers.opened(NodeId(9), &learner);

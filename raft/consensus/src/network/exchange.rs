@@ -1,5 +1,5 @@
-//! Questions and answers over a stream that stays open, one at a time: for what is asked so often
-//! that a call each time (its headers, its task, its trailers) would cost more than the answer.
+//! Request-response exchanges over a long-lived stream, one at a time. They serve requests so
+//! frequent that the overhead of a unary gRPC call (headers, task, trailers) would dominate.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,10 +9,10 @@ use futures::channel::mpsc;
 use futures::stream::{self, BoxStream};
 use tonic::{Response, Status, Streaming};
 
-/// What is to be sent on a stream.
+/// The requests to send on a stream.
 pub(crate) type ExchangeQueue<Q> = mpsc::Receiver<Q>;
 
-/// One stream, opened when it is needed, and again after it failed.
+/// A stream that is opened on demand, and reopened after a failure.
 struct AskStream<Q, A> {
     open: Option<OpenStream<Q, A>>,
 }
@@ -27,8 +27,8 @@ impl<Q, A> AskStream<Q, A> {
         Self { open: None }
     }
 
-    /// Asks, and waits for the answer. A future that is dropped before takes the stream with it, so
-    /// that its answer is not taken for the next one's.
+    /// Sends a request and waits for its response. Dropping the future closes the stream, so that a
+    /// late response cannot be mistaken for the next one.
     async fn ask<F>(
         &mut self,
         question: Q,
@@ -42,7 +42,8 @@ impl<Q, A> AskStream<Q, A> {
             Err(question) => {
                 let (mut questions, asked) = mpsc::channel(1);
                 questions.try_send(question).map_err(|_| ended())?;
-                // Boxed: it is large, seldom needed, and would be copied with each question.
+                // Boxed because this future is large and rarely needed, and would otherwise be
+                // copied for every request.
                 OpenStream { questions, answers: Box::pin(open(asked)).await?.into_inner() }
             }
         };
@@ -51,7 +52,7 @@ impl<Q, A> AskStream<Q, A> {
         Ok(answer)
     }
 
-    /// Takes the open stream and sends on it; the question comes back if there is none.
+    /// Takes the open stream and sends on it. Returns the request if no usable stream is open.
     fn send(&mut self, question: Q) -> Result<OpenStream<Q, A>, Q> {
         match self.open.take() {
             Some(mut stream) => match stream.questions.try_send(question) {
@@ -63,7 +64,8 @@ impl<Q, A> AskStream<Q, A> {
     }
 }
 
-/// The other side: answers each question in turn, until the stream ends or a question is refused.
+/// Serves the other side: responds to each request in turn, until the stream ends or a request
+/// fails.
 pub(super) fn answers<Q, A, F>(
     questions: Streaming<Q>,
     answer: impl Fn(Q) -> F + Send + 'static,
@@ -89,7 +91,8 @@ fn ended() -> Status {
     Status::unavailable("the stream has ended")
 }
 
-/// Exchanges with one node, as many as are used at the same time. Clones share them.
+/// A pool of streams to one node, with one stream for each concurrent request. Clones share the
+/// pool.
 pub(crate) struct ExchangePool<Q, A> {
     idle: Arc<Mutex<Vec<AskStream<Q, A>>>>,
 }
@@ -99,7 +102,7 @@ impl<Q, A> ExchangePool<Q, A> {
         Self { idle: Arc::default() }
     }
 
-    /// Asks on a stream that nobody else uses now.
+    /// Sends a request on an idle stream, or on a new one if none is idle.
     pub(crate) async fn ask<F>(
         &self,
         question: Q,

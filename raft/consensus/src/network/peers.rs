@@ -1,8 +1,8 @@
 //! Channels to the other nodes of the group.
 //!
-//! There are three to each, so that a heartbeat never waits behind entries, nor entries behind a
-//! snapshot. A channel connects when it is first used and again at the first call after it broke:
-//! there is no pause, so a node that comes back is reached at once.
+//! There are three channels to each node, so that heartbeats never queue behind entries, nor
+//! entries behind a snapshot. A channel connects on first use and reconnects on the first call
+//! after a failure, without backoff, so a restarted node is reached immediately.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -24,8 +24,7 @@ use crate::network::wire::{Envelope, Propose, ProposeAnswer};
 use crate::options::{RaftOptions, RaftTuning};
 use crate::time::ClusterTime;
 
-/// A client for one node.
-/// What each call says of this node: who it is, and how long the leases are that it grants.
+/// Adds this node's credentials and lease duration to every request.
 #[derive(Clone, Debug)]
 pub(crate) struct RpcMetadata {
     show: TokenSigner,
@@ -43,7 +42,7 @@ impl Interceptor for RpcMetadata {
 pub(crate) type MemberClient = RaftClient<InterceptedService<Channel, RpcMetadata>>;
 pub(crate) type MemberDoor = DoorClient<InterceptedService<Channel, RpcMetadata>>;
 
-/// What a channel is for.
+/// The class of traffic that a channel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Lane {
     /// Entries, votes and proposals.
@@ -54,7 +53,7 @@ pub(crate) enum Lane {
     Bulk,
 }
 
-/// The other nodes of the group. Clones share the channels.
+/// The channels to the other nodes of the group. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Peers {
     shared: Arc<PeersShared>,
@@ -69,10 +68,10 @@ struct PeersShared {
     tuning: RaftTuning,
     connect: Connect,
     time: ClusterTime,
-    /// As many as there are members, times three: addresses come from the membership and the configuration only.
+    /// Bounded, because addresses come only from the membership and the configuration.
     channels: Mutex<HashMap<(SocketAddr, Lane), Channel>>,
     followers: Followers,
-    /// As many as there are members.
+    /// One pool for each member.
     proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeAnswer>>>,
     #[cfg(test)]
     cut: Mutex<std::collections::HashSet<NodeId>>,
@@ -97,7 +96,7 @@ impl Peers {
         Self { shared: Arc::new(shared) }
     }
 
-    /// This node.
+    /// Returns this node's ID.
     pub(crate) fn node(&self) -> NodeId {
         self.shared.node
     }
@@ -106,22 +105,19 @@ impl Peers {
         &self.shared.tuning
     }
 
-    /// What is noted of leases.
     pub(crate) fn longest(&self) -> &MaxLease {
         &self.shared.signs.longest
     }
 
-    /// What is known of the cluster's time.
     pub(crate) fn time(&self) -> &ClusterTime {
         &self.shared.time
     }
 
-    /// Who of the others need not be told of an entry at once.
     pub(crate) fn followers(&self) -> &Followers {
         &self.shared.followers
     }
 
-    /// A client for `node` at `address`. Does not connect.
+    /// Returns a client for the node at `address`, without connecting.
     pub(crate) fn client(&self, address: SocketAddr, lane: Lane) -> MemberClient {
         let limit = self.shared.tuning.message_bytes();
         RaftClient::with_interceptor(self.channel(address, lane), self.shared.signs.clone())
@@ -129,7 +125,7 @@ impl Peers {
             .max_encoding_message_size(limit)
     }
 
-    /// The door of whoever is at `address`.
+    /// Returns a client for the join service at `address`.
     pub(crate) fn door(&self, address: SocketAddr) -> MemberDoor {
         DoorClient::with_interceptor(self.channel(address, Lane::Pulse), self.shared.signs.clone())
     }
@@ -148,13 +144,14 @@ impl Peers {
         pool.ask(proposal, open).await
     }
 
-    /// Puts a message into an envelope for `to`.
+    /// Addresses a message to `to`.
     pub(crate) fn envelope<T>(&self, to: NodeId, body: T) -> Envelope<T> {
         let PeersShared { cluster, group, node, .. } = *self.shared;
         Envelope { cluster, group, from: node, to, body }
     }
 
-    /// Whether a message is for this node; if not, what it names wrongly.
+    /// Returns which part of the address (cluster, group or node) is wrong, or `None` if the
+    /// message is for this node.
     pub(crate) fn misaddressed<T>(&self, envelope: &Envelope<T>) -> Option<&'static str> {
         if envelope.cluster != self.shared.cluster {
             Some("cluster")
@@ -167,13 +164,13 @@ impl Peers {
         }
     }
 
-    /// Whether a test has cut the link with `node`.
+    /// Returns whether a test has cut the link to `node`.
     #[cfg(test)]
     pub(crate) fn is_cut(&self, node: NodeId) -> bool {
         self.shared.cut.lock().unwrap().contains(&node)
     }
 
-    /// Cuts the link with `node` in both directions, or mends it.
+    /// Cuts or restores the link to `node`, in both directions.
     #[cfg(test)]
     pub(crate) fn cut(&self, node: NodeId, cut: bool) {
         let mut all = self.shared.cut.lock().unwrap();
@@ -185,7 +182,7 @@ impl Peers {
     }
 
     #[cfg(not(test))]
-    #[expect(clippy::unused_self, reason = "tests have links to cut")]
+    #[expect(clippy::unused_self, reason = "only tests can cut links")]
     pub(crate) fn is_cut(&self, _node: NodeId) -> bool {
         false
     }
@@ -198,13 +195,13 @@ impl Peers {
 }
 
 pub(crate) fn endpoint(address: SocketAddr, tuning: &RaftTuning) -> Endpoint {
-    // Without the scope that an IPv6 address may have: a URI has no place for it.
+    // Omit the scope of an IPv6 address, which a URI cannot express.
     let uri = match address {
         SocketAddr::V4(address) => format!("http://{address}"),
         SocketAddr::V6(address) => format!("http://[{}]:{}", address.ip(), address.port()),
     };
     Endpoint::from_shared(uri)
-        .expect("an address and a port make a URI")
+        .expect("an IP address and a port form a valid URI")
         .connect_timeout(tuning.connect_timeout)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(tuning.keepalive_interval)
@@ -214,6 +211,6 @@ pub(crate) fn endpoint(address: SocketAddr, tuning: &RaftTuning) -> Endpoint {
         .initial_connection_window_size(CONNECTION_WINDOW)
 }
 
-/// An append of the largest size needs few rounds of window updates.
+/// Large enough that the largest append needs only a few window updates.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 4 << 20;

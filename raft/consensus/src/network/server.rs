@@ -1,4 +1,4 @@
-//! What is answered to the other nodes.
+//! The handlers of the Raft gRPC service.
 
 use std::sync::{Arc, Once};
 use std::time::Duration;
@@ -41,7 +41,7 @@ use crate::restore::generation_of;
 use crate::store::{SnapshotData, Snapshots};
 use crate::types::{Snapshot, TypeConfig};
 
-/// Answers the RPCs of one group.
+/// Serves the RPCs of one Raft group.
 #[derive(Clone)]
 pub(crate) struct RaftService {
     pub(crate) raft: RaftInstance,
@@ -50,11 +50,11 @@ pub(crate) struct RaftService {
     pub(crate) failure_detector: FailureDetector,
     pub(crate) origins: ProposalOrigins,
     pub(crate) snapshots: Snapshots,
-    /// Batches of other nodes that are worked on.
+    /// Limits the number of proposal batches from other nodes that are in progress.
     pub(crate) remote: Arc<Semaphore>,
     pub(crate) handle: RaftHandle,
     pub(crate) tasks: TaskTracker,
-    /// Closed while this node may not take part.
+    /// Requests are rejected until this node may participate in Raft.
     pub(crate) participation: Participation,
 }
 
@@ -75,7 +75,7 @@ impl RaftService {
         }
     }
 
-    /// The service, behind the check of the token.
+    /// Returns the Raft and join services, both behind authentication.
     pub(crate) fn routes(
         self,
         door: JoinServer,
@@ -95,7 +95,7 @@ impl RaftService {
         open(&self.peers, &self.participation, shown, envelope)
     }
 
-    /// The message of a request that is no stream.
+    /// Validates a unary request and returns its body.
     fn take<T>(&self, request: Request<Envelope<T>>) -> Result<T, Status> {
         let shown = certified(&request);
         self.open(shown, request.into_inner())
@@ -128,10 +128,12 @@ impl RaftService {
         let from = request.from;
         let ask = self.open(shown, request)?;
         let acked = self.observer.quorum_acked();
-        // A majority's word from before this machine stood still is older than it seems.
+        // A quorum acknowledgement from before this machine was paused is older than the monotonic
+        // clock shows.
         let acked = acked.filter(|acked| *acked >= self.peers.time().awake_since());
         let now = clock::now();
-        // Noted before it is granted: a grant is never younger than the note of its request.
+        // Record the request before granting it, so that no lease outlasts what the failure
+        // detector assumes.
         if !self.failure_detector.heard(from, ask.applied, now) {
             return Ok(LeaseAnswer::Refused);
         }
@@ -144,7 +146,8 @@ impl RaftService {
     }
 }
 
-/// Takes the message out of its envelope if it is for this node and group, and from whom it says.
+/// Returns the body of a message after checking that it is addressed to this node and that its
+/// sender matches the certificate.
 pub(crate) fn open<T>(
     peers: &Peers,
     participation: &Participation,
@@ -156,18 +159,18 @@ pub(crate) fn open<T>(
         holdline_metrics::rpc_rejected_total("raft", "identity").increment(1);
         tracing::warn!(
             event = "peer.identity_mismatch", %node, %from,
-            "a node is refused: it speaks as another than its certificate"
+            "rejected a message whose sender does not match its certificate"
         );
         let text =
-            format!("the message says it is node {from}'s, its certificate is node {node}'s");
+            format!("the message claims to be from node {from}, but the certificate is for node {node}");
         return Err(Status::permission_denied(text));
     }
     if !participation.is_open() {
-        return Err(Status::unavailable("this node has no log, and was not let in yet"));
+        return Err(Status::unavailable("this node has not been admitted to the cluster yet"));
     }
     if let Some(what) = peers.misaddressed(&envelope) {
         holdline_metrics::rpc_rejected_total("raft", what).increment(1);
-        let text = format!("the message is for another {what}");
+        let text = format!("the message is addressed to another {what}");
         return Err(Status::failed_precondition(text));
     }
     if peers.is_cut(envelope.from) {
@@ -176,13 +179,13 @@ pub(crate) fn open<T>(
     Ok(envelope.body)
 }
 
-/// The Raft of this node has stopped, and with it soon the node.
+/// Returns the status for a request that failed because this node's Raft has stopped.
 fn stopped(error: impl std::error::Error) -> Status {
     Status::unavailable(format!("the node is stopping: {error}"))
 }
 
-/// Refuses a node that was restored with another generation: its log would pass for a longer or shorter one of ours, and
-/// our records for all of its own.
+/// Rejects a node from another restore generation. Its log would be mistaken for a longer or
+/// shorter copy of ours, and our CDRs for a complete set of its own.
 fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status> {
     static SAID: Once = Once::new();
     let ours = handle.applied_index().map(generation_of);
@@ -192,13 +195,14 @@ fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status
     SAID.call_once(|| {
         tracing::error!(
             event = "member.generation_mismatch", ours, theirs,
-            "a member was restored otherwise and is refused: restore all from one backup, with one --generation"
+            "rejected a member from another restore generation: restore all nodes from the \
+             same backup, with the same --generation"
         );
     });
-    Err(Status::failed_precondition(format!("this node is of generation {ours}, not {theirs}")))
+    Err(Status::failed_precondition(format!("this node is in generation {ours}, not {theirs}")))
 }
 
-/// Larger than any question at the door.
+/// The size limit for requests to the join service.
 const DOOR_BYTES: usize = 64 << 10;
 
 #[tonic::async_trait]
@@ -306,7 +310,8 @@ impl Raft for RaftService {
     async fn members(&self, request: Request<ChangeAsk>) -> Result<Response<ChangeAnswer>, Status> {
         let change = self.take(request)?;
         let handle = self.handle.clone();
-        // What was begun goes on if the node that asked has gone.
+        // Run the change in its own task, so that once started it completes even if the requester
+        // disconnects.
         let gone = CancellationToken::new();
         let _told = gone.clone().drop_guard();
         let made = self.tasks.spawn(async move { handle.lead().change(change, &gone).await });

@@ -1,9 +1,9 @@
-//! A snapshot on its way: read from its file in chunks, written to a file on the other side.
+//! Snapshot transfer: the sender reads the file in chunks, and the receiver writes them to a file.
 //!
-//! The sender first asks where to begin. What had come when a stream broke off is kept by the
-//! receiver, and goes on with the next one if that is of the same snapshot; the whole file is
-//! checked at its end, block by block. What is announced is held against what may come, and against
-//! the room on the disk, before anything is taken.
+//! The sender first requests the offset to start from. The receiver keeps the data of an
+//! interrupted transfer and resumes from there if the same snapshot is sent again. It checks the
+//! announced size against its limit and its free disk space before accepting any data, and verifies
+//! every block of the file at the end.
 
 use std::io;
 use std::num::NonZeroU64;
@@ -22,14 +22,14 @@ use crate::network::wire::{Envelope, SnapshotFrame, SnapshotHead, SnapshotOffere
 use crate::store::{ArrivingSnapshot, SnapshotData, SnapshotReception, Snapshots};
 use crate::types::{Snapshot, Vote};
 
-/// What is said of a snapshot before it is sent.
+/// Returns the offer that precedes the transfer of `snapshot`.
 pub(super) fn offer(snapshot: &Snapshot) -> SnapshotOffered {
     let bytes = snapshot.snapshot.file.as_ref().map_or(0, SnapshotFile::bytes);
     SnapshotOffered { last: snapshot.meta.last_log_id, bytes }
 }
 
-/// The frames of a snapshot from byte `from` on. If its file can no longer be read, the stream ends
-/// without [`SnapshotFrame::End`], and the receiver keeps what it has.
+/// Returns the frames of a snapshot, starting at byte `from`. If the file becomes unreadable, the
+/// stream ends without [`SnapshotFrame::End`], and the receiver keeps what it has.
 pub(super) fn frames(
     peers: &Peers,
     snapshots: &Snapshots,
@@ -71,20 +71,20 @@ fn body(
                 Some((SnapshotFrame::Chunk(bytes), Some((snapshots, file, next, due))))
             }
             Err(error) => {
-                tracing::warn!(event = "snapshot.send_failed", %error, "sending a snapshot is broken off");
+                tracing::warn!(event = "snapshot.send_failed", %error, "aborted a snapshot transfer: the file cannot be read");
                 None
             }
         }
     })
 }
 
-/// How long so many bytes take at that pace.
+/// Returns how long it takes to transfer `bytes` at the given rate.
 pub(crate) fn takes(bytes: u64, per_second: NonZeroU64) -> Duration {
     let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(per_second.get());
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// Where a snapshot that is offered is to begin.
+/// Returns the offset at which the transfer of an offered snapshot should start.
 pub(super) async fn wanted(
     snapshots: &Snapshots,
     offered: &SnapshotOffered,
@@ -94,31 +94,31 @@ pub(super) async fn wanted(
     Ok(from)
 }
 
-/// Refuses more than may come, or than there is room for.
+/// Fails if `bytes` exceeds the snapshot size limit or the free disk space.
 async fn has_room(snapshots: &Snapshots, bytes: u64) -> Result<(), Status> {
     let room = snapshots.blocking(move |store, _| store.has_room(bytes)).await;
     room.map_err(|error| {
         tracing::error!(
             event = "snapshot.no_space", %error, bytes,
-            "a snapshot is not taken: make room on the disk"
+            "rejected a snapshot: free up disk space"
         );
-        Status::resource_exhausted(format!("the snapshot is not taken: {error}"))
+        Status::resource_exhausted(format!("snapshot rejected: {error}"))
     })
 }
 
-/// Takes the first frame, which says whose the snapshot is.
+/// Reads the first frame, which identifies the snapshot and its sender.
 pub(super) async fn head(
     frames: &mut (impl Stream<Item = Result<SnapshotFrame, Status>> + Unpin + Send),
 ) -> Result<Envelope<SnapshotHead>, Status> {
     match frames.next().await.transpose()? {
         Some(SnapshotFrame::Head(head)) => Ok(head),
         Some(SnapshotFrame::Chunk(_) | SnapshotFrame::End) | None => {
-            Err(Status::invalid_argument("a snapshot begins with its head"))
+            Err(Status::invalid_argument("a snapshot must start with a header"))
         }
     }
 }
 
-/// Takes the rest into a file, and checks it whole.
+/// Writes the remaining frames to a file and verifies it.
 pub(super) async fn file(
     frames: &mut (impl Stream<Item = Result<SnapshotFrame, Status>> + Unpin + Send),
     snapshots: &Snapshots,
@@ -132,15 +132,15 @@ pub(super) async fn file(
             Some(SnapshotFrame::Chunk(bytes)) => write(snapshots, &mut arriving, bytes).await?,
             Some(SnapshotFrame::End) => break,
             Some(SnapshotFrame::Head(_)) => {
-                return Err(Status::invalid_argument("a snapshot has one head"));
+                return Err(Status::invalid_argument("a snapshot must have only one header"));
             }
-            None => return Err(Status::aborted("the snapshot was broken off")),
+            None => return Err(Status::aborted("the snapshot transfer was interrupted")),
         }
     }
     let Some(receiving) = arriving.take() else { return Err(lost()) };
     let received = receiving.receiver.received();
     if received != head.bytes {
-        let text = format!("{received} bytes of a snapshot came, {} were announced", head.bytes);
+        let text = format!("received {received} bytes of a snapshot, but {} were announced", head.bytes);
         return Err(Status::data_loss(text));
     }
     snapshots
@@ -171,12 +171,12 @@ async fn write(
 }
 
 fn lost() -> Status {
-    Status::internal("what had come of the snapshot is lost")
+    Status::internal("the partially received snapshot was lost")
 }
 
 fn disk(error: &io::Error) -> Status {
-    tracing::warn!(event = "snapshot.receive_failed", %error, "a snapshot could not be received");
-    Status::internal(format!("the snapshot could not be stored: {error}"))
+    tracing::warn!(event = "snapshot.receive_failed", %error, "failed to receive a snapshot");
+    Status::internal(format!("failed to store the snapshot: {error}"))
 }
 
 #[cfg(test)]
@@ -201,7 +201,7 @@ mod tests {
         Snapshots::new(store, GROUP, TaskTracker::new())
     }
 
-    /// A snapshot's file, and its head if it is sent from byte `from` on.
+    /// Returns a snapshot file, and a function that builds its header for a given start offset.
     fn built(folder: &TempDir) -> (SnapshotFile, impl Fn(u64) -> SnapshotHead + use<>) {
         let store = SnapshotStore::open(folder.path()).unwrap();
         let state = StateStore::open(Arc::new(MemoryEngine::new()), GROUP, &store).unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_snapshot_that_was_broken_off_goes_on_where_it_was() {
+    async fn an_interrupted_transfer_resumes_where_it_stopped() {
         let (there, here) = (TempDir::new().unwrap(), TempDir::new().unwrap());
         let (file, head) = built(&there);
         assert!(file.bytes() > 3 * CHUNK as u64, "{}", file.bytes());
@@ -241,15 +241,15 @@ mod tests {
         let from = wanted(&receiver, &offered).await.unwrap();
         assert_eq!(from, 2 * CHUNK as u64);
         let other = SnapshotOffered { bytes: file.bytes() + 1, ..offered.clone() };
-        assert_eq!(wanted(&receiver, &other).await.unwrap(), 0, "another snapshot begins anew");
+        assert_eq!(wanted(&receiver, &other).await.unwrap(), 0, "a different snapshot starts from zero");
         let mut rest = Box::pin(sent(&sender, &file, from));
         let received = self::file(&mut rest, &receiver, &head(from)).await.unwrap();
         assert_eq!(std::fs::read(received.path()).unwrap(), std::fs::read(file.path()).unwrap());
-        assert_eq!(wanted(&receiver, &offered).await.unwrap(), 0, "nothing is left over");
+        assert_eq!(wanted(&receiver, &offered).await.unwrap(), 0, "no partial file remains");
     }
 
     #[tokio::test]
-    async fn a_flipped_bit_on_the_way_is_found_and_the_next_attempt_begins_anew() {
+    async fn a_flipped_bit_is_detected_and_the_next_transfer_starts_from_zero() {
         let (there, here) = (TempDir::new().unwrap(), TempDir::new().unwrap());
         let (file, head) = built(&there);
         let (sender, receiver) = (snapshots(&there), snapshots(&here));
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_larger_than_the_disk_is_refused_before_anything_is_taken() {
+    async fn a_snapshot_larger_than_the_disk_is_rejected_before_the_transfer() {
         let here = TempDir::new().unwrap();
         let receiver = snapshots(&here);
         for bytes in [1 << 45, u64::MAX] {
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_are_sent_at_a_pace() {
+    fn transfer_time_follows_the_rate_limit() {
         let pace = NonZeroU64::new(1_000_000).unwrap();
         assert_eq!(takes(250_000, pace), Duration::from_millis(250));
     }

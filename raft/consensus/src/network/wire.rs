@@ -1,6 +1,6 @@
 //! The messages between the nodes of a group.
 //!
-//! Invariant: the order of fields and variants is the format on the wire.
+//! Invariant: the order of fields and variants defines the wire format.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::membership::{ChangeError, ChangedMembership, MemberChange};
 use crate::time::TimeCertainty;
 use crate::types::{self, TypeConfig};
 
-/// A message with the cluster, the group and the nodes that it is for.
+/// A message with its cluster, group, sender and recipient.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Envelope<T> {
     pub(crate) cluster: ClusterId,
@@ -37,100 +37,95 @@ pub(crate) type LeaseRequest = Envelope<LeaseAsk>;
 pub(crate) type Probe = Envelope<()>;
 pub(crate) type ChangeAsk = Envelope<MemberChange>;
 pub(crate) type ChangeAnswer = Result<ChangedMembership, ChangeError>;
-/// Since format 5.
 pub(crate) type CdrAsk = Envelope<CdrFetch>;
 pub(crate) type CdrAnswer = Option<CdrLot>;
-/// Since format 5.
 pub(crate) type CdrGaps = Vec<CdrRange>;
 pub(crate) type ReadIndex = Envelope<ReadIndexAsk>;
 
-/// A snapshot on its way: one `Head`, then chunks, then `End`.
+/// A frame of a snapshot transfer: one `Head`, then chunks, then `End`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum SnapshotFrame {
-    /// Whose it is.
     Head(Envelope<SnapshotHead>),
-    /// Its next bytes.
     Chunk(Bytes),
-    /// There is no more: a stream that breaks off has no `End`.
+    /// Marks a complete transfer. An interrupted stream has no `End`.
     End,
 }
 
-/// What goes before a snapshot's bytes.
+/// The header of a snapshot transfer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct SnapshotHead {
-    /// The vote of the leader that sends it.
+    /// The vote of the sending leader.
     pub(crate) vote: types::Vote,
-    /// What it holds.
     pub(crate) meta: types::SnapshotMeta,
-    /// How many bytes it has.
+    /// The size of the whole file.
     pub(crate) bytes: u64,
-    /// From which of them on it is sent: what came before is there already.
+    /// The offset at which this transfer starts. The receiver already has the bytes before it.
     pub(crate) from: u64,
 }
 
-/// A leader has a snapshot for a node.
+/// A leader's offer of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotOffered {
-    /// The last entry in it.
+    /// The last log entry in the snapshot.
     pub(crate) last: Option<types::LogId>,
-    /// How many bytes it has.
+    /// The size of the whole file.
     pub(crate) bytes: u64,
 }
 
-/// Where the leader is to begin.
+/// The response to a snapshot offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotWanted {
-    /// Bytes that are there already, from an earlier attempt.
+    /// The number of bytes already received in an earlier attempt.
     pub(crate) from: u64,
 }
 
-/// Commands that another node wants committed.
+/// Commands that a follower forwards to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal {
-    /// How long the sender waits for the answer, in milliseconds.
+    /// How long the sender waits for the response, in milliseconds.
     pub(crate) budget_ms: u64,
     /// The encoded commands.
     pub(crate) commands: Vec<Bytes>,
 }
 
-/// What became of them.
+/// The leader's response to a [`Proposal`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ProposeAnswer {
-    /// For each command its reply, or nothing if its outcome is unknown.
+    /// One reply for each command. `None` or a missing element means that the command must be
+    /// retried.
     Decided(Vec<Option<Reply>>),
-    /// This node does not lead; nothing was proposed.
+    /// This node is not the leader. Nothing was proposed.
     NotLeader,
-    /// The leader has too much to do; nothing was proposed.
+    /// The leader is overloaded. Nothing was proposed.
     Busy,
 }
 
-/// A node asks for its lease.
+/// A request to renew the sender's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaseAsk {
-    /// Index of the last entry that the node has applied; nothing before the first.
+    /// The sender's applied index, or `None` if it has applied nothing or declines a lease.
     pub(crate) applied: Option<u64>,
-    /// Commands that the node has proposed since it last asked.
+    /// The number of commands that the sender has proposed since its last request.
     pub(crate) proposed: u64,
-    /// How long the node waits for an answer of the leader's, in microseconds, at best.
+    /// The sender's minimum recent round-trip time to the leader, in microseconds.
     pub(crate) round_trip_us: u64,
 }
 
-/// The leader's answer to a lease request.
+/// The leader's response to a lease request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum LeaseAnswer {
-    /// A lease.
     Granted {
-        /// It runs this long from the moment its request was *sent*.
+        /// The lease duration, counted from when the request was *sent*.
         time: Duration,
-        /// The node has nearly everything and votes: calls may fail over to it.
+        /// The node is a voter and caught up, so calls may fail over to it.
         safe: bool,
     },
-    /// This node does not lead, or has not heard a majority lately, or is about to move the slots
-    /// of the node that asks, or that node has not applied an entry that may have moved them.
+    /// This node is not the leader or has not reached a quorum recently, or the requester is fenced
+    /// or has not applied the entries that a lease requires.
     Refused,
 }
 
-/// The answer to a probe.
+/// The response to a probe, with the responder's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProbeAnswer {
     /// How sure the node is of the cluster time.
@@ -151,18 +146,18 @@ pub(crate) struct CdrFetch {
     pub(crate) applied: u64,
 }
 
-/// A node wants to read what is committed.
+/// A request for the index that a read must wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReadIndexAsk {
-    /// The leader's lease is good enough: no round to a majority.
+    /// Rely on the leader's lease instead of confirming leadership with a quorum.
     pub(crate) on_lease: bool,
 }
 
-/// How far the node that asked must be.
+/// The response to a read index request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ReadIndexAnswer {
-    /// It must have applied this entry.
+    /// The requester must apply this index before it reads.
     At(u64),
-    /// This node does not lead, or no majority says that it does.
+    /// This node is not the leader, or could not confirm its leadership.
     NotNow,
 }

@@ -1,4 +1,4 @@
-//! Getting one batch decided, whoever leads meanwhile.
+//! Commits one batch of proposals, retrying across leader changes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::proposal::queue::PendingProposal;
 use crate::proposal::{UnknownOutcome, local, to_leader};
 use crate::types::CommandBatch;
 
-/// Gets batches decided, each by itself.
+/// Commits batches. Each batch uses its own clone.
 #[derive(Clone)]
 pub(super) struct Decider {
     raft: RaftInstance,
@@ -23,17 +23,18 @@ pub(super) struct Decider {
     leadership: watch::Receiver<Leadership>,
 }
 
-/// What came of trying to get a batch decided.
+/// The result of one attempt to commit a batch.
 pub(super) enum CommitAttempt {
-    /// For each command its reply; nothing, or no place, for those to try again.
+    /// One reply for each command. `None` or a missing element means that the command must be
+    /// retried.
     Decided(Vec<Option<Reply>>),
-    /// Not known: to be tried again, after a pause or a change of leadership.
+    /// The outcome is unknown. Retry after a pause or a leader change.
     Unknown,
     /// This node's Raft has stopped.
     Stopped,
 }
 
-/// The pause before a batch is tried again while nothing is known to have changed.
+/// The delay before a retry, unless leadership changes first.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Decider {
@@ -45,13 +46,13 @@ impl Decider {
         Self { raft, peers, leadership }
     }
 
-    /// Tries until everything in the batch is decided or out of time.
+    /// Retries until every proposal in the batch has a reply or has timed out.
     pub(super) async fn decide(
         mut self,
         mut batch: Vec<PendingProposal>,
         cancel: CancellationToken,
     ) {
-        // What has waited too long will be proposed again, or is wanted by nobody any more.
+        // The proposer of an expired proposal has either retried it or no longer needs it.
         batch = drop_overdue(batch).await;
         while !batch.is_empty() {
             let attempt = tokio::select! {
@@ -69,7 +70,7 @@ impl Decider {
                 return;
             }
             holdline_metrics::proposal_retries_total().increment(batch.len() as u64);
-            // An error means that there are no more changes; then the pause is all there is.
+            // Retry as soon as leadership changes, or after the delay.
             let _ = timeout(RETRY_PAUSE, self.leadership.changed()).await;
         }
     }
@@ -82,7 +83,7 @@ impl Decider {
         let commands = batch.iter().map(|pending| pending.command.clone()).collect();
         let batch = CommandBatch { commands };
         let mut watch = self.leadership.clone();
-        // Asking a deposed or dead leader any longer is no use: there is another one to ask.
+        // Stop waiting for the old leader as soon as the term or the leader changes.
         let moved = watch.wait_for(|seen| seen.term != term || seen.leader != leader);
         let tried = async {
             match leader {
@@ -104,7 +105,7 @@ impl Decider {
     }
 }
 
-/// Tells those whose time is over; returns the others, in order.
+/// Fails the proposals whose deadline has passed, and returns the others in order.
 async fn drop_overdue(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
     let now = clock::now();
     if batch.iter().all(|pending| pending.deadline > now) {
@@ -117,7 +118,7 @@ async fn drop_overdue(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
     .await
 }
 
-/// Tells the decided ones; returns the others, in order.
+/// Delivers the available replies, and returns the remaining proposals in order.
 async fn tell(batch: Vec<PendingProposal>, replies: Vec<Option<Reply>>) -> Vec<PendingProposal> {
     let mut replies = replies.into_iter();
     let mut rest = Vec::new();
@@ -130,7 +131,7 @@ async fn tell(batch: Vec<PendingProposal>, replies: Vec<Option<Reply>>) -> Vec<P
     rest
 }
 
-/// Tells those for which there is a reason; returns the others, in order.
+/// Fails the proposals for which `why` returns an error, and returns the others in order.
 async fn give_up(
     batch: Vec<PendingProposal>,
     why: impl Fn(&PendingProposal) -> Option<UnknownOutcome>,

@@ -1,5 +1,5 @@
-//! Batches that other nodes send to the leader. Each is an entry as it came: it passes no queue, and its sender tries
-//! it again.
+//! Handles batches that followers forward to the leader. Each batch becomes one log entry. It
+//! bypasses the leader's queue, and retries are the sender's responsibility.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::proposal::commit::CommitAttempt;
 use crate::proposal::local;
 use crate::types::CommandBatch;
 
-/// Writes the batch and waits for its outcome, for `longest` at most.
+/// Writes the batch and waits up to `longest` for its outcome.
 pub(crate) async fn answer(
     raft: &RaftInstance,
     proposal: Proposal,

@@ -1,19 +1,22 @@
-//! How long after one write the next may begin.
+//! The minimum interval between the starts of two writes.
 //!
-//! By default at once, unless writes pile up ([`spacing`]). Who would rather save processor time names an interval.
-//! Waiting pays when others come meanwhile: an entry costs the same whatever it carries. So the
-//! interval is the one that the options name, less the time in which two commands come: at many
-//! commands per second it is nearly the whole, at few it is nothing, and a lone call is set up as
-//! fast as disk and network allow.
+//! By default there is none, unless writes pile up ([`spacing`]). An operator can set
+//! `propose_interval_ms` to trade latency for CPU time, since an entry costs about the same however
+//! many commands it carries. Waiting pays only if more commands arrive meanwhile, so the effective
+//! interval is the configured one minus the time in which two commands arrive. It is close to the
+//! configured value under load, and zero at low rates.
 //!
-//! One who proposes again only when it has its reply waits for nobody but itself: how fast its commands
-//! come follows from how long they wait. It is known by coming always alone, and then not held up.
+//! A closed-loop proposer, which sends a command only after the previous reply, gains nothing from
+//! waiting. It is recognised by a run of single-command writes, and is not delayed.
 
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-/// The interval while so many writes are in flight, of `most`. It grows with them: over a long round trip, or before a
-/// slow disk, they would otherwise all leave in a burst, and what comes next would wait for a whole commit.
+/// Returns the interval to keep while `in_flight` of at most `most` writes are outstanding.
+///
+/// The interval grows with the number in flight. Otherwise, with a distant leader or a slow disk,
+/// all permitted writes would start in one burst and the next command would wait for a whole
+/// commit.
 pub(super) fn spacing(in_flight: usize, most: NonZeroUsize) -> Duration {
     if in_flight < OVERLAP {
         return Duration::ZERO;
@@ -21,13 +24,14 @@ pub(super) fn spacing(in_flight: usize, most: NonZeroUsize) -> Duration {
     WIDEST.mul_f64(in_flight as f64 / most.get() as f64)
 }
 
-/// Follows how fast commands come, and says how long to wait.
+/// Derives the batching interval from the arrival rate of commands.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchInterval {
     longest: Duration,
-    /// Time between two commands, smoothed.
+    /// The smoothed time between two commands.
     gap: Duration,
-    /// So many writes on end carried a single command that came when nothing was in flight.
+    /// The number of consecutive writes with a single command that arrived while nothing was in
+    /// flight.
     alone: u32,
 }
 
@@ -36,8 +40,8 @@ impl BatchInterval {
         Self { longest, gap: LONGEST_GAP, alone: 0 }
     }
 
-    /// A write of so many commands began, this long after the one before; the first of them came while
-    /// others were in flight, or not.
+    /// Records a write of `commands` commands that started `after` the previous one. `in_flight` is
+    /// whether other writes were outstanding when its first command arrived.
     pub(super) fn wrote(&mut self, commands: usize, after: Duration, in_flight: bool) {
         self.alone = if commands == 1 && !in_flight { self.alone.saturating_add(1) } else { 0 };
         let commands = u32::try_from(commands.max(1)).unwrap_or(u32::MAX);
@@ -45,7 +49,7 @@ impl BatchInterval {
         self.gap = (self.gap * (SMOOTH - 1) + gap) / SMOOTH;
     }
 
-    /// From the beginning of a write to that of the next.
+    /// Returns the minimum time between the starts of two writes.
     pub(super) fn length(&self) -> Duration {
         if self.alone >= ALWAYS {
             return Duration::ZERO;
@@ -54,24 +58,24 @@ impl BatchInterval {
     }
 }
 
-/// Writes that are in flight without anybody waiting.
+/// The number of writes that may be in flight before spacing applies.
 const OVERLAP: usize = 2;
 
-/// The spacing when all are in flight.
+/// The spacing when all permitted writes are in flight.
 const WIDEST: Duration = Duration::from_millis(8);
 
-/// To wait for fewer commands than this is not worth it.
+/// Waiting is worthwhile only if at least this many commands are expected.
 const WORTH: u32 = 2;
 
-/// Commands that come by themselves, three hundred a second or more, do not come alone so often on end
-/// more than once in an hour.
+/// This many consecutive single-command writes indicate a closed-loop proposer. Independent
+/// commands at 300 per second or more produce such a run less than once an hour.
 const ALWAYS: u32 = 24;
 
-/// Writes over which the gap is smoothed.
+/// The number of writes over which the gap is smoothed.
 const SMOOTH: u32 = 8;
 
-/// After a pause of any length the gap is taken for this, so that some writes at a fast pace are
-/// enough to forget it.
+/// The upper bound on a measured gap, so that a few fast writes outweigh an idle period of any
+/// length.
 const LONGEST_GAP: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
@@ -80,7 +84,7 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// The interval after so many commands per second for a second, from a pause on.
+    /// Returns the interval after one second at `per_s` commands per second, starting from idle.
     fn at(per_s: u32) -> Duration {
         let mut interval = BatchInterval::new(8 * MS);
         let mut passed = Duration::ZERO;
@@ -95,29 +99,29 @@ mod tests {
     }
 
     #[test]
-    fn nobody_waits_for_two_writes_and_far_leaders_do_not_use_up_all() {
+    fn spacing_starts_at_the_third_write_and_covers_a_distant_leader() {
         let most = NonZeroUsize::new(64).unwrap();
         assert_eq!([spacing(0, most), spacing(1, most)], [Duration::ZERO; 2]);
         let covered: Duration = (0..64).map(|in_flight| spacing(in_flight, most)).sum();
-        assert!(covered > 224 * MS, "two round trips across an ocean: {covered:?}");
+        assert!(covered > 224 * MS, "must cover two transoceanic round trips: {covered:?}");
     }
 
     #[test]
-    fn few_commands_wait_for_nobody() {
+    fn a_low_rate_adds_no_delay() {
         assert_eq!(BatchInterval::new(8 * MS).length(), Duration::ZERO);
         assert_eq!(at(30), Duration::ZERO);
         assert_eq!(at(150), Duration::ZERO);
     }
 
     #[test]
-    fn many_commands_share_entries() {
+    fn a_high_rate_batches_commands() {
         let range = |low: u64, high: u64| MS * low as u32..=MS * high as u32;
         assert!(range(5, 7).contains(&at(900)), "{:?}", at(900));
         assert!(range(7, 8).contains(&at(6_000)), "{:?}", at(6_000));
     }
 
     #[test]
-    fn one_who_waits_for_its_reply_is_not_held_up_and_whoever_comes_beside_it_is_noticed() {
+    fn a_closed_loop_proposer_is_not_delayed_until_another_one_appears() {
         let mut interval = BatchInterval::new(8 * MS);
         for _ in 0..40 {
             interval.wrote(5, 5 * MS, true);
@@ -136,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_soon_forgotten() {
+    fn the_interval_recovers_quickly_after_an_idle_period() {
         let mut interval = BatchInterval::new(8 * MS);
         for _ in 0..40 {
             interval.wrote(5, 5 * MS, true);

@@ -1,4 +1,4 @@
-//! Writing a batch on this node, which leads.
+//! Appends a batch to the log on the leader.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use crate::RaftInstance;
 use crate::proposal::commit::CommitAttempt;
 use crate::types::CommandBatch;
 
-/// Writes the batch as one entry and waits until it is applied, for `limit` at most.
+/// Writes the batch as one entry and waits up to `limit` for it to be applied.
 ///
-/// Not cancel-safe: the entry stays in the log, and may be committed, when the future is dropped.
-/// Whoever drops it does not know the outcome.
+/// Not cancel-safe: if the future is dropped, the entry stays in the log and may still be
+/// committed.
 pub(super) async fn write(
     raft: &RaftInstance,
     batch: CommandBatch,
@@ -33,7 +33,7 @@ pub(super) async fn write(
             ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => {
                 CommitAttempt::Unknown
             }
-            // Neither can come of a write of commands; trying again is right for any error.
+            // A write of commands cannot cause these errors, and a retry is always safe.
             ClientWriteError::ChangeMembershipError(_)
             | ClientWriteError::PreconditionFailed(_) => CommitAttempt::Unknown,
         },

@@ -1,17 +1,18 @@
-//! Proposals: from a command to its reply, whoever leads meanwhile.
+//! Proposals: the path from a command to its reply, across leader changes.
 //!
-//! [`Proposals`] is a queue, and behind it a writer, which begins a write as soon as something waits; all that waits goes
-//! into it. Writes overlap, up to `propose_writes`, so that a long round trip costs time, not throughput. From the third
-//! on they keep an [`interval`], so under load an entry carries many commands.
+//! [`Proposals`] is a queue in front of a writer. The writer starts a write as soon as a proposal
+//! is queued, and puts all queued proposals into it. Up to `propose_writes` writes overlap, so a
+//! long round trip costs latency but not throughput. From the third concurrent write on, writes are
+//! spaced by an [`interval`], so under load one entry carries many commands.
 //!
-//! Commands that are in flight at the same time have no order: whoever needs one waits for the first
-//! outcome before the second proposal. A call does, and so do the leader's duties.
+//! Commands that are in flight at the same time are unordered. A caller that needs an order must
+//! wait for one outcome before it proposes the next command.
 //!
-//! An outcome that is unknown (the leader died, or was deposed, or does not answer) is no outcome:
-//! the write is sent again, to the new leader if there is one, until `propose_timeout`. That is
-//! sound because apply answers a repeated command with its first reply.
+//! If the outcome of a write is unknown (the leader died, was deposed or does not respond), the
+//! write is retried until `propose_timeout`, at the new leader if there is one. This is safe
+//! because apply returns the original reply for a duplicate command.
 //!
-//! On the leader, the batches of other nodes pass the queue by (`from_peer`).
+//! On the leader, batches forwarded by followers bypass the queue (`from_peer`).
 
 mod commit;
 mod from_peer;

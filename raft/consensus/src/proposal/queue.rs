@@ -1,4 +1,4 @@
-//! Where proposals wait: a bounded queue before the writer.
+//! The bounded queue in front of the proposal writer.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::proposal::commit::Decider;
 use crate::proposal::writer::ProposalWriter;
 use crate::proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 
-/// Takes proposals. Clones feed the same writer.
+/// Accepts proposals. Clones feed the same writer.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposals {
     queue: mpsc::Sender<PendingProposal>,
@@ -27,7 +27,7 @@ pub(crate) struct Proposals {
     proposed: ProposalCount,
 }
 
-/// A proposal that waits, or is being written.
+/// A proposal that is queued or being written.
 #[derive(Debug)]
 pub(super) struct PendingProposal {
     /// The encoded command.
@@ -38,8 +38,8 @@ pub(super) struct PendingProposal {
 }
 
 impl Proposals {
-    /// Starts the writer. It runs until `cancel` is called, and tells what still waits then
-    /// that it has stopped.
+    /// Starts the writer. When `cancel` is triggered, it fails all pending proposals with
+    /// [`UnknownOutcome::Stopped`] and exits.
     pub(crate) fn start(
         raft: &RaftInstance,
         peers: &Peers,
@@ -57,10 +57,10 @@ impl Proposals {
         Self { queue, limit, timeout: tuning.propose_timeout, proposed }
     }
 
-    /// Proposes a command; its outcome goes to `reply_to`. Does not wait.
+    /// Queues a command without waiting. Its outcome is sent to `reply_to`.
     ///
     /// # Errors
-    /// [`SubmitError`]; then nothing goes to `reply_to`.
+    /// See [`SubmitError`]. Nothing is sent to `reply_to` in that case.
     pub(crate) fn submit(&self, command: &Command, reply_to: ReplyTo) -> Result<(), SubmitError> {
         let encoded = codec::encode_command(command)?.into();
         let submitted = clock::now();
@@ -74,8 +74,8 @@ impl Proposals {
         Ok(())
     }
 
-    /// Proposes a command and waits for its reply. Cancel-safe in so far as a dropped future
-    /// leaves the command proposed.
+    /// Proposes a command and waits for its reply. Dropping the future does not withdraw the
+    /// command.
     pub(crate) async fn propose(&self, command: &Command) -> Result<Reply, ProposeError> {
         let (to, mut decided) = mpsc::channel(1);
         self.submit(command, ReplyTo { token: 0, to })?;
@@ -97,7 +97,7 @@ impl Proposals {
 }
 
 impl PendingProposal {
-    /// Tells the proposer.
+    /// Delivers the outcome to the proposer.
     pub(super) async fn tell(self, outcome: Result<Reply, UnknownOutcome>) {
         let waited = clock::now().saturating_duration_since(self.submitted);
         match &outcome {
@@ -115,7 +115,7 @@ impl PendingProposal {
             }
             mpsc::error::TrySendError::Closed(_) => {}
         }
-        // The proposer has gone; the outcome is in the state all the same.
+        // The proposer has gone away. The command's effect on the state remains.
         holdline_metrics::proposal_replies_dropped_total().increment(1);
     }
 }

@@ -1,4 +1,4 @@
-//! What becomes of a proposal, and where that is told.
+//! The outcomes of a proposal, and the channel that delivers them.
 
 use std::time::Duration;
 
@@ -6,34 +6,33 @@ use holdline_codec::CodecError;
 use holdline_model::Reply;
 use tokio::sync::mpsc;
 
-/// Where the outcome of a proposal goes. Cheap: many proposals share a channel and tell their
-/// outcomes apart by the token.
+/// The destination of a proposal's outcome. Many proposals can share a channel and be distinguished
+/// by their tokens.
 #[derive(Clone, Debug)]
 pub struct ReplyTo {
-    /// Comes back in [`DecidedProposal`].
+    /// Returned unchanged in [`DecidedProposal`].
     pub token: u64,
-    /// The proposer's channel. It should have room for as many outcomes as the proposer has
-    /// proposals in flight: while it is full, the writer waits, and with it others' proposals.
+    /// The proposer's channel. Its capacity should cover all of the proposer's outstanding
+    /// proposals, because a full channel blocks the writer and therefore other proposers.
     pub to: mpsc::Sender<DecidedProposal>,
 }
 
 /// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecidedProposal {
-    /// The proposer's token.
+    /// The token from [`ReplyTo`].
     pub token: u64,
-    /// What apply replied, or why that is not known.
+    /// The reply from apply, or the reason why the outcome is unknown.
     pub outcome: Result<Reply, UnknownOutcome>,
 }
 
-/// The outcome of a proposal is not known: it may take effect still, or have taken effect.
-/// Proposing it again does no harm.
+/// The outcome of a proposal is unknown: it may have taken effect, or may still do so. It is safe
+/// to propose the command again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownOutcome {
-    /// No leader answered for so long.
-    #[error("no majority decided within {after:?}; the command may still take effect")]
+    /// No leader responded in time.
+    #[error("no quorum committed the command within {after:?}; it may still take effect")]
     TimedOut {
-        /// How long was tried.
         after: Duration,
     },
     /// This node is stopping.
@@ -41,30 +40,27 @@ pub enum UnknownOutcome {
     Stopped,
 }
 
-/// A proposal was not accepted. It has had and will have no effect.
+/// A proposal was not accepted, and will never take effect.
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
-    /// Too many wait already.
-    #[error("{limit} proposals wait already: the cluster is overloaded or has no majority")]
+    /// The proposal queue is full.
+    #[error("the proposal queue is full ({limit}): the cluster is overloaded or has no quorum")]
     QueueFull {
-        /// How many may wait in one writer's queue.
         limit: usize,
     },
-    /// The command cannot be encoded.
     #[error("the command cannot be encoded")]
     Encode(#[from] CodecError),
-    /// This node is stopping.
     #[error("the node is stopping")]
     Stopped,
 }
 
-/// A proposal came to nothing.
+/// A proposal produced no reply.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// It was not accepted.
+    /// The proposal was not accepted.
     #[error(transparent)]
     Submit(#[from] SubmitError),
-    /// It was, but its outcome is not known.
+    /// The proposal was accepted, but its outcome is unknown.
     #[error(transparent)]
     Undecided(#[from] UnknownOutcome),
 }

@@ -1,4 +1,4 @@
-//! Sending a batch to the node that leads.
+//! Forwards a batch to the leader.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::network::wire::{Proposal, ProposeAnswer};
 use crate::proposal::commit::CommitAttempt;
 use crate::types::CommandBatch;
 
-/// Sends the batch and waits for the outcome, for `limit` at most.
+/// Sends the batch and waits up to `limit` for the outcome.
 pub(super) async fn send(
     peers: &Peers,
     leader: NodeId,
@@ -32,7 +32,7 @@ pub(super) async fn send(
             ProposeAnswer::Busy => (CommitAttempt::Unknown, "busy"),
         },
         Ok(Err(status)) => {
-            tracing::debug!(%leader, %status, "a batch of proposals did not get through");
+            tracing::debug!(%leader, %status, "failed to forward a batch of proposals to the leader");
             (CommitAttempt::Unknown, "unreachable")
         }
         Err(_) => (CommitAttempt::Unknown, "timeout"),

@@ -1,4 +1,5 @@
-//! The writer: makes batches of what waits, and has several decided at a time.
+//! The proposal writer: collects queued proposals into batches and commits several batches
+//! concurrently.
 
 use std::num::NonZeroUsize;
 use std::pin::pin;
@@ -16,18 +17,17 @@ use crate::proposal::commit::Decider;
 use crate::proposal::interval::{BatchInterval, spacing};
 use crate::proposal::queue::PendingProposal;
 
-/// See the module's page.
 pub(super) struct ProposalWriter {
     decider: Decider,
-    /// Writes in flight at most.
+    /// The maximum number of writes in flight.
     writes: NonZeroUsize,
-    /// From the beginning of one write to that of the next, at least.
+    /// The minimum time between the starts of two writes.
     interval: BatchInterval,
-    /// When the last write began.
+    /// When the last write started.
     began: Instant,
-    /// Taken from the queue, but not in a batch yet.
+    /// A proposal that was taken from the queue but is not in a batch yet.
     next: Option<PendingProposal>,
-    /// It came while other writes were in flight.
+    /// Whether `next` arrived while other writes were in flight.
     came_in_flight: bool,
 }
 
@@ -66,7 +66,8 @@ impl ProposalWriter {
         while writes.next().await.is_some() {}
     }
 
-    /// The next batch, when it may be written; `None` when nothing can come any more. Cancel-safe.
+    /// Returns the next batch once it may be written, or `None` when the queue is closed.
+    /// Cancel-safe.
     async fn batch(
         &mut self,
         waiting: &mut mpsc::Receiver<PendingProposal>,
@@ -89,7 +90,7 @@ impl ProposalWriter {
         Some(batch)
     }
 
-    /// Everything that waits, as far as it fits into an entry.
+    /// Takes as many queued proposals as fit into one entry.
     fn collect(
         &mut self,
         first: PendingProposal,

@@ -1,8 +1,8 @@
-//! The log store as openraft sees it.
+//! openraft's log storage, implemented on [`LogStore`].
 //!
-//! Appending hands bytes to the flusher thread and returns; openraft is told when they are durable.
-//! Nothing here blocks on the disk, except reading a few entries that may have left the memory. What is to be purged
-//! stays until the state is durable that far.
+//! An append hands its bytes to the flusher thread and returns; openraft is notified when they are
+//! durable. Nothing here blocks on the disk, except for reads of recent entries that happen to have
+//! left memory. Entries are purged only after the state that includes them is durable.
 
 use std::fmt::Debug;
 use std::io;
@@ -28,23 +28,24 @@ use crate::types::{LogEntry, LogId, TypeConfig, Vote};
 pub(crate) struct LogStorage {
     reader: LogReader,
     state: Arc<StateStore>,
-    /// How far the log is to be purged when the state is flushed; while there is something, somebody is at it.
+    /// The entry up to which the log will be purged once the state is flushed. While this is
+    /// `Some`, a purge task is running.
     purging: Arc<Mutex<Option<LogId>>>,
     pending: PendingSyncs,
 }
 
-/// Reads the log. Each replication has its own.
+/// Reads the log. Each replication stream has its own reader.
 #[derive(Clone, Debug)]
 pub(crate) struct LogReader {
     log: LogStore,
     newest: NewestEntries,
-    /// Entries of one read, in bytes at most.
+    /// The size limit of one read, in bytes.
     max_bytes: usize,
     tasks: TaskTracker,
 }
 
-/// So many of the newest entries are sure to be in memory, unless they are very large: reading
-/// them does not block.
+/// This many of the newest entries are in memory unless they are very large, so reading them does
+/// not block.
 const IN_MEMORY: u64 = 4_096;
 
 impl LogStorage {
@@ -70,7 +71,7 @@ impl LogStorage {
     ) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
         let on_durable = self.pending.begun(move |outcome| {
-            // Whoever asked may have gone: the node is stopping then.
+            // The receiver is gone only if the node is stopping.
             let _ = done.send(outcome);
         });
         change(&self.reader.log, on_durable).map_err(io::Error::other)?;
@@ -80,7 +81,7 @@ impl LogStorage {
         }
     }
 
-    /// Purges the log when the state is durable that far, and again if more is asked for meanwhile.
+    /// Flushes the state and then purges the log, repeating while further purges are requested.
     async fn purge_when_flushed(
         reader: LogReader,
         state: Arc<StateStore>,
@@ -93,8 +94,8 @@ impl LogStorage {
                 Err(error) => Err(error),
             };
             if let Err(error) = purged {
-                // A disk that fails ends the node at its next entry.
-                tracing::warn!(event = "log.purge_failed", %error, "the log could not be purged");
+                // A failing disk stops the node at the next append.
+                tracing::warn!(event = "log.purge_failed", %error, "failed to purge the Raft log");
             }
             let mut wanted = purging.lock().unwrap_or_else(PoisonError::into_inner);
             *wanted = wanted.filter(|later| *later != log_id);
@@ -108,11 +109,12 @@ impl LogReader {
         self.log.purge_to(log_id.index, to_bytes(&log_id)?).map_err(io::Error::other)
     }
 
-    /// Makes what is applied durable, and lets the log know how far that is.
+    /// Makes the applied state durable, and reports its index to the log store.
     async fn flush_state(&self, state: &Arc<StateStore>) -> io::Result<()> {
         let state = Arc::clone(state);
         let flush = move || -> io::Result<Option<LogId>> {
-            // Read before the flush: what is applied meanwhile may not be in it.
+            // Read the index first, because the flush may miss entries that are applied while it
+            // runs.
             let applied = state.applied();
             state.flush().map_err(io::Error::other)?;
             applied.map(|mark| from_bytes(&mark)).transpose()
@@ -149,7 +151,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        // There is no way back to nothing committed.
+        // The commit index never goes back to `None`.
         let Some(committed) = committed else { return Ok(()) };
         self.reader.log.save_committed(to_bytes(&committed)?).map_err(io::Error::other)
     }
@@ -165,7 +167,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     {
         let encode = |entry: LogEntry| {
             let (index, bytes) = (entry.index(), to_bytes(&entry)?);
-            // If the append fails, Raft ends.
+            // Caching before the append is safe, because a failed append stops Raft.
             self.reader.newest.push(entry, bytes.len());
             Ok((index, bytes))
         };
@@ -184,14 +186,15 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let Self { reader, state, purging, .. } = self;
-        // After the installation of a snapshot: the next entry follows it, and the state is flushed.
+        // After a snapshot is installed, the next append follows the snapshot, so the purge cannot
+        // be deferred.
         if reader.log.last_index().is_none_or(|last| last < log_id.index) {
             reader.flush_state(state).await?;
         }
         if reader.log.is_state_flushed(log_id.index) {
             return reader.purge_to(log_id);
         }
-        // A flush takes long, and Raft waits for this.
+        // Flush in the background, because a flush is slow and Raft waits for this method.
         let before = purging.lock().unwrap_or_else(PoisonError::into_inner).replace(log_id);
         if before.is_none() {
             let (state, purging) = (Arc::clone(state), Arc::clone(purging));
@@ -202,8 +205,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
 }
 
 impl LogReader {
-    /// The entries of `range` that exist, until `max_bytes` are reached; at least one if there is
-    /// one.
+    /// Returns the existing entries of `range`, up to `max_bytes` in total, but at least one if any
+    /// exists.
     async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         if let Some(entries) = self.newest.read(&range, max_bytes) {
             return Ok(entries);
@@ -238,7 +241,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
     }
 }
 
-/// Any range as one with an inclusive start and an exclusive end.
+/// Converts a range to one with an inclusive start and an exclusive end.
 fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
@@ -267,7 +270,7 @@ mod tests {
 
     use super::*;
 
-    /// Flushes only as long as nobody holds the lock.
+    /// An engine whose flush blocks while the lock is held.
     #[derive(Debug)]
     struct SlowToFlush(MemoryEngine, Arc<Mutex<()>>);
 
@@ -303,8 +306,8 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    #[expect(clippy::await_holding_lock, reason = "the disk is busy for as long as it is held")]
-    async fn purging_does_not_wait_for_a_slow_disk_and_never_outruns_it() {
+    #[expect(clippy::await_holding_lock, reason = "holding the lock simulates a busy disk")]
+    async fn purging_neither_waits_for_a_slow_flush_nor_overtakes_it() {
         let folder = tempfile::TempDir::new().unwrap();
         let flushes = Arc::new(Mutex::new(()));
         let engine = Arc::new(SlowToFlush(MemoryEngine::new(), Arc::clone(&flushes)));

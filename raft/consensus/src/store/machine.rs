@@ -1,8 +1,8 @@
-//! Applies entries to the state.
+//! Applies committed entries to the state.
 //!
-//! All entries that openraft hands over at once make one batch, written together with the mark of
-//! the last of them. Only then are proposers answered, and only then are the actions sent on: in
-//! log order, over one bounded channel; apply waits while it is full.
+//! The entries that openraft delivers together form one write batch, which also records the last
+//! applied log ID. Only after that write do proposers get their replies and the node its actions.
+//! Actions are sent in log order over one bounded channel, and apply blocks while it is full.
 //!
 //! Invariant: a storage error or an undecodable entry stops Raft (see [`crate::RaftHandle::fatal`])
 //! and leaves the applied index before that entry. A command that decodes but is invalid gets a
@@ -29,39 +29,37 @@ use crate::types::{
     CommandBatch, LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
-/// What applying entries has brought about, for the node.
+/// A notification to the node about applied entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppliedEffect {
-    /// Entries up to `index` were applied, with these actions, in log order.
+    /// The entries up to `index` were applied and produced these actions.
     Actions {
-        /// Index of the last entry.
         index: u64,
-        /// What they ask for; never empty.
+        /// In log order, and never empty.
         actions: Vec<Action>,
     },
-    /// The whole state was replaced by a snapshot that reaches up to `index`: whatever the node
-    /// remembers of it is to be read again.
+    /// A snapshot up to `index` replaced the whole state. The node must reload everything that it
+    /// has cached.
     Replaced {
-        /// Index of the last entry in the snapshot.
         index: u64,
     },
 }
 
-/// The state as openraft sees it.
+/// openraft's state machine, implemented on [`StateStore`].
 #[derive(Debug)]
 pub(crate) struct StateMachine {
     state: Arc<StateStore>,
     snapshots: Snapshots,
     applied: mpsc::Sender<AppliedEffect>,
-    /// Whether to send what was applied: not what is applied again while the node starts, because
-    /// the node reads the state after that, and nobody would empty the channel.
+    /// Whether to send effects. False during replay at startup, when nothing drains the channel and
+    /// the node is about to read the whole state anyway.
     live: Arc<AtomicBool>,
     entries: Counter,
     commands: Counter,
     seconds: Histogram,
 }
 
-/// What is applied but not yet written.
+/// Entries that are applied but not yet written.
 struct ApplyWork {
     batch: StateBatch,
     /// The last entry.
@@ -72,7 +70,7 @@ struct ApplyWork {
     actions: Vec<Action>,
 }
 
-/// Entries that one batch holds at most: it bounds memory while a log is caught up with.
+/// The maximum number of entries in one write batch. It bounds memory use while a node catches up.
 const BATCH_ENTRIES: usize = 1_024;
 
 impl StateMachine {
@@ -93,7 +91,7 @@ impl StateMachine {
         ApplyWork { batch, last, entries: 0, commands: 0, replies: Vec::new(), actions: Vec::new() }
     }
 
-    /// Writes the batch, answers, sends the actions.
+    /// Writes the batch, replies to the proposers, and sends the actions.
     async fn finish(&self, work: ApplyWork) -> io::Result<()> {
         let mark = to_bytes(&work.last)?;
         work.batch.commit(&mark).map_err(io::Error::other)?;
@@ -111,8 +109,8 @@ impl StateMachine {
 
     async fn send(&self, applied: AppliedEffect) {
         if self.live.load(Ordering::Acquire) && self.applied.send(applied).await.is_err() {
-            // The node is stopping: what it does not hear of now, it reads when it starts.
-            tracing::debug!("nobody waits for what was applied");
+            // The node is stopping. It reads the whole state at its next start, so nothing is lost.
+            tracing::debug!("dropped an applied effect: the receiver has shut down");
         }
     }
 }
@@ -204,10 +202,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if current.is_some() || !self.snapshots.has_damaged() {
             return Ok(current);
         }
-        // Followers that need one would wait for the next that is due.
+        // Rebuild now, or followers that need a snapshot would wait for the next scheduled one.
         tracing::warn!(
             event = "snapshot.damaged",
-            "the newest snapshot is damaged: another one is built"
+            "the newest snapshot is corrupt; building a new one"
         );
         self.snapshots.build_if_room(&self.state).await
     }

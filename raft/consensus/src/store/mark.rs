@@ -1,6 +1,7 @@
-//! What the storage keeps for us without looking at it: log ids, votes, memberships, entries.
+//! Encoding of the openraft values that the storage layer treats as opaque bytes: log IDs, votes,
+//! memberships and entries.
 //!
-//! Every value begins with the codec's format version.
+//! Every value starts with the codec's format version.
 
 use std::io;
 
@@ -19,10 +20,10 @@ pub(crate) fn from_bytes<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     codec::decode_message(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// The index that an applied mark names.
+/// Returns the log index in an encoded applied mark.
 ///
 /// # Errors
-/// It is no such mark.
+/// The bytes are not an applied mark.
 pub fn applied_index(mark: &[u8]) -> io::Result<u64> {
     from_bytes::<crate::types::LogId>(mark).map(|log_id| log_id.index)
 }
@@ -41,7 +42,7 @@ mod tests {
         LogId::new(LeaderId { term: 3, node_id: NodeId(2) }, 300)
     }
 
-    /// Raising `codec::FORMAT_VERSION` or changing a type changes these bytes, and so the log.
+    /// A change to these bytes is a change to the on-disk log format.
     #[test]
     fn bytes_in_the_log_are_pinned() {
         let commands = vec![Bytes::from_static(b"ab"), Bytes::from_static(b"c")];
@@ -60,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_bytes_are_an_error() {
+    fn corrupt_bytes_are_an_error() {
         assert_eq!(from_bytes::<LogId>(&[2, 3]).unwrap_err().kind(), io::ErrorKind::InvalidData);
         assert_eq!(
             from_bytes::<LogId>(&[9, 3, 2, 1]).unwrap_err().kind(),

@@ -1,16 +1,15 @@
-//! openraft's storage traits over `holdline-storage`.
+//! openraft's storage traits, implemented on `holdline-storage`.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `log` | entries, vote and marks as bytes of the log store |
-//! | `newest` | the last entries, decoded |
+//! | `log` | stores entries, the vote and the commit index |
+//! | `newest` | caches the most recent entries |
+//! | `syncs` | detects a stalled disk |
 //! | `machine` | applies entries to the state |
 //! | `decode` | decodes the commands of an entry |
-//! | `snapshot` | builds and names snapshots |
+//! | `snapshot` | builds, receives and installs snapshots |
 //! | `replay` | applies entries outside Raft, for checkers |
-//! | `mark` | the applied mark and the membership as bytes |
-//!
-//! It decides nothing and stores nothing by itself.
+//! | `mark` | encodes openraft's values |
 
 mod decode;
 mod log;

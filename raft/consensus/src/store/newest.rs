@@ -1,7 +1,7 @@
-//! The newest entries of the log as they were appended: replication and apply read each a moment later, and need not
-//! decode it again.
+//! A cache of the most recently appended entries. Replication and apply read each entry shortly
+//! after it is appended, and this saves decoding it again.
 //!
-//! Invariant: the indices are consecutive, and each entry is the log's.
+//! Invariant: the indexes are consecutive, and every cached entry matches the log.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,14 +9,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::types::LogEntry;
 
-/// Entries, each with the size of its encoding. Clones share them. A field lock.
+/// Entries with their encoded sizes. Clones share the cache.
 #[derive(Clone, Debug, Default)]
 pub(super) struct NewestEntries(Arc<Mutex<VecDeque<(LogEntry, usize)>>>);
 
-/// More than a spare follower is behind.
+/// More entries than a non-quorum follower normally lags by.
 const ENTRIES: usize = 128;
 
-/// Larger entries are rare, and not kept.
+/// Larger entries are rare and are not cached.
 const ENTRY_BYTES: usize = 64 << 10;
 
 impl NewestEntries {
@@ -34,12 +34,12 @@ impl NewestEntries {
         }
     }
 
-    /// Before entries leave the log.
+    /// Empties the cache. Must be called before entries are removed from the log.
     pub(super) fn clear(&self) {
         self.lock().clear();
     }
 
-    /// The entries of `range`, if all are here and have no more than `max_bytes` together.
+    /// Returns the entries of `range` if all are cached and together fit into `max_bytes`.
     pub(super) fn read(&self, range: &Range<u64>, max_bytes: usize) -> Option<Vec<LogEntry>> {
         let kept = self.lock();
         let first = kept.front()?.0.log_id.index;
@@ -66,7 +66,7 @@ mod tests {
     use crate::types::LogId;
 
     #[test]
-    fn a_range_is_read_whole_or_not_at_all() {
+    fn a_range_is_read_completely_or_not_at_all() {
         let newest = NewestEntries::default();
         let push = |index, bytes| {
             let id = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index);

@@ -1,4 +1,4 @@
-//! Applies log entries outside Raft: for checkers that want to know what a log says.
+//! Applies log entries outside Raft, for checkers that inspect a log.
 
 use std::io;
 
@@ -12,16 +12,15 @@ use crate::store::decode;
 use crate::store::mark::{from_bytes, to_bytes};
 use crate::types::{LogEntry, StoredMembership};
 
-/// A state of its own, to which entries are applied one after the other.
+/// A private copy of the state, to which entries are applied in order.
 #[derive(Debug)]
 pub struct Replay {
     state: StateStore,
 }
 
-/// What one entry did.
+/// The result of applying one entry.
 #[derive(Clone, Debug)]
 pub struct ReplayedEntry {
-    /// Its index.
     pub index: u64,
     /// The entry's commands, each with its reply.
     pub commands: Vec<(Command, Reply)>,
@@ -34,16 +33,16 @@ impl Replay {
         Self { state }
     }
 
-    /// Reads the state.
+    /// Returns a reader of the state.
     #[must_use]
     pub fn reader(&self) -> StateReader {
         self.state.reader()
     }
 
-    /// Applies an entry as it lies in the log, as the state machine does.
+    /// Applies an encoded log entry in the same way as the state machine.
     ///
     /// # Errors
-    /// It cannot be decoded, or the state cannot be written.
+    /// The entry cannot be decoded, or the state cannot be written.
     pub fn apply(&mut self, entry: &[u8]) -> io::Result<ReplayedEntry> {
         let entry: LogEntry = from_bytes(entry)?;
         let id = entry.log_id();
@@ -69,7 +68,7 @@ impl Replay {
 }
 
 impl ReplayedEntry {
-    /// The commands that took effect, or had done so before.
+    /// Returns the commands that were not rejected, including duplicates.
     pub fn accepted(&self) -> impl Iterator<Item = &(Command, Reply)> {
         self.commands.iter().filter(|(_, reply)| !matches!(reply, Reply::Rejected(_)))
     }

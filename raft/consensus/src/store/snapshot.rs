@@ -1,4 +1,5 @@
-//! Snapshots: built from a view of the state, beside apply; installed in apply.
+//! Builds, receives and installs snapshots. A snapshot is built from a consistent view of the state
+//! while apply continues, but installing one pauses apply.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,47 +16,48 @@ use crate::store::mark::from_bytes;
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{aside, offload};
 
-/// What openraft hands around as a snapshot: a checked file. There is none for the empty state, of
-/// which openraft may ask for a snapshot, too; such a one is neither sent nor installed.
+/// A verified snapshot file. openraft may also request a snapshot of the empty state, which has no
+/// file and is never sent or installed.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotData {
     pub(crate) file: Option<SnapshotFile>,
 }
 
-/// The snapshots of this node's group. Clones share one turn: the folder allows one task at a
-/// time to build, receive or install.
+/// The snapshots of this node's group. Clones share one lock, because only one task at a time may
+/// build, receive or install a snapshot in the directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Snapshots {
     store: SnapshotStore,
     group: GroupId,
     turn: Arc<Mutex<()>>,
-    /// The newest one, checked whole when it was built, installed or first read. A field lock.
+    /// The newest snapshot, fully verified when it was built or first read.
     newest: Arc<std::sync::Mutex<Option<SnapshotFile>>>,
-    /// One at most. A field lock.
+    /// The data of the last interrupted transfer.
     partial: Arc<std::sync::Mutex<Option<PartialSnapshot>>>,
-    /// What the disk lacks for one that is due; 0 unless one waits for room.
+    /// The additional disk space that a postponed snapshot needs, or 0 if none is postponed.
     missing_bytes: Arc<AtomicU64>,
     tasks: TaskTracker,
 }
 
-/// A snapshot that is being received, and the turn to do so.
+/// A snapshot that is being received, with the lock that permits it.
 #[derive(Debug)]
 pub(crate) struct SnapshotReception {
     pub(crate) receiver: SnapshotReceiver,
     pub(crate) turn: OwnedMutexGuard<()>,
 }
 
-/// Which snapshot it is: its last entry and its size.
+/// Identifies a snapshot by its last entry and its size.
 type SnapshotIdentity = (Option<LogId>, u64);
 
-/// What had come of a snapshot when its stream broke off.
+/// The data received before a transfer was interrupted.
 #[derive(Debug)]
 struct PartialSnapshot {
     which: SnapshotIdentity,
     receiver: SnapshotReceiver,
 }
 
-/// A snapshot on its way in. Dropped before it is taken, what has come is kept for the next attempt.
+/// An incoming snapshot. If it is dropped before completion, the received data is kept for the next
+/// attempt.
 #[derive(Debug)]
 pub(crate) struct ArrivingSnapshot {
     which: SnapshotIdentity,
@@ -88,15 +90,15 @@ impl Snapshots {
         Self { store, group, turn, newest, partial, missing_bytes, tasks }
     }
 
-    /// How much of a snapshot has come in an earlier attempt, in bytes.
+    /// Returns how many bytes of this snapshot were received in an earlier attempt.
     pub(crate) fn has_of(&self, last: Option<LogId>, bytes: u64) -> u64 {
         let partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
         let same = partial.as_ref().filter(|partial| partial.which == (last, bytes));
         same.map_or(0, |partial| partial.receiver.received())
     }
 
-    /// Begins to receive, or goes on with what is there of it; waits for its turn. What is there of
-    /// another snapshot is removed.
+    /// Waits for the lock, and starts or resumes receiving a snapshot. Partial data of any other
+    /// snapshot is discarded.
     pub(crate) async fn receive(
         &self,
         last: Option<LogId>,
@@ -113,12 +115,12 @@ impl Snapshots {
                     event = "snapshot.resumed",
                     from,
                     bytes,
-                    "a snapshot goes on where it was broken off"
+                    "resuming an interrupted snapshot transfer"
                 );
                 kept.receiver
             }
             None if from > 0 => {
-                return Err(io::Error::other("what had come of the snapshot is gone: begin anew"));
+                return Err(io::Error::other("the partially received snapshot is gone: restart the transfer"));
             }
             None => self.blocking(|store, group| store.receive(group)).await?,
         };
@@ -130,8 +132,8 @@ impl Snapshots {
         })
     }
 
-    /// The newest snapshot, checked: once, since Raft asks each time that it tries to reach a node, and applies
-    /// nothing meanwhile.
+    /// Returns the newest snapshot. It is verified only once, because openraft requests it on every
+    /// attempt to reach a node and applies no entries meanwhile.
     pub(super) async fn current(&self) -> io::Result<Option<Snapshot>> {
         if let Some(known) = self.newest().clone() {
             return snapshot(known).map(Some);
@@ -141,7 +143,7 @@ impl Snapshots {
         found.map(snapshot).transpose()
     }
 
-    /// It could not be read, or was not what it was: it is checked again before it is sent again.
+    /// Forgets the cached snapshot, so that it is verified again before it is next sent.
     pub(crate) fn doubt(&self) {
         *self.newest() = None;
     }
@@ -150,7 +152,7 @@ impl Snapshots {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a snapshot was passed over because it is damaged.
+    /// Returns whether a corrupt snapshot was skipped.
     pub(super) fn has_damaged(&self) -> bool {
         self.store.has_damaged()
     }
@@ -159,7 +161,8 @@ impl Snapshots {
         self.missing_bytes.load(Ordering::Relaxed)
     }
 
-    /// Builds one as soon as there is room for it. Until then the log grows, and nothing else waits.
+    /// Builds a snapshot, waiting for disk space if necessary. The log grows meanwhile, but nothing
+    /// else is blocked.
     pub(super) async fn build(&self, state: &Arc<StateStore>) -> io::Result<Snapshot> {
         loop {
             let error = match self.build_now(state).await {
@@ -175,14 +178,14 @@ impl Snapshots {
             self.missing_bytes.store(missing_bytes, Ordering::Relaxed);
             tracing::error!(
                 event = "snapshot.no_space", %error, missing_bytes,
-                "there is no room for a snapshot, and the log grows: free some space"
+                "not enough disk space for a snapshot, so the Raft log keeps growing: free up disk space"
             );
             holdline_metrics::snapshots_postponed_total().increment(1);
             tokio::time::sleep(AGAIN_AFTER).await;
         }
     }
 
-    /// Builds one at once; `None` if there is no room for it.
+    /// Builds a snapshot now, or returns `None` if there is not enough disk space.
     pub(super) async fn build_if_room(
         &self,
         state: &Arc<StateStore>,
@@ -211,7 +214,7 @@ impl Snapshots {
             event = "snapshot.built",
             bytes = file.bytes(),
             records = file.records(),
-            "a snapshot is built"
+            "built a snapshot"
         );
         snapshot(file)
     }
@@ -230,7 +233,7 @@ impl Snapshots {
             event = "snapshot.installed",
             bytes = file.bytes(),
             records = file.records(),
-            "a snapshot is installed"
+            "installing a snapshot"
         );
         self.doubt();
         let (store, group) = (self.store.clone(), self.group);
@@ -242,7 +245,7 @@ impl Snapshots {
         aside(&self.tasks, install).await?.map_err(io::Error::other)
     }
 
-    /// Runs what blocks on the disk on a thread that may.
+    /// Runs blocking disk work on a blocking thread.
     pub(crate) async fn blocking<
         T: Send + 'static,
         E: std::error::Error + Send + Sync + 'static,
@@ -256,8 +259,8 @@ impl Snapshots {
     }
 }
 
-/// Takes over a file that lies in another node's folder, as when openraft's suite hands a snapshot
-/// from one storage to another; what the network brings lies in the right one.
+/// Copies a snapshot from another node's directory into ours. Only openraft's test suite needs
+/// this; a snapshot from the network is received in the right directory.
 fn adopt(
     store: &SnapshotStore,
     group: GroupId,
@@ -296,7 +299,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// A file as openraft sees it: what it holds stands in its header.
+/// Converts a snapshot file to openraft's type, taking the metadata from the file header.
 fn snapshot(file: SnapshotFile) -> io::Result<Snapshot> {
     let header = file.header();
     let last_membership = match header.membership.is_empty() {
@@ -307,11 +310,11 @@ fn snapshot(file: SnapshotFile) -> io::Result<Snapshot> {
     Ok(Snapshot { meta, snapshot: SnapshotData { file: Some(file) } })
 }
 
-/// Whether a snapshot failed for want of room.
+/// Returns whether the error was caused by a lack of disk space.
 fn is_of_room(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<SnapshotError>());
     inner.is_some_and(SnapshotError::is_of_room)
 }
 
-/// When a snapshot is tried again for which there was no room.
+/// The delay before retrying a snapshot that did not fit on the disk.
 const AGAIN_AFTER: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Whether this node's disk still syncs what is written to the log.
+//! Detects a disk that has stopped completing log syncs.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -8,12 +8,13 @@ use holdline_storage::{LogError, OnDurable};
 
 use crate::clock;
 
-/// Since when writes wait to be durable, oldest first: they become so in order. Clones share them. A field lock.
+/// The start times of the writes that are not yet durable, oldest first. Writes complete in order.
+/// Clones share state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingSyncs(Arc<Mutex<VecDeque<Instant>>>);
 
 impl PendingSyncs {
-    /// A write begins, and waits until what this returns is called.
+    /// Registers a write, which counts as pending until the returned callback is called.
     pub(crate) fn begun(
         &self,
         then: impl FnOnce(Result<(), LogError>) + Send + 'static,
@@ -26,7 +27,7 @@ impl PendingSyncs {
         })
     }
 
-    /// Whether the oldest one takes too long: the disk hangs.
+    /// Returns whether the oldest pending write has exceeded [`STALL_THRESHOLD`].
     pub(crate) fn hang(&self) -> bool {
         let oldest = self.lock().front().copied();
         oldest.is_some_and(|since| clock::now().saturating_duration_since(since) > LONG)
@@ -37,5 +38,5 @@ impl PendingSyncs {
     }
 }
 
-/// A disk that is merely slow takes some tenths of a second.
+/// A disk that is merely slow takes a few tenths of a second.
 const LONG: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Who may talk to a node.
+//! Authentication and addressing of RPCs.
 
 use holdline_model::{Certified, ClusterId, NodeId};
 use holdline_rpc::SpokenFormat;
@@ -18,7 +18,7 @@ fn noted(options: &crate::RaftOptions) -> MaxLease {
     MaxLease::open(options.tuning.lease, kept, crate::clock::now()).unwrap()
 }
 
-/// What a stranger with these options is told when it probes node 1.
+/// Returns the status code that a client with modified options gets when it probes node 1.
 async fn probed(
     cluster: &Cluster,
     change: impl FnOnce(&mut crate::RaftOptions),
@@ -35,7 +35,7 @@ async fn probed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_answers_only_its_own_cluster_with_the_right_token() {
+async fn a_node_serves_only_its_own_cluster_with_the_right_secret() {
     let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
     let me = NodeId(1);
     assert_eq!(probed(&cluster, |_| {}, me).await, Code::Ok);
@@ -50,7 +50,7 @@ async fn a_node_answers_only_its_own_cluster_with_the_right_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_speaks_only_as_its_certificate_names_it() {
+async fn the_sender_must_match_its_certificate() {
     let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
     let [me, other] = [1, 2].map(|id| {
         let options = cluster.options(NodeId(id));
@@ -59,10 +59,10 @@ async fn a_node_speaks_only_as_its_certificate_names_it() {
     let participation = Participation::default();
     participation.open();
     let told = |shown| open(&me, &participation, shown, other.envelope(NodeId(1), ()));
-    assert!(told(None).is_ok(), "without certificates the token decides");
+    assert!(told(None).is_ok(), "without certificates, the secret suffices");
     assert!(told(Some(Certified(NodeId(2)))).is_ok());
     let refused = told(Some(Certified(NodeId(3)))).unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied);
-    let said = "the message says it is node 2's, its certificate is node 3's";
+    let said = "the message claims to be from node 2, but the certificate is for node 3";
     assert_eq!(refused.message(), said);
 }

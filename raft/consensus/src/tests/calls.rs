@@ -16,7 +16,7 @@ pub(super) fn form(members: impl IntoIterator<Item = NodeId>) -> Command {
     Command::FormCluster(FormCluster { cluster: CLUSTER, slots: SLOTS, members, at: Millis(1) })
 }
 
-/// The call with that number; calls are dealt out to the slots in turn.
+/// Returns the ID of call `number`. Calls are assigned to slots round-robin.
 pub(super) fn call(number: u64) -> CallId {
     CallId { slot: SlotId(u16::try_from(number % u64::from(SLOTS)).unwrap()), nonce: number }
 }

@@ -1,4 +1,4 @@
-//! Clusters of nodes in this process.
+//! An in-process test cluster.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
@@ -30,53 +30,53 @@ use crate::types::Member;
 
 pub(super) const GROUP: GroupId = GroupId(1);
 pub(super) const TOKEN: &str = "00112233445566778899aabbccddeeff";
-/// How long a test waits for what must come.
+/// The timeout for any condition that a test waits for.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Which engine the nodes have.
+/// The storage engine of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Memory,
     Rocks,
 }
 
-/// A cluster; nodes may be down.
+/// A cluster whose nodes can be killed and restarted.
 pub(super) struct Cluster {
     kind: Kind,
     pub(super) tuning: RaftTuning,
     pub(super) members: BTreeMap<NodeId, Member>,
     disks: BTreeMap<NodeId, Disk>,
     nodes: BTreeMap<NodeId, RaftTestNode>,
-    /// Of nodes whose clocks matter.
+    /// The clocks of the nodes in time tests.
     pub(super) clocks: BTreeMap<NodeId, Arc<TestClock>>,
 }
 
-/// What a node leaves when it dies.
+/// The data that survives a node's death.
 struct Disk {
     folder: TempDir,
     memory: MemoryEngine,
-    /// Ends when the database that was opened last is closed.
+    /// Has no strong reference once the most recently opened database is closed.
     open: Weak<()>,
 }
 
 impl Disk {
-    /// Opens the database, once the killed node's last threads have closed it.
+    /// Opens the database after the killed node's last threads have closed it.
     ///
-    /// Asking RocksDB until it does not say "in use" any more would not do: each attempt makes a log
-    /// of RocksDB's own and removes the oldest ones, which the closing one removes, too; who comes
-    /// second fails.
+    /// Retrying until RocksDB stops reporting "in use" would be racy: each attempt creates an info
+    /// log and deletes the oldest ones, the closing instance deletes them too, and the slower of
+    /// the two fails.
     fn open(&mut self) -> RocksEngine {
-        assert!(self.wait_until_closed(), "nobody closes the database");
+        assert!(self.wait_until_closed(), "the database was not closed");
         let is_open = Arc::new(());
         self.open = Arc::downgrade(&is_open);
         let engine =
             RocksEngine::open(&self.folder.path().join("db"), &RocksOptions::default()).unwrap();
-        // Is dropped when the database is closed.
+        // The callback, and with it `is_open`, is dropped when the database is closed.
         engine.telling(Box::new(move |_| assert!(Arc::strong_count(&is_open) > 0)))
     }
 
-    /// Whether the database is closed, at last.
-    #[expect(clippy::disallowed_methods, reason = "a condition with a deadline, also in a drop")]
+    /// Waits for the database to close, and returns whether it did in time.
+    #[expect(clippy::disallowed_methods, reason = "polls with a deadline, and must work in drop")]
     fn wait_until_closed(&self) -> bool {
         let started = clock::now();
         while self.open.strong_count() > 0 {
@@ -89,8 +89,8 @@ impl Disk {
     }
 }
 
-/// A running node. It has a runtime of its own, so that dropping that is what SIGKILL is to a
-/// process: no task runs to its end.
+/// A running node. It has its own runtime, so that dropping the runtime acts like SIGKILL: no task
+/// runs to completion.
 struct RaftTestNode {
     runtime: Runtime,
     handle: RaftHandle,
@@ -109,7 +109,7 @@ impl Cluster {
         tuning: RaftTuning,
         clocks: BTreeMap<NodeId, Arc<TestClock>>,
     ) -> Self {
-        // Held together, so that each gets another port.
+        // Bind all listeners at once, so that each gets a different port.
         let listeners: Vec<_> =
             (0..size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
         let ids = (1..=size).map(NodeId);
@@ -145,7 +145,7 @@ impl Cluster {
         Self::start(kind, size, tuning).form().await
     }
 
-    /// The same with a clock for each node.
+    /// Like [`Self::formed`], with a given clock for each node.
     pub(super) async fn with_clocks(
         kind: Kind,
         tuning: RaftTuning,
@@ -163,7 +163,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a node from what its disk holds.
+    /// Starts a node from the contents of its disk.
     pub(super) fn boot(&mut self, id: NodeId) {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -223,8 +223,7 @@ impl Cluster {
         }
     }
 
-    /// Kills a node as a power cut would: nothing is finished, and of the memory engine only what
-    /// was durable is left.
+    /// Kills a node as a power failure would. The memory engine keeps only durable data.
     pub(super) fn kill(&mut self, id: NodeId) {
         let node = self.nodes.remove(&id).unwrap();
         let disk = self.disks.get_mut(&id).unwrap();
@@ -232,7 +231,7 @@ impl Cluster {
         node.runtime.shutdown_background();
     }
 
-    /// A copy of the (memory) disk of a node that is down.
+    /// Returns a copy of a stopped node's memory disk.
     pub(super) fn copy_disk(&mut self, id: NodeId) -> MemoryEngine {
         let disk = self.disks.get_mut(&id).unwrap();
         let copy = disk.memory.crash();
@@ -240,17 +239,17 @@ impl Cluster {
         copy
     }
 
-    /// Gives a node that is down another (memory) disk.
+    /// Replaces a stopped node's memory disk.
     pub(super) fn put_disk(&mut self, id: NodeId, copy: &MemoryEngine) {
         self.disks.get_mut(&id).unwrap().memory = copy.crash();
     }
 
-    /// Lets the next write of a node's (memory) disk fail.
+    /// Makes the next write to a node's memory disk fail.
     pub(super) fn fail_disk(&self, id: NodeId, fault: DiskFault) {
         self.disks[&id].memory.inject(fault);
     }
 
-    /// Stops a node in order.
+    /// Shuts a node down cleanly.
     pub(super) async fn stop(&mut self, id: NodeId) {
         let node = self.nodes.remove(&id).unwrap();
         node.handle.shutdown().await;
@@ -283,7 +282,7 @@ impl Cluster {
         .await
     }
 
-    /// Waits until a node leads while this one takes no part.
+    /// Waits until a node other than `but` is the leader.
     pub(super) async fn leader_of_the_others(&self, but: NodeId) -> NodeId {
         let leads = |id: &NodeId| self.nodes[id].handle.leadership().borrow().is_me;
         let others = || self.running().into_iter().filter(|id| *id != but);
@@ -295,7 +294,7 @@ impl Cluster {
         self.running().into_iter().find(|id| *id != leader).unwrap()
     }
 
-    /// Cuts a node off from all others, in both directions, or joins it again.
+    /// Partitions a node from all others in both directions, or heals the partition.
     pub(super) fn isolate(&self, id: NodeId, cut: bool) {
         for (other, node) in &self.nodes {
             if *other == id {
@@ -317,29 +316,30 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // A runtime must not be dropped where a test awaits.
+        // Dropping a runtime inside an async context would panic.
         for (_, node) in std::mem::take(&mut self.nodes) {
             node.runtime.shutdown_background();
         }
-        // RocksDB aborts a process that ends while a thread still closes a database.
+        // RocksDB aborts the process if it exits while a thread is still closing a database.
         let closed = self.disks.values().all(Disk::wait_until_closed);
         assert!(closed || std::thread::panicking(), "a database is not closed");
     }
 }
 
-/// Polls until there is something, but not longer than [`PATIENCE`].
+/// Polls until `look` returns a value, and panics after [`TIMEOUT`].
 pub(super) async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let started = clock::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(clock::now() - started < PATIENCE, "{what} did not come within {PATIENCE:?}");
+        assert!(clock::now() - started < PATIENCE, "timed out after {PATIENCE:?} waiting for {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
-/// Times for a machine that runs three nodes and other tests on two cores.
+/// Returns timeouts that are long enough for a two-core machine running three nodes and other
+/// tests.
 pub(super) fn patient() -> RaftTuning {
     let factor = 4;
     let tuning = RaftTuning::default();
@@ -360,7 +360,7 @@ pub(super) fn patient() -> RaftTuning {
 async fn serve(address: SocketAddr, routes: tonic::service::Routes) {
     let started = clock::now();
     let listener = loop {
-        // The node before may not have closed the port yet.
+        // The previous instance of the node may not have closed the port yet.
         match tokio::net::TcpListener::bind(address).await {
             Ok(listener) => break listener,
             Err(error) => assert!(clock::now() - started < PATIENCE, "{address}: {error}"),

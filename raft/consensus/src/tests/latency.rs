@@ -1,4 +1,4 @@
-//! Measures how long a commit takes: three nodes in this process, RocksDB, synced.
+//! Measures commit latency with three in-process nodes on RocksDB, with syncs.
 
 use std::time::{Duration, Instant};
 

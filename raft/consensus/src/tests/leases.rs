@@ -1,4 +1,4 @@
-//! Leases between real nodes: held, lost, and lost before anybody is taken for dead.
+//! Leases between real nodes: they are renewed, and they expire before the holder is declared dead.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ async fn every_node_of_a_healthy_cluster_holds_its_lease() {
         eventually("its renewal", || lease.valid_until().filter(|end| *end > first)).await;
     }
     let leader = cluster.leader().await;
-    eventually("everybody alive", || {
+    eventually("all nodes to be alive", || {
         let contacts = cluster.handle(leader).contacts();
         let alive = contacts.nodes.values().filter(|node| node.verdict == Liveness::Alive).count();
         (contacts.leader_since.is_some() && alive == 2).then_some(())
@@ -23,7 +23,7 @@ async fn every_node_of_a_healthy_cluster_holds_its_lease() {
     .await;
     let follower = cluster.follower().await;
     assert!(cluster.handle(follower).contacts().nodes.is_empty());
-    let status = eventually("all in reach", || {
+    let status = eventually("all voters to be reachable", || {
         let status = cluster.handle(leader).status();
         (status.failures_tolerated == Some(1)).then_some(status)
     })
@@ -32,7 +32,7 @@ async fn every_node_of_a_healthy_cluster_holds_its_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_cut_off_loses_its_lease_before_it_is_dead() {
+async fn a_partitioned_follower_loses_its_lease_before_it_is_declared_dead() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
@@ -43,7 +43,7 @@ async fn a_follower_cut_off_loses_its_lease_before_it_is_dead() {
     let handle = cluster.handle(leader);
     eventually("the verdict", || {
         let dead = handle.contacts().nodes[&follower].verdict == Liveness::Dead;
-        // Not dead while it holds its lease: both are read here, by one clock.
+        // A node must never be dead while it holds a lease. Both are read with the same clock here.
         assert!(!dead || !lease.is_valid(clock::now()));
         dead.then_some(())
     })
@@ -51,7 +51,7 @@ async fn a_follower_cut_off_loses_its_lease_before_it_is_dead() {
     let fence = eventually("a fence", || handle.fence(follower)).await;
     let fenced_until = lease.valid_until();
     cluster.isolate(follower, false);
-    // It is heard again, catches up, and still gets no lease.
+    // The follower is reachable again and catches up, but still gets no lease.
     handle.propose(&calls::admit(1)).await.unwrap();
     cluster.has_call(follower, 1).await;
     eventually("contact", || {
@@ -63,9 +63,10 @@ async fn a_follower_cut_off_loses_its_lease_before_it_is_dead() {
     eventually("the lease again", || lease.is_valid(clock::now()).then_some(())).await;
 }
 
-/// As after a restart that took times for a longer way: its own leases would be three times as long.
+/// The follower restarts with timeouts scaled for a longer round trip, so its own leases would be
+/// three times as long as the leader's.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_times_are_longer_is_not_taken_for_silent() {
+async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     cluster.kill(follower);
@@ -79,12 +80,12 @@ async fn a_node_whose_times_are_longer_is_not_taken_for_silent() {
         tokio::time::sleep(Duration::from_millis(10)).await;
         silent += u32::from(verdict() != Some(Liveness::Alive));
     }
-    // Other tests may take the processor for a moment.
-    assert!(silent < 90, "taken for silent {silent} times out of 300");
+    // Allow for other tests occupying the CPU briefly.
+    assert!(silent < 90, "considered silent in {silent} of 300 samples");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_cut_off_loses_its_lease_and_takes_nobody_for_dead() {
+async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let old = cluster.leader().await;
     let lease = cluster.handle(old).lease();
@@ -105,7 +106,7 @@ async fn a_leader_cut_off_loses_its_lease_and_takes_nobody_for_dead() {
     let judged = cluster.handle(old).contacts().nodes;
     assert!(judged.values().all(|node| node.verdict != Liveness::Dead), "{judged:?}");
     cluster.isolate(old, false);
-    eventually("the old leader follows", || {
+    eventually("the old leader to follow", || {
         let seen = cluster.handle(old).leadership().borrow().clone();
         (!seen.is_me && seen.leader.is_some()).then_some(())
     })
@@ -114,14 +115,15 @@ async fn a_leader_cut_off_loses_its_lease_and_takes_nobody_for_dead() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_does_not_apply_what_was_committed_holds_nothing_though_it_is_heard() {
+async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let lease = cluster.handle(follower).lease();
     eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
     let handle = cluster.handle(leader);
     let verdict = || handle.contacts().nodes[&follower].verdict;
-    // As if the follower had not applied it: its disk hangs.
+    // Simulate a stalled disk: pretend that entries are committed which the follower has not
+    // applied.
     let far = handle.status().applied.map(|applied| applied + 1_000);
     handle.shared.failure_detector.committed(far, clock::now());
     eventually("the verdict", || {
@@ -134,14 +136,14 @@ async fn who_does_not_apply_what_was_committed_holds_nothing_though_it_is_heard(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_loses_slots_by_plan_gets_its_next_lease_when_it_knows() {
+async fn a_fenced_live_node_gets_a_lease_again_when_the_fence_is_lifted() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
     for node in cluster.running() {
         let lease = cluster.handle(node).lease();
         eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
         let fence = cluster.handle(leader).fence_alive(node).unwrap();
-        eventually("its end", || (!lease.is_valid(clock::now())).then_some(())).await;
+        eventually("the lease to expire", || (!lease.is_valid(clock::now())).then_some(())).await;
         drop(fence);
         eventually("the lease again", || lease.is_valid(clock::now()).then_some(())).await;
     }

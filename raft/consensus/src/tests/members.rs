@@ -1,4 +1,4 @@
-//! Changes of the members, one at a time.
+//! Membership changes are serialised.
 
 use futures::future::join_all;
 use holdline_model::NodeRole;
@@ -23,7 +23,7 @@ async fn a_change_waits_for_the_one_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_that_nobody_waits_for_any_more_is_not_begun() {
+async fn an_abandoned_change_is_not_started() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let handle = cluster.handle(cluster.leader().await);
     let lead = handle.lead();
@@ -44,7 +44,7 @@ async fn a_change_that_nobody_waits_for_any_more_is_not_begun() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_nobody_else_can_lead_the_leader_goes_on_and_says_so_at_once() {
+async fn a_leadership_transfer_on_a_single_node_returns_immediately() {
     let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
     let leader = cluster.leader().await;
     let change = MemberChange::Transfer { to: None };
@@ -53,7 +53,7 @@ async fn where_nobody_else_can_lead_the_leader_goes_on_and_says_so_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_decided_by_how_the_members_are_does_not_wait() {
+async fn an_immediate_change_fails_instead_of_waiting_for_another() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let handle = cluster.handle(cluster.leader().await);
     let lead = handle.lead();

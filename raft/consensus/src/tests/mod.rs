@@ -1,8 +1,8 @@
-//! Tests of the crate as a whole: openraft's storage suite on both engines, and clusters of nodes
-//! in this process, each with a runtime of its own, talking over real sockets on 127.0.0.1.
+//! Crate-level tests: openraft's storage suite on both engines, and in-process clusters whose nodes
+//! each have their own runtime and communicate over sockets on 127.0.0.1.
 //!
-//! They are in the crate because they cut links between nodes (`network/peers.rs`), which nothing
-//! outside may.
+//! They are unit tests because they cut links between nodes (`network/peers.rs`), which is not
+//! public.
 
 mod access;
 mod calls;

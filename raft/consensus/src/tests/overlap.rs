@@ -1,5 +1,5 @@
-//! A node's lease has ended before any leader takes the node for dead: checked on virtual time,
-//! with random delays, pauses, elections and hand-overs, on the functions that decide.
+//! Checks that a node's lease expires before any leader declares it dead. The tests run the
+//! decision functions on virtual time, with random delays, pauses and leader changes.
 
 use std::time::{Duration, Instant};
 
@@ -18,16 +18,16 @@ use crate::store::PendingSyncs;
 
 const NODE: NodeId = NodeId(2);
 
-/// A lease request of the node. Times in milliseconds.
+/// A lease request. Times are in milliseconds.
 #[derive(Clone, Copy, Debug)]
 struct Request {
-    /// How long after the one before it is sent (pauses of the node included).
+    /// The time since the previous request, including pauses of the node.
     gap: u64,
-    /// How long it takes to the leader (pauses of the leader included).
+    /// The time until the leader handles it, including pauses of the leader.
     delay: u64,
-    /// How old the majority's acknowledgement is when it is handled.
+    /// The age of the quorum acknowledgement when it is handled.
     acked_before: u64,
-    /// Whether it goes to the old leader although there is a new one.
+    /// Whether it is sent to the old leader even if there is a new one.
     to_old: bool,
 }
 
@@ -39,7 +39,7 @@ fn request() -> impl Strategy<Value = Request> {
         .prop_map(|(gap, delay, acked_before, to_old)| Request { gap, delay, acked_before, to_old })
 }
 
-/// Each request as it is handled: sent, received, by the old leader, granted.
+/// A request as the leader handled it. `ends` is the expiry of the granted lease.
 struct Handled {
     sent: u64,
     received: u64,
@@ -47,7 +47,8 @@ struct Handled {
     ends: Option<u64>,
 }
 
-/// The old leader's leases have that length; the new one's are as they are by default.
+/// Handles the requests. The old leader grants leases of `old_lease`, and the new one uses the
+/// default.
 fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> Vec<Handled> {
     let new = RaftTuning::default();
     let lease = Duration::from_millis(old_lease);
@@ -60,8 +61,8 @@ fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> 
         let received = sent + request.delay;
         let by_old = received < elected || request.to_old;
         let acked = received - request.acked_before;
-        // A majority acknowledged the old leader only what it sent before the election: a node of
-        // that majority voted afterwards. The new leader had no majority before it was elected.
+        // A quorum can have acknowledged only what the old leader sent before the election, because
+        // one of its nodes voted afterwards. The new leader has no quorum before it is elected.
         let acked = if by_old { Some(acked.min(elected - 1)) } else { Some(acked) };
         let acked = acked.filter(|acked| by_old || *acked >= elected).map(at);
         let tuning = if by_old { &old } else { &new };
@@ -83,7 +84,7 @@ fn rules() -> LeaseTimes {
     LeaseTimes { lease, margin, lease_request_timeout: tuning.lease_request_timeout }
 }
 
-/// What a leader that heard of leases of `old_lease` adds to the moment of its election.
+/// Returns the extra wait of a leader that has recorded a lease duration of `old_lease`.
 fn excess(old_lease: u64) -> u64 {
     let folder = tempfile::tempdir().unwrap();
     let now = clock::now();
@@ -93,7 +94,7 @@ fn excess(old_lease: u64) -> u64 {
     u64::try_from(longest.excess(now).as_millis()).unwrap()
 }
 
-/// The worst a leader can know: the node's probe failed as early as a probe can.
+/// Returns the worst case for safety: the probe failed at the earliest possible moment.
 fn worst(rules: &LeaseTimes, heard: Option<Instant>, since: Instant) -> Contact {
     let sent = heard.map_or(since, |heard| heard.max(since)) + rules.suspect_after();
     Contact {
@@ -103,14 +104,14 @@ fn worst(rules: &LeaseTimes, heard: Option<Instant>, since: Instant) -> Contact 
     }
 }
 
-/// A leader with these rules, that leads from `elected` on, and counts from `since` on.
+/// A leader that is elected at `elected` and measures silence from `since`.
 struct Leader {
     rules: LeaseTimes,
     elected: u64,
     since: u64,
 }
 
-/// When the leader first takes the node for dead.
+/// Returns when the leader first declares the node dead.
 fn first_dead(handled: &[Handled], old: bool, leader: &Leader, base: Instant) -> Option<u64> {
     let at = |ms: u64| base + Duration::from_millis(ms);
     let Leader { rules, elected, since } = leader;
@@ -129,7 +130,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_lease_has_ended_before_its_holder_is_dead(
+    fn a_lease_expires_before_its_holder_is_declared_dead(
         requests in proptest::collection::vec(request(), 1..40),
         elected in 1_100_u64..4_000,
         old_lease in prop_oneof![Just(300_u64), 100_u64..1_500],
@@ -142,8 +143,8 @@ proptest! {
         let after = Leader { rules: rules(), elected, since };
         for (old, leader) in [(true, &before), (false, &after)] {
             let Some(dead) = first_dead(&handled, old, leader, base) else { continue };
-            // What is granted after the verdict is the fence's business (see below); what the old
-            // leader grants after the election is not, nobody fences there.
+            // The fence covers grants after the verdict (see the next test), but not the old
+            // leader's grants after the election, because that leader has no fence.
             let counts = |one: &&Handled| one.received <= dead || (!old && one.by_old);
             let counted = handled.iter().filter(counts).filter(|one| old == one.by_old || !old);
             for one in counted {
@@ -170,7 +171,7 @@ proptest! {
         let kept = NumberFile::new(folder.path(), "LEASE");
         let failure_detector = FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
         failure_detector.lead(3, at(0), Some(10), [NODE].into_iter());
-        prop_assert!(!failure_detector.heard(NODE, Some(9), at(1)), "has not applied the earlier terms");
+        prop_assert!(!failure_detector.heard(NODE, Some(9), at(1)), "it has not applied the entries of earlier terms");
         prop_assert!(failure_detector.heard(NODE, Some(10), at(2)));
         let asked = 2 + 150;
         prop_assert_eq!(failure_detector.nodes_to_probe(at(asked)), vec![NODE]);
@@ -179,7 +180,7 @@ proptest! {
         let fenced = failure_detector.fence(NODE, false, now);
         prop_assert_eq!(fenced, silent >= 350, "silent for {} ms", silent);
         if fenced {
-            prop_assert!(!failure_detector.heard(NODE, Some(1_000), now), "the fence stands");
+            prop_assert!(!failure_detector.heard(NODE, Some(1_000), now), "the fence is active");
             failure_detector.unfence(NODE, Some(20));
             prop_assert_eq!(failure_detector.heard(NODE, Some(applied), now), applied >= 20);
         }
@@ -199,11 +200,12 @@ fn verdicts_follow_silence_and_probes() {
     assert_eq!(judge(None, 250), Liveness::Suspect);
     assert_eq!(judge(probe(250, ProbeOutcome::Failed), 449), Liveness::Suspect);
     assert_eq!(judge(probe(250, ProbeOutcome::Failed), 450), Liveness::Dead);
-    // The leader itself was paused: nobody was asked, or asked before the silence, or not answered yet.
+    // The leader itself was paused: there is no probe, or it predates the silence, or it is still
+    // in flight.
     assert_eq!(judge(None, 1_900), Liveness::Suspect);
     assert_eq!(judge(probe(90, ProbeOutcome::Failed), 1_900), Liveness::Suspect);
     assert_eq!(judge(probe(1_890, ProbeOutcome::Waiting), 1_900), Liveness::Suspect);
-    // It answers, but its requests do not arrive.
+    // The node responds to probes, but its lease requests do not arrive.
     assert_eq!(judge(probe(250, ProbeOutcome::Answered), 2_099), Liveness::Suspect);
     assert_eq!(judge(probe(250, ProbeOutcome::Answered), 2_100), Liveness::Dead);
 }

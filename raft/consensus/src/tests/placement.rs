@@ -1,4 +1,4 @@
-//! Leadership goes to where the commands come from, if that is far.
+//! Leadership moves to the node that proposes the commands, if that node is distant.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn tuning(above: Duration) -> RaftTuning {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_follows_the_calls() {
-    // On 127.0.0.1 everything is near; so what is near counts as far.
+    // All nodes on 127.0.0.1 are nearby, so set the distance threshold to zero.
     let cluster = Cluster::formed(Kind::Memory, 3, tuning(Duration::ZERO)).await;
     let first = cluster.leader().await;
     let follower = cluster.follower().await;
@@ -21,14 +21,14 @@ async fn leadership_follows_the_calls() {
     let mut number = 0;
     let started = clock::now();
     while !handle.leadership().borrow().is_me {
-        assert!(clock::now() - started < super::cluster::PATIENCE, "leadership stayed");
+        assert!(clock::now() - started < super::cluster::PATIENCE, "leadership did not move");
         let some = (number..number + 50).map(calls::admit).collect::<Vec<_>>();
         let all = some.iter().map(|admit| handle.propose(admit));
         assert!(futures::future::join_all(all).await.into_iter().all(|reply| reply.is_ok()));
         number += 50;
     }
     assert_eq!(cluster.leader().await, follower);
-    // The one that led follows, and nothing was lost on the way.
+    // The former leader is now a follower, and no command was lost.
     eventually("all calls", || {
         let state = cluster.handle(first).state();
         (0..number).all(|call| state.call(calls::call(call)).unwrap().is_some()).then_some(())
@@ -41,7 +41,7 @@ async fn leadership_stays_when_the_calls_are_near() {
     let cluster = Cluster::formed(Kind::Memory, 3, tuning(Duration::from_secs(1))).await;
     let leader = cluster.leader().await;
     let handle = cluster.handle(cluster.follower().await);
-    // Longer than a leader's tenure, which is three times 400 ms.
+    // Run for longer than the minimum tenure, which is three times 400 ms.
     let started = clock::now();
     let mut number = 0;
     while clock::now() - started < Duration::from_millis(2_000) {

@@ -1,4 +1,4 @@
-//! Proposals get one outcome, from whichever node and whoever leads meanwhile.
+//! Every proposal gets exactly one outcome, on any node and across leader changes.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ async fn follower_and_leader_can_propose(kind: Kind) {
     assert_eq!(cluster.handle(follower).propose(&calls::admit(2)).await.unwrap(), Reply::Done);
     let ended = cluster.handle(follower).propose(&calls::fail(2)).await.unwrap();
     let Reply::Ended(cdr) = ended else { panic!("{ended:?}") };
-    // A repeated command gets its first reply.
+    // A duplicate command gets the original reply.
     let again = cluster.handle(leader).propose(&calls::fail(2)).await.unwrap();
     assert_eq!(again, Reply::Ended(cdr));
     for id in cluster.running() {
@@ -46,7 +46,7 @@ async fn a_follower_and_the_leader_can_propose_on_rocksdb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_alone_is_a_cluster() {
+async fn a_single_node_is_a_cluster() {
     let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
     let leader = cluster.leader().await;
     assert_eq!(cluster.handle(leader).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
@@ -63,7 +63,7 @@ async fn proposals_in_flight_survive_the_leaders_death() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
-    // Its capacity is more than there are outcomes.
+    // The capacity exceeds the number of outcomes.
     let (to, mut decided) = mpsc::channel(usize::try_from(CALLS * 3).unwrap());
     let submit = |cluster: &Cluster, token: u64, command: &Command| {
         let reply_to = ReplyTo { token, to: to.clone() };
@@ -74,7 +74,7 @@ async fn proposals_in_flight_survive_the_leaders_death() {
     }
     let mut replies = BTreeMap::new();
     let mut again = None;
-    // As the engine does it: a call's next command when the one before is decided.
+    // Like a real call, propose the next command when the previous one has a reply.
     while replies.len() < usize::try_from(CALLS * 2).unwrap() + 1 {
         let next = tokio::time::timeout(PATIENCE, decided.recv()).await.unwrap().unwrap();
         let (token, reply) = (next.token, next.outcome.unwrap());
@@ -82,7 +82,8 @@ async fn proposals_in_flight_survive_the_leaders_death() {
         if token < CALLS {
             submit(&cluster, CALLS + token, &calls::fail(token));
         } else if again.is_none() {
-            // Others are in flight. This one, said once more, is answered as before.
+            // Kill the leader while other proposals are in flight. The duplicate must get the
+            // original reply.
             again = Some(token);
             submit(&cluster, AGAIN, &calls::fail(token - CALLS));
             cluster.kill(leader);
@@ -99,7 +100,7 @@ async fn proposals_in_flight_survive_the_leaders_death() {
             (page.cdrs.len() >= ended.len()).then_some(page.cdrs)
         })
         .await;
-        // One CDR for each call, and the one that its proposer was told of.
+        // Each call has exactly one CDR, the one in its proposer's reply.
         let by_call: BTreeMap<_, _> = cdrs.iter().map(|cdr| (cdr.call, cdr.id)).collect();
         assert_eq!((cdrs.len(), by_call.len()), (ended.len(), ended.len()));
         for (number, cdr) in (0..CALLS).zip(&ended) {
@@ -116,7 +117,7 @@ fn cdr_of(reply: &Reply) -> CdrId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_a_proposal_is_undecided_and_a_full_queue_refuses() {
+async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
     let tuning = RaftTuning {
         propose_timeout: patient().election_max * 2,
         propose_queue: std::num::NonZeroUsize::new(8).unwrap(),
@@ -149,7 +150,7 @@ async fn without_a_majority_a_proposal_is_undecided_and_a_full_queue_refuses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_is_handed_over_when_the_leader_stops() {
+async fn leadership_is_transferred_when_the_leader_stops() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;

@@ -1,4 +1,4 @@
-//! Linearizable reads and the age of the state, with links that are cut.
+//! Linearizable reads and staleness, with and without partitions.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn clock_ms() -> holdline_model::Millis {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_shows_what_was_confirmed_before_it_was_asked() {
+async fn a_linearizable_read_on_any_node_sees_earlier_commits() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
     for round in 0..20 {
@@ -34,7 +34,7 @@ async fn every_node_shows_what_was_confirmed_before_it_was_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_cannot_read_and_its_state_grows_old() {
+async fn a_partitioned_node_fails_linearizable_reads_and_becomes_stale() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     for cut in [cluster.follower().await, cluster.leader().await] {
         let handle = cluster.handle(cut);
@@ -44,7 +44,7 @@ async fn a_node_that_is_cut_off_cannot_read_and_its_state_grows_old() {
         .await;
         cluster.isolate(cut, true);
         let within = Duration::from_millis(300);
-        eventually("no more reads", || {
+        eventually("a stale state", || {
             (handle.state_age()? > Duration::from_millis(1_200)).then_some(())
         })
         .await;

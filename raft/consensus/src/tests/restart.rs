@@ -1,4 +1,4 @@
-//! Restarts: what was committed is there again, whether the state was flushed or not.
+//! Committed entries survive a restart, whether or not the state was flushed.
 
 use holdline_storage::StateReader;
 use holdline_storage::engine::DiskFault;
@@ -24,7 +24,7 @@ async fn the_whole_cluster_dies_and_comes_back(kind: Kind) {
         cluster.boot(id);
     }
     let leader = cluster.leader().await;
-    // Nothing was lost, nothing happens twice.
+    // Nothing is lost, and nothing is applied twice.
     assert_eq!(cluster.handle(leader).propose(&calls::fail(20)).await.unwrap(), cdr);
     for id in cluster.running() {
         let state = cluster.handle(id).state();
@@ -32,20 +32,20 @@ async fn the_whole_cluster_dies_and_comes_back(kind: Kind) {
     }
 }
 
-/// The memory engine loses all of the state that was never flushed: the log brings it back.
+/// The memory engine loses all unflushed state, so it must be replayed from the log.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unflushed_state_is_rebuilt_from_the_log() {
     the_whole_cluster_dies_and_comes_back(Kind::Memory).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_on_rocksdb_comes_back() {
+async fn a_cluster_on_rocksdb_survives_a_restart() {
     the_whole_cluster_dies_and_comes_back(Kind::Rocks).await;
 }
 
-/// RocksDB flushes its state when it is closed in order.
+/// RocksDB flushes its state on a clean shutdown.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_alone_on_rocksdb_comes_back() {
+async fn a_single_node_on_rocksdb_survives_a_restart() {
     let mut cluster = Cluster::formed(Kind::Rocks, 1, patient()).await;
     let node = cluster.leader().await;
     cluster.handle(node).propose(&calls::admit(1)).await.unwrap();
@@ -57,7 +57,7 @@ async fn a_node_alone_on_rocksdb_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_disk_stops_raft_and_says_so() {
+async fn a_disk_failure_stops_raft_with_the_cause() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let follower = cluster.follower().await;
     let leader = cluster.leader().await;
@@ -65,8 +65,8 @@ async fn a_failed_disk_stops_raft_and_says_so() {
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
     let stopped = tokio::time::timeout(super::cluster::PATIENCE, cluster.handle(follower).fatal());
     let stopped = stopped.await.unwrap();
-    // Whichever write failed first names the database.
+    // The error names the database, whichever write failed first.
     assert!(stopped.cause.contains("(memory)"), "{stopped}");
-    // The others go on.
+    // The other nodes keep committing.
     cluster.handle(leader).propose(&calls::admit(2)).await.unwrap();
 }

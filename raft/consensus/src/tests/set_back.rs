@@ -1,4 +1,4 @@
-//! Nodes whose disks come back older than they were.
+//! Nodes that restart with an older copy of their disk.
 
 use holdline_model::NodeId;
 use holdline_storage::{LogOptions, LogStore, MemoryEngine};
@@ -8,7 +8,8 @@ use super::calls;
 use super::cluster::{Cluster, GROUP, Kind, PATIENCE, eventually, patient};
 use crate::Dismissal;
 
-/// A cluster with a copy of a follower's disk, twenty calls later.
+/// Returns a cluster with 20 calls, a follower, and a copy of that follower's disk from after the
+/// first call.
 async fn twenty_calls_later() -> (Cluster, NodeId, MemoryEngine) {
     let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let node = cluster.follower().await;
@@ -27,13 +28,13 @@ async fn twenty_calls_later() -> (Cluster, NodeId, MemoryEngine) {
     (cluster, node, copy)
 }
 
-/// Waits until the others have heard of more than there is in the copy.
+/// Waits until the other nodes have seen a higher sync count than the copy has.
 async fn is_remembered(cluster: &Cluster, node: NodeId, copy: &MemoryEngine) {
     let log = LogStore::open(std::sync::Arc::new(copy.clone()), GROUP, LogOptions::default());
     let had = log.unwrap().synced().count;
     for other in cluster.running().into_iter().filter(|other| *other != node) {
         let memory = &cluster.handle(other).shared.memory;
-        eventually("word of a store", || (memory.count(node) > had).then_some(())).await;
+        eventually("a sync count report", || (memory.count(node) > had).then_some(())).await;
     }
 }
 
@@ -42,14 +43,14 @@ async fn dismissal(cluster: &Cluster, node: NodeId) -> Dismissal {
 }
 
 async fn comes_back_without_its_data(cluster: &mut Cluster, node: NodeId) {
-    let Dismissal::SetBack(why) = dismissal(cluster, node).await else { panic!("another reason") };
+    let Dismissal::SetBack(why) = dismissal(cluster, node).await else { panic!("unexpected eviction reason") };
     assert!(why.contains("is older than node"), "{why}");
     assert!(!cluster.handle(node).takes_part());
-    // A status is published after the change that it tells of.
+    // The status is published only after the change, so poll for it.
     let leader = cluster.handle(cluster.leader_of_the_others(node).await);
-    eventually("the loss of its vote", || (!leader.status().voters.contains(&node)).then_some(()))
+    eventually("the demotion", || (!leader.status().voters.contains(&node)).then_some(()))
         .await;
-    // Its store is set aside.
+    // Simulate the quarantine of its store.
     cluster.kill(node);
     cluster.put_disk(node, &MemoryEngine::new());
     cluster.boot(node);
@@ -57,14 +58,14 @@ async fn comes_back_without_its_data(cluster: &mut Cluster, node: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_was_set_back_loses_its_vote_and_comes_back_with_everything() {
+async fn a_rolled_back_node_is_demoted_and_recovers_all_data() {
     let (mut cluster, node, copy) = twenty_calls_later().await;
     let leader = cluster.leader().await;
     cluster.kill(node);
     cluster.put_disk(node, &copy);
     cluster.boot(node);
     comes_back_without_its_data(&mut cluster, node).await;
-    assert_eq!(cluster.leader().await, leader, "the leader lived through it");
+    assert_eq!(cluster.leader().await, leader, "the leader is unaffected");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,23 +73,23 @@ async fn nothing_is_lost_if_the_leader_dies_at_the_same_moment() {
     let (mut cluster, node, copy) = twenty_calls_later().await;
     let leader = cluster.leader().await;
     cluster.kill(node);
-    // Known to the leader alone, and to the node that forgets it.
+    // Some entries may exist only on the leader and on the node that is about to lose them.
     let other = cluster.running().into_iter().find(|id| *id != leader).unwrap();
     cluster.kill(leader);
     cluster.put_disk(node, &copy);
     cluster.boot(node);
     let handle = cluster.handle(node).clone();
-    // The third one alone remembers.
+    // Only the third node can detect the rollback.
     let asked = &cluster.handle(other).shared.memory;
     eventually("a question", || (asked.count(node) > 0).then_some(())).await;
-    assert!(timeout(PATIENCE / 20, handle.dismissed()).await.is_err(), "who would let it in?");
+    assert!(timeout(PATIENCE / 20, handle.dismissed()).await.is_err(), "there is no leader to readmit it");
     assert!(!handle.takes_part() && !cluster.handle(other).leadership().borrow().is_me);
     cluster.boot(leader);
     comes_back_without_its_data(&mut cluster, node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_remembers_nothing_takes_the_node_s_word() {
+async fn a_leader_without_a_record_of_the_node_trusts_its_had_store_flag() {
     let (mut cluster, node, copy) = twenty_calls_later().await;
     let leader = cluster.handle(cluster.leader().await).clone();
     cluster.kill(node);
@@ -102,7 +103,7 @@ async fn a_leader_that_remembers_nothing_takes_the_node_s_word() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_were_set_back_together_go_on_with_what_they_have() {
+async fn nodes_that_are_rolled_back_together_continue_with_their_data() {
     let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
@@ -128,12 +129,12 @@ async fn nodes_that_were_set_back_together_go_on_with_what_they_have() {
     cluster.handle(leader).propose(&calls::admit(3)).await.unwrap();
     let state = cluster.handle(leader).state();
     assert!(state.call(calls::call(1)).unwrap().is_some());
-    assert!(state.call(calls::call(2)).unwrap().is_none(), "it was after the copies");
+    assert!(state.call(calls::call(2)).unwrap().is_none(), "it was committed after the copies were taken");
 }
 
-/// It slips through if it had told nobody what came after the copy.
+/// A rollback goes undetected if no peer has a report from after the copy.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_lives_through_a_follower_that_is_set_back_and_not_noticed() {
+async fn the_leader_survives_an_undetected_rollback_of_a_follower() {
     let (mut cluster, node, copy) = twenty_calls_later().await;
     let leader = cluster.leader().await;
     cluster.kill(node);
@@ -149,11 +150,11 @@ async fn a_leader_lives_through_a_follower_that_is_set_back_and_not_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_restarts_with_all_it_had_takes_part_at_once() {
+async fn a_node_that_restarts_with_all_its_data_participates_immediately() {
     let (mut cluster, node, _) = twenty_calls_later().await;
     cluster.kill(node);
     cluster.boot(node);
-    eventually("its part", || cluster.handle(node).takes_part().then_some(())).await;
+    eventually("participation", || cluster.handle(node).takes_part().then_some(())).await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(21)).await.unwrap();
     cluster.has_call(node, 21).await;

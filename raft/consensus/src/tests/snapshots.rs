@@ -1,4 +1,4 @@
-//! Snapshots: built by policy, sent to a follower that lags, installed there.
+//! Snapshots are built periodically, sent to a lagging follower and installed there.
 
 use std::num::{NonZeroU64, NonZeroUsize};
 
@@ -37,7 +37,7 @@ async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
     assert_eq!(state.slots().len(), usize::from(calls::SLOTS));
     // A reader would keep the database open.
     drop(state);
-    // It goes on from there, and survives its own death.
+    // The follower continues from the snapshot, and survives a crash.
     cluster.handle(follower).propose(&calls::admit(200)).await.unwrap();
     cluster.kill(follower);
     cluster.boot(follower);
@@ -56,14 +56,14 @@ async fn a_lagging_follower_gets_a_snapshot_on_rocksdb() {
     a_lagging_follower_gets_a_snapshot(Kind::Rocks).await;
 }
 
-/// All call detail records of a node, or why it does not show them.
+/// Returns all CDRs of a node.
 fn records(cluster: &Cluster, node: NodeId) -> Result<Vec<Cdr>, CdrReadError> {
     let all = CdrQuery { limit: usize::MAX, scan_limit: usize::MAX, ..CdrQuery::default() };
     cluster.handle(node).state().cdrs(&all).map(|page| page.cdrs)
 }
 
-/// A node that was away for long, or whose disk is new, gets a snapshot without records and votes; it fetches the
-/// records meanwhile, and goes on with that after a kill.
+/// A node that was down for a long time gets a snapshot without CDRs and participates immediately.
+/// It fetches the CDRs in the background, and resumes after a crash.
 async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
     let tuning = RaftTuning {
         snapshot_threshold: 50,
@@ -96,7 +96,7 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
     assert!(matches!(refused, Ok(ref some) if some.len() < 30) || refused.is_err(), "{refused:?}");
     let is_shorter = || gaps(&cluster).first().is_some_and(|gap| gap.from > first.from);
     eventually("some records", || is_shorter().then_some(())).await;
-    // It takes part all the while.
+    // It participates while it fetches.
     cluster.handle(follower).propose(&calls::admit(300)).await.unwrap();
     cluster.kill(follower);
     cluster.boot(follower);
@@ -117,14 +117,15 @@ async fn a_node_fetches_the_records_that_it_lacks_on_rocksdb() {
     a_node_fetches_the_records_that_it_lacks(Kind::Rocks).await;
 }
 
-/// It would vouch for a range of ids of which it has none, and the gap would close over a hole.
+/// Otherwise it would report a range of IDs as complete although it has none of them, and the gap
+/// would be closed with CDRs missing.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_another_generation_gives_no_records() {
+async fn a_member_of_another_generation_serves_no_cdrs() {
     let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
     let (leader, asker) = (cluster.leader().await, cluster.handle(cluster.follower().await));
     let address = asker.status().members[&leader].rpc;
     let ask = |applied| cdr_gaps::ask(&asker.shared.peers, leader, address, CdrRange::ALL, applied);
     ask(1).await.unwrap();
     let refused = ask(2_000_000_000_001).await.unwrap_err();
-    assert_eq!(refused.message(), "this node is of generation 0, not 2");
+    assert_eq!(refused.message(), "this node is in generation 0, not 2");
 }

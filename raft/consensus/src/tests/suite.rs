@@ -1,4 +1,4 @@
-//! openraft's own suite for storages, on both engines.
+//! openraft's storage test suite, on both engines.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use crate::store::{LogStorage, PendingSyncs, Snapshots, StateMachine};
 use crate::types::TypeConfig;
 
-/// Makes an empty storage for each test of the suite.
+/// Creates an empty storage for each test of the suite.
 struct EmptyStorage<F>(F);
 
 impl<F, E> StoreBuilder<TypeConfig, LogStorage, StateMachine, TempDir> for EmptyStorage<F>
@@ -32,7 +32,7 @@ where
         let snapshots = SnapshotStore::open(&folder.path().join("snapshots")).unwrap();
         let state = Arc::new(StateStore::open(Arc::clone(&engine), group, &snapshots).unwrap());
         let log = LogStore::open(engine, group, LogOptions::default()).unwrap();
-        // The suite purges entries that it never applies, which Raft does not do.
+        // The suite purges entries that it never applies, which a real node does not do.
         log.note_state_flushed(u64::MAX);
         let tasks = TaskTracker::new();
         let snapshots = Snapshots::new(snapshots, group, tasks.clone());

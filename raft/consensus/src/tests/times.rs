@@ -1,4 +1,5 @@
-//! The cluster's time between real nodes: one that starts with a wrong clock stamps by the others'.
+//! The cluster time between real nodes: a node that starts with a wrong clock adopts the others'
+//! time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -10,7 +11,7 @@ use super::cluster::{Cluster, Kind, eventually, patient};
 use crate::clock;
 use crate::options::Timekeeper;
 
-/// A clock that can be set, of a machine whose own is off by so much.
+/// A settable clock on a machine whose system clock is wrong by `off_ms`.
 #[derive(Debug)]
 pub(super) struct TestClock {
     off_ms: i64,
@@ -56,23 +57,23 @@ impl Timekeeper for Shown {
     }
 }
 
-/// 2026, in milliseconds since 1970.
+/// The start of 2026, in milliseconds since the Unix epoch.
 const TRUE_MS: u64 = 1_767_225_600_000;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Waits until each node holds a lease; no clock may be wrong then.
+/// Waits until each node holds a lease, and asserts that its clock is correct by then.
 async fn all_right(cluster: &Cluster) {
     for id in cluster.running() {
         let lease = cluster.handle(id).lease();
         let off = || cluster.clocks[&id].set_ms.load(Ordering::SeqCst);
         eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
-        assert!(off().abs() < 1_000, "node {id} acts with a clock that is {} ms off", off());
+        assert!(off().abs() < 1_000, "node {id} holds a lease with a clock that is {} ms off", off());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_wrong_clock_among_three_that_start_again_is_set_before_it_acts() {
+async fn after_a_full_restart_one_wrong_clock_is_corrected_before_its_node_gets_a_lease() {
     for off in [HOUR_MS, -HOUR_MS] {
         let base = clock::now();
         let right = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
@@ -90,7 +91,7 @@ async fn one_wrong_clock_among_three_that_start_again_is_set_before_it_acts() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_restarts_with_a_wrong_clock_stamps_by_the_cluster_s_and_leads_by_it() {
+async fn a_node_with_a_wrong_clock_keeps_the_cluster_time_even_as_leader() {
     let base = clock::now();
     let clocks = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
     let mut cluster = Cluster::with_clocks(Kind::Memory, patient(), clocks.into()).await;

@@ -1,54 +1,54 @@
-//! Which time it is, by what the nodes say. PURE.
+//! Derives the cluster time from the voters' reports. Pure.
 
 use serde::{Deserialize, Serialize};
 
-/// How well a node knows the cluster's time.
+/// How sure a node is of the cluster time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum TimeCertainty {
-    /// It has just started, and knows what its machine shows.
+    /// The node has just started and has only its system clock.
     Nothing,
-    /// It knew it, and may have stood still since.
+    /// The node was synchronised, but may have been paused since.
     Doubtful,
-    /// It follows it.
+    /// The node is synchronised.
     Certain,
 }
 
-/// What a node says of the time, as milliseconds ahead of this node's clock.
+/// A node's clocks, as offsets from this node's clock in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeReport {
     pub(crate) knows: TimeCertainty,
-    /// The cluster's time, as that node knows it.
+    /// The cluster time according to that node.
     pub(crate) now: i64,
-    /// What its machine shows.
+    /// That node's system clock.
     pub(crate) machine: i64,
     /// See [`crate::Timekeeper::set`].
     pub(crate) leapt_ms: u64,
 }
 
-/// What was agreed on.
+/// The correction to apply to this node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AgreedTime {
-    /// By how much this node's clock is to be set forward.
+    /// How far to set the clock forward, in milliseconds.
     pub(crate) by_ms: i64,
     pub(crate) leapt_ms: u64,
 }
 
-/// What is known of those who were asked.
+/// The context of one round of time requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimePoll {
-    /// How many vote.
     pub(crate) voters: usize,
-    /// The latest time that is known to have been, like those of [`TimeReport`]; `None` if none is known.
+    /// The latest time known to have passed, as an offset like those in [`TimeReport`].
     pub(crate) last: Option<i64>,
-    /// Those who have not answered by now are not waited for.
+    /// Stop waiting for voters that have not responded.
     pub(crate) is_late: bool,
 }
 
-/// The time by what voters say, this node among them if it votes.
+/// Derives the cluster time from the voters' reports, including this node's if it is a voter.
 ///
-/// Whoever follows the cluster's time knows it. If nobody does, a majority decides: by the latest that anybody knew,
-/// since who stood still is behind; or, after a start of all, by the middle one of the machines' clocks, those left
-/// out that are behind what has been already.
+/// Synchronised voters are trusted. If there are none, a majority must report. The latest time of
+/// any formerly synchronised voter then wins, because a paused node is behind. After a restart of
+/// all nodes, the median system clock wins, ignoring clocks that are earlier than the last
+/// persisted time.
 pub(crate) fn agree(told: &[TimeReport], asked: TimePoll) -> Option<AgreedTime> {
     let of = |knows| told.iter().filter(move |it| it.knows == knows);
     let mut certain: Vec<_> = of(TimeCertainty::Certain).collect();
@@ -77,16 +77,17 @@ pub(crate) fn agree(told: &[TimeReport], asked: TimePoll) -> Option<AgreedTime> 
     Some(AgreedTime { by_ms, leapt_ms: if leapt_ms > LEAP_MS { leapt_ms } else { 0 } })
 }
 
-/// The middle one of the machines' clocks: where the cluster's time is slowly led.
+/// Returns the median of the system clocks, towards which the leader slews the cluster time.
 pub(crate) fn middle(mut machines: Vec<i64>) -> i64 {
     machines.sort_unstable();
     machines.get(machines.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
 
-/// A clock that is farther off than this is wrong: kept by NTP it would not be.
+/// A clock with a larger offset than this is considered wrong. NTP keeps clocks much closer.
 pub(crate) const OFF_MS: i64 = 1_000;
 
-/// Time that passes between what is kept last and the next start, without a word about it.
+/// A gap of up to this length between the last persisted time and a restart is not reported as a
+/// step.
 const LEAP_MS: u64 = 600_000;
 
 #[cfg(test)]
@@ -105,51 +106,51 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_the_cluster_s_time_knows_it_whatever_the_machines_show() {
+    fn a_synchronised_voter_overrides_the_system_clocks() {
         let off = told(TimeCertainty::Nothing, 0);
         let right = told(TimeCertainty::Certain, -HOUR);
         assert_eq!(by(&[off, right], ALL), Some(-HOUR));
         assert_eq!(
             by(&[right], TimePoll { voters: 5, ..ALL }),
             Some(-HOUR),
-            "one that knows is enough"
+            "one synchronised voter is enough"
         );
-        // One that stood still and has not noticed is behind.
+        // A voter that was paused and has not noticed yet is behind.
         assert_eq!(by(&[told(TimeCertainty::Certain, -2 * HOUR), right, off], ALL), Some(-HOUR));
     }
 
     #[test]
-    fn without_a_majority_nobody_knows() {
+    fn there_is_no_agreement_without_a_majority() {
         assert_eq!(by(&[told(TimeCertainty::Nothing, 0)], ALL), None);
         assert_eq!(by(&[told(TimeCertainty::Doubtful, 0)], ALL), None);
         assert_eq!(by(&[], TimePoll { voters: 0, ..ALL }), None);
     }
 
     #[test]
-    fn of_those_who_may_have_stood_still_the_latest_is_right() {
+    fn among_possibly_paused_voters_the_latest_time_wins() {
         let all = [0, 3_000, -7].map(|at| told(TimeCertainty::Doubtful, at));
         assert_eq!(by(&all, ALL), Some(3_000));
         assert_eq!(by(&[all[0], told(TimeCertainty::Nothing, HOUR)], ALL), Some(0));
     }
 
     #[test]
-    fn one_wrong_clock_decides_nothing_when_all_have_started() {
+    fn one_wrong_clock_is_outvoted_after_a_full_restart() {
         for (wrong, right) in [(HOUR, 0), (-HOUR, 0), (90 * 24 * HOUR, 5)] {
             let [wrong, right] = [wrong, right].map(|at| told(TimeCertainty::Nothing, at));
             assert_eq!(by(&[wrong, right, right], ALL), Some(right.now));
-            assert_eq!(by(&[wrong, right], ALL), None, "the third is waited for");
+            assert_eq!(by(&[wrong, right], ALL), None, "waits for the third voter");
             assert_eq!(by(&[wrong, right], TimePoll { is_late: true, ..ALL }), Some(right.now));
         }
     }
 
     #[test]
-    fn a_leap_since_the_last_entry_is_told() {
+    fn a_step_since_the_last_entry_is_reported() {
         let alone =
             |ahead| agree(&[told(TimeCertainty::Nothing, ahead)], TimePoll { voters: 1, ..ALL });
         assert_eq!(alone(0), Some(AgreedTime { by_ms: 0, leapt_ms: 0 }));
         let leapt_ms = 3_660_000;
         assert_eq!(alone(HOUR), Some(AgreedTime { by_ms: HOUR, leapt_ms }));
         let behind = Some(AgreedTime { by_ms: -HOUR, leapt_ms: 0 });
-        assert_eq!(alone(-HOUR), behind, "there is no other clock to go by");
+        assert_eq!(alone(-HOUR), behind, "there is no other clock to use");
     }
 }

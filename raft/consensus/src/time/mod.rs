@@ -1,12 +1,12 @@
-//! The cluster's time: the one clock by which all nodes stamp commands.
+//! The cluster time: the single clock that all nodes use to timestamp commands.
 //!
-//! Two nodes stamp one call: its answer here, its end there. So a node's own clock, which may be wrong, is only where
-//! the cluster's time begins. Each node tells with every answer to a probe what it knows of it. A node that has
-//! started, has stood still, or finds itself a second off, asks the others first, and gets no lease before
-//! it knows ([`agree`]). From then on it follows the leader; the leader goes on with what it followed, and leads all slowly
-//! to the middle one of the machines' clocks.
+//! One node may record a call's answer and another its end, so the nodes' system clocks, which may
+//! be wrong, only seed the cluster time. Every probe response carries the responder's clocks. A
+//! node that has just started, has been paused, or is more than a second off synchronises with the
+//! voters ([`agree`]), and gets no lease until it has. It then tracks the leader. The leader keeps
+//! the time that it was tracking, and slowly slews it towards the median system clock.
 //!
-//! Invariant: a node that holds a lease stamps by the cluster's time, whatever its machine's clock shows.
+//! Invariant: a node that holds a lease uses the cluster time, whatever its system clock shows.
 
 mod agree;
 
@@ -28,7 +28,7 @@ use crate::options::WallClock;
 pub(crate) use agree::{TimeCertainty, TimeReport};
 use agree::{AgreedTime, OFF_MS, TimePoll, agree, middle};
 
-/// What this node knows of the cluster's time. Clones share it. A field lock.
+/// This node's knowledge of the cluster time. Clones share state.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterTime {
     wall: WallClock,
@@ -39,12 +39,12 @@ pub(crate) struct ClusterTime {
 #[derive(Debug)]
 struct TimeState {
     knows: TimeCertainty,
-    /// When it was last set.
+    /// When the clock was last set.
     set: Instant,
     leapt_ms: u64,
-    /// Since when it is asked for in vain.
+    /// When the current series of unsuccessful synchronisation attempts started.
     asking: Option<Instant>,
-    /// It was said that the machine's clock is wrong.
+    /// The wrong system clock has already been logged.
     warned: bool,
 }
 
@@ -60,17 +60,17 @@ impl ClusterTime {
         Self { wall, awake: AwakeSince::new(), notes: Arc::new(Mutex::new(notes)) }
     }
 
-    /// Since when this machine has run without a gap.
+    /// Returns the monotonic time since which this machine has not been paused.
     pub(crate) fn awake_since(&self) -> Instant {
         self.awake.since()
     }
 
-    /// Whether this node follows the cluster's time.
+    /// Returns whether this node is synchronised with the cluster time.
     pub(crate) fn is_known(&self) -> bool {
         self.knowledge().0 == TimeCertainty::Certain
     }
 
-    /// It may have stood still without noticing.
+    /// Forces a resynchronisation, because this node may have been paused without noticing.
     fn doubt(&self) {
         let mut notes = self.lock();
         notes.knows = notes.knows.min(TimeCertainty::Doubtful);
@@ -85,14 +85,14 @@ impl ClusterTime {
         (notes.knows, notes.leapt_ms)
     }
 
-    /// Says on an answer what is known here.
+    /// Returns this node's clocks, as the response to a probe.
     pub(crate) fn tell(&self) -> ProbeAnswer {
         let (certainty, leapt_ms) = self.knowledge();
         let (now, machine) = (self.wall.now(), self.wall.keeper().machine());
         ProbeAnswer { certainty, now, machine, leapt_ms }
     }
 
-    /// What an answer says that took so long.
+    /// Converts a probe response to offsets, compensating for half of the round-trip time `took`.
     pub(crate) fn heard(&self, answer: &ProbeAnswer, took: Duration) -> TimeReport {
         let ProbeAnswer { certainty: knows, now, machine, leapt_ms } = *answer;
         let ours = self.wall.now();
@@ -101,7 +101,7 @@ impl ClusterTime {
         TimeReport { knows, now: ahead(now), machine: ahead(machine), leapt_ms }
     }
 
-    /// How far the machine's clock is ahead of the cluster's.
+    /// Returns how far the system clock is ahead of the cluster time.
     fn machine(&self) -> i64 {
         ahead(self.wall.keeper().machine(), self.wall.now())
     }
@@ -111,8 +111,9 @@ impl ClusterTime {
         TimeReport { knows, now: 0, machine: self.machine(), leapt_ms }
     }
 
-    /// Asks the others for the time, and sets this node's clock by what they say; whether it is known then. It goes
-    /// back only while the node acts for nothing.
+    /// Polls the voters and sets this node's clock from their reports. Returns whether the node is
+    /// now synchronised. The clock is not set back by more than a second while `acts` returns true,
+    /// that is, while the node holds a lease.
     pub(crate) async fn settle(
         &self,
         peers: &Peers,
@@ -128,7 +129,7 @@ impl ClusterTime {
         let mut asked: FuturesUnordered<_> =
             others.map(|(node, address)| ask(peers, node, address)).collect();
         let limit = peers.tuning().lease_renew * 2;
-        // Whoever follows the cluster's time is believed at once.
+        // One synchronised voter is enough, so stop at the first.
         let answers = async {
             while let Some(answer) = asked.next().await {
                 told.extend(answer.map(|(it, _)| it));
@@ -161,7 +162,7 @@ impl ClusterTime {
             tracing::warn!(
                 event = "clock.adjusted",
                 by_ms,
-                "this node's clock was set by the cluster's"
+                "stepped this node's clock to the cluster time"
             );
         }
         let mut notes = self.lock();
@@ -169,14 +170,17 @@ impl ClusterTime {
             tracing::warn!(
                 event = "clock.stepped",
                 leapt_ms,
-                "time has leapt since the last entry: nothing old is removed for as much longer; if the machines' clocks are wrong, set them (NTP) and restart"
+                "the time has jumped since the last log entry, so retention is extended by \
+                 the same amount; if the system clocks are wrong, synchronize them (NTP) and \
+                 restart"
             );
         }
         (notes.knows, notes.leapt_ms, notes.asking) = (TimeCertainty::Certain, leapt_ms, None);
         notes.set = clock::now();
     }
 
-    /// Follows the leader; a leader leads all slowly to what their machines show.
+    /// Adjusts the clock after a round of probes. A follower tracks the leader, and the leader
+    /// slews towards the median system clock.
     pub(crate) fn follow(
         &self,
         leadership: &Leadership,
@@ -216,7 +220,7 @@ impl ClusterTime {
             tracing::warn!(
                 event = "clock.skewed",
                 off_ms,
-                "this machine's clock is wrong, and the cluster's time is used: set it (NTP)"
+                "the system clock is wrong, so the cluster time is used instead: synchronize it (NTP)"
             );
         }
         notes.warned = is_off;
@@ -227,7 +231,7 @@ impl ClusterTime {
     }
 }
 
-/// Asks one node for the time; with how long that took.
+/// Probes one node, and returns its clocks and the round-trip time.
 pub(crate) async fn ask(
     peers: &Peers,
     node: NodeId,
@@ -248,8 +252,8 @@ fn ahead(theirs: Millis, ours: Millis) -> i64 {
     of(theirs).saturating_sub(of(ours))
 }
 
-/// By how much a leader corrects the cluster's time every two seconds: a thousandth.
+/// The leader's maximum correction per two-second probe round, which is 0.1 %.
 const SLEW_MS: i64 = 2;
 
-/// How long a voter is waited for whose clock could decide between others.
+/// How long to wait for a voter whose clock could settle a disagreement.
 const PATIENCE: Duration = Duration::from_secs(2);
