@@ -77,7 +77,7 @@ async fn a_bit_of_the_write_ahead_log_is_missed_and_the_node_comes_back_as_a_lea
     let note = note(&mut stage.cluster, 2);
     assert!(note.contains(&log) && note.contains("write-ahead log is damaged"), "{note}");
     let said = fs::read_to_string(&stage.cluster.node(2).unwrap().log).unwrap();
-    assert!(said.contains("was set aside") && said.contains("requesting to rejoin"), "{said}");
+    assert!(said.contains("was quarantined") && said.contains("requesting to rejoin"), "{said}");
     stage.hang_up(&held).await.unwrap();
     for numbers in [over, held] {
         let verdict = stage.judge_answered(numbers).await.unwrap();
@@ -111,7 +111,7 @@ async fn a_machine_that_was_set_back_is_noticed_and_the_node_comes_back_as_a_lea
     let status = stage.cluster.node(2).unwrap().wait_exit(LIMIT).await.unwrap();
     assert!(!status.success(), "it ended as if all were well");
     let said = stage.cluster.node(2).unwrap().log_tail(5);
-    assert!(said.contains("start the node again, and it gets everything"), "{said}");
+    assert!(said.contains("restart the node, and it will fetch the state"), "{said}");
     stage.cluster.restart(2).unwrap();
     is_whole_again(&mut stage, 2, &over).await;
     let note = note(&mut stage.cluster, 2);
@@ -191,7 +191,7 @@ async fn a_node_that_is_alone_does_not_throw_its_data_away() {
         let node = stage.cluster.node(1).unwrap();
         assert!(!node.wait_exit(LIMIT).await.unwrap().success());
         let said = node.log_tail(3);
-        assert!(said.contains("this node is the only one: restore a backup"), "{said}");
+        assert!(said.contains("no other node has a copy: restore a backup"), "{said}");
     }
     assert!(data.join("db").exists() && !data.join("damaged").exists());
     stage.cluster.set_quiet(true);

@@ -136,11 +136,11 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let until = Instant::now() + LIMIT;
     let refusal =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();
-    while !refusal(&["config", "rollback", "6", "--dry-run"]).contains("are not kept") {
+    while !refusal(&["config", "rollback", "6", "--dry-run"]).contains("is not stored") {
         assert!(Instant::now() < until, "old rates are not collected");
         sleep(Duration::from_millis(200)).await;
     }
-    assert!(refusal(&["config", "rollback", "6"]).contains("are not kept"));
+    assert!(refusal(&["config", "rollback", "6"]).contains("is not stored"));
     drop(carriers);
     cluster.pass().unwrap();
 }

@@ -116,7 +116,7 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
 
     // Nothing at all is left; the reserve is what the calls end with.
     volume.fill("to-100", 0).unwrap();
-    wait_log(&mut stage, "the reserve is given to calls that are up").await;
+    wait_log(&mut stage, "its reserve was released for active calls").await;
     assert!(!volume.path().join("RESERVE").exists());
     stage.hang_up(&held).await.unwrap();
     stage.hang_up(&elsewhere).await.unwrap();
@@ -132,7 +132,7 @@ async fn a_full_disk_leaves_its_calls_and_new_ones_to_nodes_that_have_room() {
         volume.empty(name).unwrap();
     }
     wait_room(&admin, true).await;
-    wait_log(&mut stage, "there is room on the disk again").await;
+    wait_log(&mut stage, "disk usage is back to normal").await;
     assert!(volume.path().join("RESERVE").exists(), "it is taken anew");
     stage.cluster.wait_home(LIMIT).await.unwrap();
     let after = stage.bring_up(5, 1).await.unwrap();

@@ -134,7 +134,7 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     }
     stage.cluster.start_all().await.unwrap();
     for id in 1..=3 {
-        wait_said(&folder.join(format!("node-{id}.log")), "nothing is sealed with older keys")
+        wait_said(&folder.join(format!("node-{id}.log")), "no data is encrypted with older keys")
             .await;
     }
     for id in 1..=3 {
@@ -179,7 +179,7 @@ async fn rotate(stage: &mut Stage, file: &Path) {
     stage.cluster.wait_home(Duration::from_secs(30)).await.unwrap();
 }
 
-const NO_OLDER: &str = "nothing is sealed with older keys";
+const NO_OLDER: &str = "no data is encrypted with older keys";
 
 /// Something to find again where nothing is to stand.
 fn keys_or_mark(keys: &str) -> String {

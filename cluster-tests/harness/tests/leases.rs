@@ -24,9 +24,9 @@ type AskedLeases = (Vec<(Instant, Instant)>, usize);
 
 impl Storm {
     /// Waits until all who ask have ended.
-    async fn end(begun: Instant, askers: Vec<JoinHandle<AskedLeases>>) -> Self {
+    async fn end(begun: Instant, probers: Vec<JoinHandle<AskedLeases>>) -> Self {
         let mut storm = Self { passed: Vec::new(), refused: 0 };
-        for asker in askers {
+        for asker in probers {
             let (passed, refused) = asker.await.unwrap();
             let since = |(from, to)| (ms_since(begun, from), ms_since(begun, to));
             storm.passed.extend(passed.into_iter().map(since));
@@ -124,10 +124,10 @@ async fn options_are_never_answered_more_often_than_leased_though_a_node_dies() 
         let to = cluster.sip(node);
         tokio::spawn(options(from, to, RATE, SECONDS))
     };
-    let askers: Vec<_> = (1..=3).map(asker).collect();
+    let probers: Vec<_> = (1..=3).map(asker).collect();
     tokio::time::sleep(Duration::from_secs(3)).await;
     let victim = kill_a_follower(&mut cluster).await;
-    Storm::end(begun, askers).await.judge(RATE, RATE, 93);
+    Storm::end(begun, probers).await.judge(RATE, RATE, 93);
     let leader = cluster.leader().await.unwrap();
     let admin = cluster.admin(leader);
     let state = admin.document("/v1/protection").await.unwrap();
@@ -209,7 +209,7 @@ async fn the_api_answers_no_more_often_than_leased_though_a_node_dies() {
     let mut cluster = limited("api", RATE, RATE, ClusterOptions::shipped()).await;
     let begun = Instant::now();
     let end = begun + Duration::from_secs(8);
-    let askers: Vec<_> = (1..=3)
+    let probers: Vec<_> = (1..=3)
         .flat_map(|node| [cluster.admin(node), cluster.admin(node)])
         .map(|admin| tokio::spawn(ask(admin, end)))
         .collect();
@@ -220,7 +220,7 @@ async fn the_api_answers_no_more_often_than_leased_though_a_node_dies() {
     // Whoever has locked himself out sees and changes the limits all the same.
     let limits = cluster.admin(1).request("GET", "/v1/limits").await.unwrap();
     assert_eq!(limits.status, 200, "{}", limits.body);
-    Storm::end(begun, askers).await.judge(RATE, RATE, 80);
+    Storm::end(begun, probers).await.judge(RATE, RATE, 80);
     set_limits(&cluster, "");
     bring_back(cluster, victim).await;
 }

@@ -94,7 +94,7 @@ async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared
     );
     assert!(setups[1] < Duration::from_millis(1_000), "the dead one was tried again: {setups:?}");
     // One dead server of two does not shut the trunk.
-    wait(&cluster, "open", |trunk| trunk["state"] == "open").await;
+    wait(&cluster, "up", |trunk| trunk["state"] == "up").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let labels = ["trunk=\"named\"", "reason=\"address\""];
     assert!(metrics.sum("holdline_trunk_failures_total", &labels) > 0.0);

@@ -84,7 +84,7 @@ async fn calls_fail_over_between_nodes_with_certificates_and_strangers_are_refus
     let node = stage.cluster.node(4).unwrap();
     assert!(!node.wait_exit(LIMIT).await.unwrap().success());
     let said = node.log_tail(10);
-    assert!(said.contains("node 4 was removed from the cluster, says node "), "{said}");
+    assert!(said.contains("reports that node 4 was removed from the cluster"), "{said}");
     stage.wait_over(&all).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [all, held] {

@@ -146,7 +146,7 @@ async fn a_stranger_has_no_say_in_somebody_elses_call() {
         alice.hear("SIP/2.0 200").await;
     }
     let trunk = cluster.admin(1).document("/v1/trunks/callee").await.unwrap();
-    assert_eq!(trunk["state"], "open", "{trunk}");
+    assert_eq!(trunk["state"], "up", "{trunk}");
     cluster.pass().unwrap();
 }
 
@@ -201,7 +201,7 @@ async fn nobody_speaks_for_a_trunk() {
         let (options, node) = probed.hear("OPTIONS ").await;
         thief.answer(&options, node, "200 OK", "").await;
         let trunk = cluster.admin(1).document("/v1/trunks/probed").await.unwrap();
-        if trunk["state"] == "shut" {
+        if trunk["state"] == "down" {
             break;
         }
         assert!(Instant::now() < until, "it is held to be there: {trunk}");

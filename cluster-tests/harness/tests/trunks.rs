@@ -50,9 +50,9 @@ async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
     let mut cluster = Cluster::prepare_at(site, &options).unwrap();
     cluster.start_all().await.unwrap();
     let all = [1, 2, 3];
-    wait(&cluster, &all, "nobody", "shut", |is| is["state"] == "shut").await;
+    wait(&cluster, &all, "nobody", "down", |is| is["state"] == "down").await;
     wait(&cluster, &all, "mirror", "measured", |is| is["latency_ms"].is_u64()).await;
-    wait(&cluster, &all, "mirror", "open", |is| is["state"] == "open").await;
+    wait(&cluster, &all, "mirror", "up", |is| is["state"] == "up").await;
     let asker = trunk(&cluster, 1, "nobody").await["prober"].as_u64().unwrap();
     wait(&cluster, &all, "nobody", "asked by one", |is| is["prober"] == asker).await;
     for id in all {
@@ -64,7 +64,7 @@ async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
     cluster.kill(asker).unwrap();
     let others: Vec<u64> = all.into_iter().filter(|id| *id != asker).collect();
     wait(&cluster, &others, "nobody", "asked by another", |is| {
-        is["prober"].is_u64() && is["prober"] != asker && is["state"] == "shut"
+        is["prober"].is_u64() && is["prober"] != asker && is["state"] == "down"
     })
     .await;
     cluster.restart(asker).unwrap();
@@ -79,7 +79,7 @@ async fn one_node_asks_and_all_know_and_what_is_disabled_stays_so() {
     wait(&cluster, &[3], "mirror", "disabled", |is| is["disabled_since"].is_string()).await;
     let enabled = cluster.admin(2).request("DELETE", "/v1/trunks/mirror/disable").await.unwrap();
     assert_eq!(enabled.status, 202);
-    wait(&cluster, &all, "mirror", "open", |is| is["state"] == "open").await;
+    wait(&cluster, &all, "mirror", "up", |is| is["state"] == "up").await;
     cluster.pass().unwrap();
 }
 
@@ -112,8 +112,8 @@ async fn a_breaker_opens_and_calls_are_spared_the_wait() {
     assert_eq!((report.failed, report.successful), (0, u64::from(CALLS)), "{}", report.errors);
     let report = callee.end().await.unwrap();
     assert_eq!((report.failed, report.unfinished), (0, 0), "{}", report.errors);
-    wait(&cluster, &[1], "nobody", "shut", |is| is["state"] == "shut").await;
-    wait(&cluster, &[2, 3], "nobody", "shut as node 1 says", |is| is["state"] == "shut").await;
+    wait(&cluster, &[1], "nobody", "down", |is| is["state"] == "down").await;
+    wait(&cluster, &[2, 3], "nobody", "shut as node 1 says", |is| is["state"] == "down").await;
     let metrics = cluster.admin(1).metrics().await.unwrap();
     let failures = metrics.sum("holdline_trunk_failures_total", &["trunk=\"nobody\""]);
     // Those that were under way when the second one failed found out by themselves.

@@ -30,7 +30,7 @@ use holdline_model::{
     UserRecord,
 };
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange, Tolerance};
-use holdline_routing::{TrunkGate, TrunkHealth, TrunkStanding};
+use holdline_routing::{TrunkState, TrunkHealth, Reachability};
 use holdline_storage::CdrQuery;
 
 use holdline_transport::CertificateFacts;
@@ -349,7 +349,7 @@ impl ClusterApi for Fake {
 /// Carrier a is well, carrier b has failed.
 fn trunk(name: &str) -> TrunkFacts {
     let is_well = name == "carrier-a";
-    let shut = TrunkGate::Shut { until: Some(START.plus_ms(10_000)) };
+    let shut = TrunkState::Down { until: Some(START.plus_ms(10_000)) };
     TrunkFacts {
         name: Name::from(name),
         tenant: Name::from("default"),
@@ -357,8 +357,8 @@ fn trunk(name: &str) -> TrunkFacts {
         leads_to: None,
         is_probed: true,
         health: Some(TrunkHealth {
-            gate: if is_well { TrunkGate::Open } else { shut },
-            standing: if is_well { TrunkStanding::Active } else { TrunkStanding::Greylisted },
+            state: if is_well { TrunkState::Up } else { shut },
+            reachability: if is_well { Reachability::Reachable } else { Reachability::Unreachable },
             prober: Some(NodeId(2)),
             latency_ms: is_well.then_some(23),
             quality: None,

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use holdline_model::limit::{Operation, Shortage};
 use holdline_model::{CallId, CdrId, Disposition, HangupBy, Hop, Name};
 
-use holdline_routing::TrunkNews;
+use holdline_routing::CallOutcome;
 
 /// Something worth counting or logging.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,7 +144,7 @@ pub enum Event {
         what: Unconfirmed,
     },
     /// A call found out something about a trunk.
-    Trunk(TrunkNews),
+    Trunk(CallOutcome),
 }
 
 /// Why a request was refused without state.

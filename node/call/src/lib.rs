@@ -11,7 +11,6 @@
 //! Invariant: every message that may have to be sent again is a function of the call's record.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type

@@ -93,7 +93,8 @@ impl Default for CallOptions {
 pub enum InvalidOptions {
     /// A target may not be waited for longer than its transaction lives.
     #[error(
-        "target_timeout is {target_timeout:?}, but an unanswered INVITE is given up after {timer_b:?} (64 × t1)"
+        "target_timeout is {target_timeout:?}, but an INVITE without a response times out \
+         after {timer_b:?} (64 × t1)"
     )]
     TargetTimeout {
         /// As given.
@@ -112,7 +113,7 @@ pub enum InvalidOptions {
         target_timeout: Duration,
     },
     /// Only failures of the target lead to another one.
-    #[error("failover_statuses has {status}: only 300 to 599 may lead to another target")]
+    #[error("failover_statuses contains {status}: only 300 to 599 can trigger failover")]
     FailoverStatus {
         /// The status out of range.
         status: u16,

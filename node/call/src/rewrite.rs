@@ -67,7 +67,7 @@ impl Rewriter<'_> {
             draft.identities(stage, rules, self.route.is_some());
             let after = number_in(&draft.from);
             if after != before {
-                steps.say(|| {
+                steps.record(|| {
                     format!("{}: caller {before} → {after}", stage.at(&draft.target.trunk))
                 });
             }

@@ -68,10 +68,10 @@ impl CallEngine {
         let mut found =
             RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
         let Some(message) = call.invite(hop) else {
-            found.refusal = Some(Cause { status: 400, text: "its INVITE cannot be read".into() });
+            found.refusal = Some(Cause { status: 400, text: "the INVITE cannot be parsed".into() });
             return found;
         };
-        self.steps = Steps::kept();
+        self.steps = Steps::recording();
         self.selector.set_view(Arc::new(view.untouched()));
         self.env.emergency = Arc::new(Uncounted(self.env.emergency));
         self.env.options.pop = call.pop.clone().unwrap_or(self.env.options.pop);
@@ -83,8 +83,8 @@ impl CallEngine {
             } else {
                 format!("trunk \"{trunk}\"")
             };
-            self.steps.say(|| {
-                format!("it comes from {source}, tenant {tenant}, at PoP {}", self.env.options.pop)
+            self.steps.record(|| {
+                format!("call from {source}, tenant {tenant}, at PoP {}", self.env.options.pop)
             });
         }
         let (slot, request, caller) =
@@ -111,7 +111,7 @@ impl CallEngine {
                 if let Some(longest) =
                     record.terms().map_or(self.env.options.max_call_duration, |it| it.max_duration)
                 {
-                    self.steps.say(|| format!("it may last {} s", longest.as_secs()));
+                    self.steps.record(|| format!("maximum duration {} s", longest.as_secs()));
                 }
             }
             None => found.refusal = Some(self.answer_given()),
@@ -121,7 +121,7 @@ impl CallEngine {
 
     /// The refusal among the outputs.
     fn answer_given(&mut self) -> Cause {
-        let mut cause = Cause { status: 500, text: "the state cannot be read".into() };
+        let mut cause = Cause { status: 500, text: "the replicated state cannot be read".into() };
         while let Some(output) = self.poll() {
             if let Output::Event(Event::Refused { reason, .. }) = output {
                 let words = REASONS.iter().find(|(known, _)| *known == reason);
@@ -183,11 +183,11 @@ fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
 }
 
 const REASONS: [(Refusal, &str); 7] = [
-    (Refusal::UnknownSource, "the trunk that it comes from is not in the configuration"),
-    (Refusal::Transit, "what it calls is another tenant's, and not in `transit`"),
-    (Refusal::NotSecure, "nothing there is reached by TLS, which sips: asks for"),
-    (Refusal::TrunksDown, "no trunk of its route takes calls now"),
-    (Refusal::UnknownUser, "there is no such user"),
+    (Refusal::UnknownSource, "the inbound trunk is not configured"),
+    (Refusal::Transit, "the destination belongs to another tenant that is not listed in `transit`"),
+    (Refusal::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
+    (Refusal::TrunksDown, "all trunks of the route are down or disabled"),
+    (Refusal::UnknownUser, "the user does not exist"),
     (Refusal::Absent, "the user is not registered"),
     (Refusal::OldFormat, "its rules need format 6, and the cluster is held at an older one"),
 ];

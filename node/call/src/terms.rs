@@ -55,7 +55,7 @@ impl CallEngine {
                     admit.targets.clear();
                     refusal = Some(Cause {
                         status: 513,
-                        text: "the header fields that rules write are too large".into(),
+                        text: "the headers added by rules are too large".into(),
                     });
                 }
             }
@@ -79,7 +79,7 @@ pub(crate) fn refusal(record: &CallRecord) -> (Cause, Refusal) {
         Some(cause) if cause.status == 513 => (cause, Refusal::TooLong),
         Some(cause) => (cause, Refusal::Barred),
         None => {
-            (Cause { status: 404, text: "no route to the dialled number".into() }, Refusal::NoRoute)
+            (Cause { status: 404, text: "no route matches the dialed number".into() }, Refusal::NoRoute)
         }
     }
 }

@@ -106,7 +106,7 @@ impl RawProtection {
             transactions: Some(rate(transactions, transactions_burst)),
             auth_failures: Some(MeterRate::per_minute(small(failures), small(failures_burst))),
             exempt: Some(rate(exempt, exempt * 2)),
-            strangers: Some(rate(packets, packets_burst)),
+            untracked: Some(rate(packets, packets_burst)),
             ban_after: (ban_after > 0).then(|| small(ban_after)),
             sources: usize::try_from(sources).unwrap_or(usize::MAX),
             ..ShieldOptions::default()

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use holdline_model::Name;
 use holdline_routing::{
-    AliveCheck, PeerSecret, RedirectPolicy, RuleStage, TrunkCredentials, TrunkPolicy, TrunkProof,
+    AliveCheck, PeerSecret, RedirectPolicy, RuleStage, TrunkCredentials, TrunkPolicy, TrunkAuth,
     TrunkSecret, Trust,
 };
 use holdline_sip::digest::ha1;
@@ -130,12 +130,12 @@ fn proof(
     auth: Option<Spanned<Vec<RawProof>>>,
     by_certificate: Option<String>,
     peer: Option<Spanned<RawPeer>>,
-) -> TrunkProof {
+) -> TrunkAuth {
     let Some(auth) = auth else {
         if let Some(peer) = peer {
             check.fault("trunk.peer", peer.span(), ConfigFault::OnlyWithDigest);
         }
-        return TrunkProof::default();
+        return TrunkAuth::default();
     };
     let asked = |proof| auth.get_ref().contains(&proof);
     let (by_source, by_digest) = (asked(RawProof::Source), asked(RawProof::Digest));
@@ -157,7 +157,7 @@ fn proof(
         }
         (false, None) => None,
     };
-    TrunkProof { by_source, by_certificate, by_digest }
+    TrunkAuth { by_source, by_certificate, by_digest }
 }
 
 impl RawAlive {

@@ -4,7 +4,6 @@
 //! Nodes replicate the table's bytes, not the CSV: what one program has guessed, no other guesses again.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type,

@@ -16,7 +16,6 @@
 //! Invariant: every table is bounded when it is made, and never grows.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type

@@ -1,10 +1,11 @@
-//! Routing: whose a call is, which trunks serve a number and in which order, and how the trunks are doing.
+//! Call routing: identifies the trunk that a call comes from, selects and orders the trunks that
+//! serve a number, and tracks trunk health.
 //!
-//! PURE: no clock, no randomness, no IO. [`Routing`] is made from configuration and never changes; [`Trunks`] hears
-//! how calls and probes went, and opens and closes each trunk's circuit breaker; a [`Selector`] chooses by both.
+//! This crate is pure: it has no clock, IO or system randomness. [`Routing`] is an immutable value
+//! built from the configuration. [`Trunks`] tracks probes and call outcomes, and runs each trunk's
+//! circuit breaker. A [`Selector`] uses both to choose trunks for a call.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type
@@ -28,7 +29,7 @@ pub use ours::{OurContact, OurVia};
 pub use routing::{
     AliveCheck, Cidr, Destination, GroupMember, HashOver, InboundCall, InvalidCidr, PeerSecret,
     Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector, Trunk,
-    TrunkAddress, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy, TrunkProof,
+    TrunkAddress, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy, TrunkAuth,
     TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,
 };
 pub use rules::{
@@ -39,7 +40,7 @@ pub use rules::{
 pub use sender::{Certificates, NoCertificates, Sender};
 pub use sips::{is_sips, secured};
 pub use trunks::{
-    BreakerOptions, ClusterSays, InvalidReport, InviteOutcome, ProbeId, ProbeOptions, TrunkEvent,
-    TrunkGate, TrunkHealth, TrunkInput, TrunkNews, TrunkOptions, TrunkOutput, TrunkReport,
-    TrunkStanding, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
+    BreakerOptions, ClusterReports, InvalidReport, InviteOutcome, ProbeId, ProbeOptions, TrunkEvent,
+    TrunkState, TrunkHealth, TrunkInput, CallOutcome, TrunkOptions, TrunkOutput, TrunkReport,
+    Reachability, TrunkTrials, Trunks, TrunksView, WatchedTrunk,
 };

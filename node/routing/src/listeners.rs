@@ -1,27 +1,28 @@
-//! What listens at our addresses: which of them a leg over another transport leaves from.
+//! Selects the local address for an outbound leg.
 //!
-//! A call's legs keep to addresses of one home, because these move together.
+//! Both legs of a call use addresses that have the same preferred owner, because those addresses
+//! fail over together.
 
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::{Listener, Transport, limits};
 
-/// The listeners of all nodes, by home.
+/// The SIP listeners of all nodes, grouped by preferred owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listeners {
-    homes: Vec<Vec<Listener>>,
+    groups: Vec<Vec<Listener>>,
 }
 
 impl Listeners {
-    /// Of each home.
+    /// Takes one list of listeners per preferred owner.
     #[must_use]
-    pub const fn new(homes: Vec<Vec<Listener>>) -> Self {
-        Self { homes }
+    pub const fn new(groups: Vec<Vec<Listener>>) -> Self {
+        Self { groups }
     }
 
-    /// The address that a leg to `peer` leaves from, of a call that came to `local`; `None` if its
-    /// home has no listener for this transport and kind of address. Where nothing is known about
-    /// `local`, it is `local`.
+    /// Returns the local address for a leg to `peer`, in a call that arrived at `local`. Returns
+    /// `None` if the group of `local` has no listener for this transport and address family, and
+    /// `local` itself if it is not a known listener.
     #[must_use]
     pub fn address_for(
         &self,
@@ -29,54 +30,54 @@ impl Listeners {
         transport: Transport,
         peer: SocketAddr,
     ) -> Option<SocketAddr> {
-        match self.home(local) {
+        match self.group(local) {
             Some(_) => self.known_address_for(local, transport, peer),
             None => Some(local),
         }
     }
 
-    /// The same, but nothing where nothing is known about `local`.
+    /// Like [`Self::address_for`], but returns `None` if `local` is not a known listener.
     pub fn known_address_for(
         &self,
         local: SocketAddr,
         transport: Transport,
         peer: SocketAddr,
     ) -> Option<SocketAddr> {
-        let home = self.home(local)?;
+        let group = self.group(local)?;
         let fits = |listener: &&Listener| {
             listener.transport == transport && listener.addr.is_ipv4() == peer.is_ipv4()
         };
-        let fitting = || home.iter().filter(fits).map(|listener| listener.addr);
+        let fitting = || group.iter().filter(fits).map(|listener| listener.addr);
         let same = fitting().find(|addr| *addr == local);
         same.or_else(|| fitting().find(|addr| addr.ip() == local.ip())).or_else(|| fitting().next())
     }
 
-    /// Whether something listens at a host.
+    /// Returns true if `ip` is the bound or advertised address of any listener.
     pub fn is_at(&self, ip: IpAddr) -> bool {
         let ours =
-            self.homes.iter().flatten().flat_map(|listener| {
+            self.groups.iter().flatten().flat_map(|listener| {
                 [Some(listener.addr), listener.advertised].into_iter().flatten()
             });
         ours.map(|address| address.ip()).any(|ours| ours.to_canonical() == ip.to_canonical())
     }
 
-    /// Those of the home of `local` that peers reach elsewhere.
+    /// Returns the listeners in the group of `local` that have an advertised address.
     pub fn advertised(&self, local: SocketAddr) -> Vec<Listener> {
-        let home = self.home(local).into_iter().flatten();
-        let elsewhere = home.filter(|listener| listener.advertised.is_some()).copied();
+        let group = self.group(local).into_iter().flatten();
+        let elsewhere = group.filter(|listener| listener.advertised.is_some()).copied();
         elsewhere.take(limits::MAX_ADVERTISED).collect()
     }
 
-    /// Where peers reach `addr`.
+    /// Returns the advertised address of `addr`, or `addr` if it has none.
     pub fn seen(&self, transport: Transport, addr: SocketAddr) -> SocketAddr {
         let is_it = |listener: &&Listener| listener.transport == transport && listener.addr == addr;
-        let listener = self.homes.iter().flatten().find(is_it);
+        let listener = self.groups.iter().flatten().find(is_it);
         listener.and_then(|listener| listener.advertised).unwrap_or(addr)
     }
 
-    fn home(&self, local: SocketAddr) -> Option<&Vec<Listener>> {
+    fn group(&self, local: SocketAddr) -> Option<&Vec<Listener>> {
         let is_local = |listener: &Listener| listener.addr == local;
-        self.homes.iter().find(|home| home.iter().any(is_local))
+        self.groups.iter().find(|group| group.iter().any(is_local))
     }
 }
 
@@ -85,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_leg_keeps_its_address_if_it_can_else_its_ip_else_its_home() {
+    fn a_leg_prefers_the_same_address_then_the_same_ip_then_the_same_group() {
         let addr = |text: &str| text.parse::<SocketAddr>().unwrap();
         let listener = |transport, text| Listener { transport, addr: addr(text), advertised: None };
         let listeners = Listeners::new(vec![

@@ -1,23 +1,22 @@
-//! Where names lead, as the engine knows it: found out by others, before or meanwhile. The engine asks no
-//! name server and waits for none.
+//! Cached DNS results. The call engine reads them, and never queries or waits for a name server.
 
 use std::fmt;
 use std::sync::Arc;
 
 use holdline_sip::locate::{LocateRequest, Location};
 
-/// Where names lead.
+/// A read-only view of resolved host names.
 pub trait Names: fmt::Debug + Send + Sync {
-    /// Where a host leads, as it was found out last; `None` if that is not known, or nowhere.
-    fn location(&self, asked: &LocateRequest) -> Option<Arc<Location>>;
+    /// Returns the last result for a host, or `None` if it is unresolved or has no addresses.
+    fn location(&self, host: &LocateRequest) -> Option<Arc<Location>>;
 }
 
-/// Knows no names.
+/// Resolves no names.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoNames;
 
 impl Names for NoNames {
-    fn location(&self, _asked: &LocateRequest) -> Option<Arc<Location>> {
+    fn location(&self, _host: &LocateRequest) -> Option<Arc<Location>> {
         None
     }
 }

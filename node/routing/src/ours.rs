@@ -1,10 +1,10 @@
-//! How we appear in messages: our Via and our Contact on a hop.
+//! The Via and Contact values that we send on a flow.
 
 use std::fmt;
 
 use holdline_model::{Hop, Transport};
 
-/// The value of our Via on a hop.
+/// Our Via value for a flow and a branch.
 #[derive(Clone, Copy, Debug)]
 pub struct OurVia<'a>(pub Hop, pub &'a str);
 
@@ -14,13 +14,12 @@ impl fmt::Display for OurVia<'_> {
     }
 }
 
-/// The value of our Contact on a hop: how the peer reaches us. `secure`: the dialog was asked for
-/// with a `sips:` URI, and stays secure.
+/// Our Contact value for a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct OurContact {
-    /// Where it is seen.
+    /// The flow, with our advertised address as its local address.
     pub hop: Hop,
-    /// Whether the dialog was asked for with a `sips:` URI.
+    /// Whether the dialog was created with a `sips:` URI.
     pub secure: bool,
 }
 
@@ -30,7 +29,8 @@ impl fmt::Display for OurContact {
         match (transport, self.secure && transport.is_secure()) {
             (Transport::Udp, _) => write!(f, "<sip:{local}>"),
             (Transport::Tls, true) => write!(f, "<sips:{local}>"),
-            // RFC 7118 section 5.2: one parameter for both; the scheme tells them apart.
+            // RFC 7118 section 5.2: WS and WSS share `transport=ws`, and the scheme distinguishes
+            // them.
             (Transport::Wss, true) => write!(f, "<sips:{local};transport=ws>"),
             (Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss, _) => {
                 write!(f, "<sip:{local};transport={}>", transport.param())

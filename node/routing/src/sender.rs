@@ -1,4 +1,4 @@
-//! Who sent a request, as far as the connection that it came over tells.
+//! The sender of a request, as identified by its connection.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use holdline_model::Hop;
 
-/// The certificates that peers have shown on the connections of this node.
+/// The certificates that peers have presented on this node's connections.
 pub trait Certificates: fmt::Debug + Send + Sync {
-    /// The SIP identities (RFC 5922 section 7.1) that the peer of a connection has proved by a certificate
-    /// that is trusted, in lower case; `None` if it has shown none.
+    /// Returns the lower-case SIP identities (RFC 5922 section 7.1) in the peer's verified
+    /// certificate, or `None` if it presented none.
     fn identities(&self, hop: Hop) -> Option<Arc<[String]>>;
 }
 
-/// Nobody has shown any.
+/// Reports no certificate for any connection.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoCertificates;
 
@@ -23,19 +23,20 @@ impl Certificates for NoCertificates {
     }
 }
 
-/// Who sent a request.
+/// The sender of a request.
 #[derive(Clone, Debug)]
 pub struct Sender {
-    /// From where.
+    /// Source address.
     pub address: IpAddr,
-    /// Who it is by its certificate.
+    /// The identities in its certificate.
     pub identities: Option<Arc<[String]>>,
-    /// Its address says nothing: a page in a browser speaks from wherever the browser is.
+    /// Whether the sender is a web page. Any page can connect from a browser's address, so the
+    /// address does not authenticate it.
     pub is_browser: bool,
 }
 
 impl Sender {
-    /// Whether its certificate is good for a domain.
+    /// Returns true if the sender's certificate is valid for `domain`.
     pub fn is(&self, domain: &str) -> bool {
         let mut identities = self.identities.iter().flat_map(|all| all.iter());
         identities.any(|identity| identity.eq_ignore_ascii_case(domain))
@@ -43,7 +44,7 @@ impl Sender {
 }
 
 impl From<IpAddr> for Sender {
-    /// Without a certificate.
+    /// Creates a sender without a certificate.
     fn from(address: IpAddr) -> Self {
         Self { address, identities: None, is_browser: false }
     }

@@ -177,7 +177,7 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
                 let kept = follower.active.borrow().version;
                 error!(
                     event = "config.unreadable", %cause, version = seen, kept,
-                    "this node acts by an old configuration: start a newer program"
+                    "cannot load the new configuration version, so the previous one stays active: upgrade this node"
                 );
             }
             // The node is stopping.
@@ -196,14 +196,14 @@ impl ConfigFollower {
         for cause in faults {
             error!(
                 event = "trunk.certificate_missing", %cause,
-                "a trunk is not shown the certificate that the configuration names"
+                "cannot load the client certificate configured for a trunk"
             );
         }
         self.tls_peers.replace(peers);
         info!(
             event = "config.activated",
             version = config.version,
-            "the cluster's configuration is in force"
+            "configuration version activated"
         );
         self.tell(&config);
         config.rates.release(config.version, &config.shared.decks);

@@ -103,7 +103,7 @@ impl Clock {
             pause = KEEP_EVERY;
             let (kept, now) = (kept.clone(), self.for_removal());
             if let Ok(Err(error)) = offload(&tasks, move || kept.write(now.0)).await {
-                warn!(event = "clock.write_failed", %error, "the time cannot be kept in the data folder");
+                warn!(event = "clock.write_failed", %error, "cannot store the current time in the data directory");
             }
         }
     }
@@ -124,7 +124,7 @@ pub(crate) struct SetByCluster {
 impl SetByCluster {
     pub(crate) fn new(clock: Clock, folder: &Path) -> Self {
         let last = kept(folder).read().unwrap_or_else(|error| {
-            warn!(event = "clock.read_failed", %error, "when this node ran last is not known");
+            warn!(event = "clock.read_failed", %error, "cannot read the time at which this node last ran");
             None
         });
         Self { clock, last: Millis(last.unwrap_or(0)) }

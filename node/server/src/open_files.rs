@@ -10,8 +10,8 @@ use crate::bootstrap::PLACES;
 /// The limit is too low for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the process may open {limit} files, and this node needs {least}: raise the limit (LimitNOFILE=65536 in \
-     its service, or ulimit -Hn 65536 in the shell that starts it)"
+    "the open file limit is {limit}, but this node needs {least}: raise it \
+     (LimitNOFILE=65536 in the systemd unit, or `ulimit -Hn 65536` in the shell)"
 )]
 pub struct TooFewFiles {
     /// The hard limit.
@@ -39,7 +39,7 @@ pub fn make_room(config: &mut Config) -> Result<(), TooFewFiles> {
             event = "connections.limited",
             wanted,
             room,
-            "the limit on open files leaves room for fewer SIP connections"
+            "the open file limit reduces the maximum number of SIP connections"
         );
         connections.max_connections = room;
     }
@@ -71,6 +71,6 @@ mod tests {
         assert_eq!(room(Some(1_792)).unwrap(), FEWEST_CONNECTIONS);
         assert!(room(None).unwrap() > 1_000_000);
         let error = room(Some(1_024)).unwrap_err().to_string();
-        assert!(error.starts_with("the process may open 1024 files, and this node needs 1792:"));
+        assert!(error.starts_with("the open file limit is 1024, but this node needs 1792:"));
     }
 }

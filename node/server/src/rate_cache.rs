@@ -23,10 +23,10 @@ pub(crate) struct RateCache {
 #[derive(Debug, thiserror::Error)]
 pub enum RatesError {
     /// They are not stored whole.
-    #[error("the rates {0} are not kept: leave `rates` out of the deck, and apply its file")]
+    #[error("rate table {0} is not stored: remove `rates` from the deck, and import its file again")]
     Missing(RatesId),
     /// They are not what their id says, or of a newer format.
-    #[error("the rates {0} cannot be read: {1}")]
+    #[error("cannot read rate table {0}: {1}")]
     Damaged(RatesId, DamagedRates),
     /// The disk.
     #[error(transparent)]

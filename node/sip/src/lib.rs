@@ -4,7 +4,6 @@
 //! when they were received, is said by the caller. What a call does with them is in `node/call`.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type

@@ -5,7 +5,7 @@
 //!
 //! Invariant: figures depend on the records and their order alone, not on when a node checkpoints or crashes.
 //! Invariant: memory is bounded, whatever is dialled and however many records there are.
-#![warn(missing_docs, clippy::wildcard_enum_match_arm, clippy::iter_over_hash_type)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::iter_over_hash_type)]
 
 mod breakaway;
 mod counts;

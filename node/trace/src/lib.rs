@@ -8,7 +8,6 @@
 //! It has no task, clock or socket: those are `node/server`'s.
 //!
 //! Invariant: bodies and credentials that were not asked for never leave the [`Recorder`].
-#![warn(missing_docs)]
 
 mod ending;
 mod entry;

@@ -12,7 +12,6 @@
 //! Invariant: the command that ends a call writes its CDR, and no other command writes one.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type

@@ -27,7 +27,6 @@
 //! Invariant: a refused request has taken nothing.
 
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type

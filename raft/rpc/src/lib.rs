@@ -1,8 +1,7 @@
 //! Shared parts of all gRPC services between nodes: the message codec, the connector, and
 //! authentication by cluster secret, format version and certificate.
 //!
-//! Invariant: no message is decoded before the request's cluster secret has been verified.
-#![warn(missing_docs)]
+//! Invariant: no message is looked at before its token was found right.
 
 mod codec;
 mod connect;

@@ -6,7 +6,6 @@
 //! Invariant: decoding hostile bytes neither panics nor allocates more than a fixed multiple
 //! ([`AMPLIFICATION`]) of the size class of the input ([`SIZE_CLASSES`]).
 //! Invariant: what [`encode`] accepts, [`decode`] reads back.
-#![warn(missing_docs)]
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 mod error;

@@ -17,7 +17,7 @@
 //! Invariant: only [`Table::Log`] and [`Table::Vote`] go through the write-ahead log. The state's
 //! tables are rebuilt from the log after a crash, from the applied mark that is flushed atomically
 //! with them; so the log is never purged beyond what the state has flushed.
-#![warn(missing_docs, clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
+#![warn(clippy::wildcard_enum_match_arm, clippy::float_arithmetic)]
 #![warn(clippy::iter_over_hash_type)]
 
 pub mod backup;

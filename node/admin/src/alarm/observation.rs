@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding};
 use holdline_model::{Millis, Name, NodeId};
-use holdline_routing::{TrunkGate, TrunkStanding};
+use holdline_routing::{TrunkState, Reachability};
 use serde::{Deserialize, Serialize};
 
 use super::AlarmKind::{self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown};
@@ -130,20 +130,20 @@ impl NodeReport {
         }
         for (name, cause) in trunks_down(table) {
             let trunk = trunks.iter().find(|trunk| trunk.name.as_str() == name);
-            let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.gate, it.latency_ms)));
+            let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.state, it.latency_ms)));
             match health {
-                None | Some(Some((TrunkGate::Disabled, _) | (TrunkGate::Open, Some(_)))) => {
+                None | Some(Some((TrunkState::Disabled, _) | (TrunkState::Up, Some(_)))) => {
                     report.trunks_well.insert(name.to_owned());
                 }
                 // The name servers' answer is proof enough; without one it is found above.
-                Some(Some((TrunkGate::Open, None))) if cause.contains(UNRESOLVED) => {
+                Some(Some((TrunkState::Up, None))) if cause.contains(UNRESOLVED) => {
                     report.trunks_well.insert(name.to_owned());
                 }
-                Some(Some((TrunkGate::Trial(_), _))) => {
+                Some(Some((TrunkState::Recovering(_), _))) => {
                     report.trunks_on_trial.insert(name.to_owned());
                 }
                 // After a start every gate is open, although nothing was heard.
-                Some(None | Some((TrunkGate::Open | TrunkGate::Shut { .. }, _))) => {}
+                Some(None | Some((TrunkState::Up | TrunkState::Down { .. }, _))) => {}
             }
         }
         report
@@ -217,12 +217,12 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
 
 fn of_trunk(trunk: &TrunkFacts, pop: &str) -> Option<Finding> {
     let (name, health) = (&trunk.name, trunk.health.as_ref()?);
-    let why = match (&health.gate, &trunk.leads_to, health.standing) {
-        (TrunkGate::Disabled, ..) => return None,
+    let why = match (&health.state, &trunk.leads_to, health.reachability) {
+        (TrunkState::Disabled, ..) => return None,
         (_, Some(Err(error)), _) => format!("{UNRESOLVED}: {error}"),
-        (TrunkGate::Shut { .. }, _, TrunkStanding::Greylisted) => "it answers no OPTIONS".into(),
-        (TrunkGate::Shut { .. }, ..) => "too many of its calls failed".into(),
-        (TrunkGate::Open | TrunkGate::Trial(_), ..) => return None,
+        (TrunkState::Down { .. }, _, Reachability::Unreachable) => "it answers no OPTIONS".into(),
+        (TrunkState::Down { .. }, ..) => "too many of its calls failed".into(),
+        (TrunkState::Up | TrunkState::Recovering(_), ..) => return None,
     };
     let cause = format!("trunk {name} ({}) gets no calls from PoP {pop}: {why}", trunk.address);
     let next_step = format!("see holdline trunk show {name}, and ask the carrier");

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_routing::TrunkGate;
+use holdline_routing::TrunkState;
 use holdline_sip::locate::{LocatedServer, Location};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -37,7 +37,7 @@ pub struct TrunkView {
     pub prober: Option<u64>,
     /// What its answers say: `active`, `probing` or `greylisted`.
     #[schema(value_type = words::TrunkAnswers)]
-    pub standing: String,
+    pub reachability: String,
     /// Time from a request to its first answer, smoothed; `null` before the first.
     pub latency_ms: Option<u32>,
     /// Calls to it that are up or being set up in the whole cluster.
@@ -76,16 +76,16 @@ fn servers(location: &Location) -> Vec<TrunkServerView> {
 impl From<&TrunkFacts> for TrunkView {
     fn from(facts: &TrunkFacts) -> Self {
         let health = facts.health.as_ref();
-        let gate = health.map(|health| &health.gate);
-        let state = match (facts.disabled_since, gate) {
+        let state = health.map(|health| &health.state);
+        let state = match (facts.disabled_since, state) {
             // The replicated state knows first.
-            (Some(_), _) => TrunkGate::Disabled.as_str(),
-            (None, Some(gate)) => gate.as_str(),
-            (None, None) => TrunkGate::Open.as_str(),
+            (Some(_), _) => TrunkState::Disabled.as_str(),
+            (None, Some(state)) => state.as_str(),
+            (None, None) => TrunkState::Up.as_str(),
         };
-        let shut_until = match gate {
-            Some(TrunkGate::Shut { until }) => *until,
-            Some(TrunkGate::Open | TrunkGate::Trial(_) | TrunkGate::Disabled) | None => None,
+        let shut_until = match state {
+            Some(TrunkState::Down { until }) => *until,
+            Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => None,
         };
         Self {
             name: facts.name.to_string(),
@@ -101,7 +101,7 @@ impl From<&TrunkFacts> for TrunkView {
             disabled_since: facts.disabled_since.map(time::format),
             probed: facts.is_probed,
             prober: health.and_then(|health| health.prober).map(|node| node.0),
-            standing: health.map(|health| health.standing).unwrap_or_default().as_str().to_owned(),
+            reachability: health.map(|health| health.reachability).unwrap_or_default().as_str().to_owned(),
             latency_ms: health.and_then(|health| health.latency_ms),
             calls: health.map_or(0, |health| health.calls),
         }

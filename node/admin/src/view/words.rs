@@ -7,7 +7,7 @@ use holdline_model::limit::Dimension;
 use holdline_model::{
     CancelCause, Disposition, HangupBy, NodeRole, Phase, TransferReason, Transport,
 };
-use holdline_routing::TrunkStanding;
+use holdline_routing::Reachability;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
 use utoipa::{PartialSchema, ToSchema};
@@ -78,7 +78,7 @@ words! {
     ].map(TransferReason::as_str);
     SipTransport = Transport::ALL.map(Transport::param);
     TopWhat = TopDimension::ALL.map(TopDimension::as_str);
-    TrunkAnswers = [TrunkStanding::Active, TrunkStanding::Probing, TrunkStanding::Greylisted]
-        .map(TrunkStanding::as_str);
-    TrunkState = ["open", "trial", "shut", "disabled"];
+    TrunkAnswers = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
+        .map(Reachability::as_str);
+    TrunkState = ["up", "recovering", "down", "disabled"];
 }

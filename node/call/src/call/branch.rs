@@ -526,7 +526,7 @@ fn failed_with(best: BranchFailure) -> Fail {
         Err(_) => Fail {
             attempt,
             by: HangupBy::Timer,
-            cause: Cause { status: REQUEST_TIMEOUT, text: "no target answered".into() },
+            cause: Cause { status: REQUEST_TIMEOUT, text: "no trunk or device responded".into() },
             disposition: Disposition::NoAnswer,
             response,
             late_answer: None,
@@ -537,7 +537,7 @@ fn failed_with(best: BranchFailure) -> Fail {
 /// What the bill says of a failure.
 fn reason(status: u16, message: &Message) -> &str {
     let is_as_received = message.status() == Some(status);
-    if is_as_received { messages::reason_of(message) } else { "the trunk refused our credentials" }
+    if is_as_received { messages::reason_of(message) } else { "the trunk rejected our credentials" }
 }
 
 /// The lower, the better for the caller (RFC 3261 section 16.7, step 6): a 6xx, then the lowest class, and

@@ -329,7 +329,7 @@ pub(super) fn given_up(cause: CancelCause, attempt: u16) -> Fail {
     let (by, status, text, disposition) = match cause {
         CancelCause::Caller => (HangupBy::Caller, 487, "canceled", Disposition::Canceled),
         CancelCause::NoAnswer => {
-            (HangupBy::Timer, REQUEST_TIMEOUT, "no answer in time", Disposition::NoAnswer)
+            (HangupBy::Timer, REQUEST_TIMEOUT, "not answered before the ring timeout", Disposition::NoAnswer)
         }
         CancelCause::Admin => {
             (HangupBy::Admin, 480, "hung up by an administrator", Disposition::Failed)

@@ -56,7 +56,7 @@ impl Call {
         CallChange::Fail(Box::new(Fail {
             attempt: self.record.attempt,
             by: HangupBy::Switch,
-            cause: Cause { status: 503, text: "too many calls at the last target".into() },
+            cause: Cause { status: 503, text: "concurrent call limit reached on the last trunk".into() },
             disposition: Disposition::Failed,
             response: Bytes::new(),
             late_answer: None,

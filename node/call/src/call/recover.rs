@@ -12,7 +12,7 @@ use crate::messages;
 
 /// A stored message cannot be read, although it could when it was received.
 #[derive(Debug, thiserror::Error)]
-#[error("a message stored with the call cannot be read: {0}")]
+#[error("a SIP message stored with the call cannot be parsed: {0}")]
 pub(crate) struct BadRecord(#[from] ParseError);
 
 impl Call {

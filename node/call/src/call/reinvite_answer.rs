@@ -204,7 +204,7 @@ impl Call {
     pub(super) fn reinvite_ack_missing(&mut self, ctx: &mut Ctx<'_>) {
         let unacked = |known: &Reinvite| known.is_success() && !known.acked;
         if self.reinvite_state().is_some_and(unacked) && !self.reinvite_ack.has_come {
-            let text = "a change of the session was never confirmed";
+            let text = "no ACK received for a re-INVITE";
             self.end_both(ctx, HangupBy::Timer, 408, text, CallEvent::ReinviteNoAck);
         }
     }
@@ -212,8 +212,8 @@ impl Call {
     /// A side's dialog is gone, or it does not answer any more: the call is over.
     pub(super) fn side_gone(&mut self, ctx: &mut Ctx<'_>, side: Side, status: u16) {
         let text = match side {
-            Side::Caller => "the caller is gone",
-            Side::Callee => "the callee is gone",
+            Side::Caller => "the caller's dialog no longer exists",
+            Side::Callee => "the callee's dialog no longer exists",
         };
         self.end_both(ctx, HangupBy::Switch, status, text, CallEvent::Gone { side, status });
     }

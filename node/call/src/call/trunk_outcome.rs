@@ -11,7 +11,7 @@ use crate::dialogs::without_parameters;
 use crate::messages::status_of;
 use crate::{Event, USERS};
 use holdline_routing::dice::fnv;
-use holdline_routing::{InviteOutcome, TrunkNews};
+use holdline_routing::{InviteOutcome, CallOutcome};
 
 /// What is still to be told.
 #[derive(Clone, Copy, Debug)]
@@ -48,22 +48,22 @@ impl Call {
                 InviteOutcome::First { after_ms: ctx.now.since(since) },
             );
         }
-        let heard = match status_of(message) {
+        let result = match status_of(message) {
             // The next hop has it; that says nothing of the trunk beyond.
             100 => None,
             101..=299 => Some(InviteOutcome::Progress),
-            503 if self.has_other_place(attempt) => Some(InviteOutcome::OtherPlace),
+            503 if self.has_other_place(attempt) => Some(InviteOutcome::AddressFailed),
             status => Some(InviteOutcome::Failed { status, retry_after_s: retry_after(message) }),
         };
-        if let Some(heard) = heard
+        if let Some(result) = result
             && (!trial.is_judged
                 || matches!(
-                    heard,
-                    InviteOutcome::Failed { status: 503, .. } | InviteOutcome::OtherPlace
+                    result,
+                    InviteOutcome::Failed { status: 503, .. } | InviteOutcome::AddressFailed
                 ))
         {
             trial.is_judged = true;
-            self.tell_trunk(ctx, attempt, trial, heard);
+            self.tell_trunk(ctx, attempt, trial, result);
         }
         if let Some(branch) = self.branch(attempt) {
             branch.trial = trial;
@@ -78,20 +78,20 @@ impl Call {
                 branch.trial.is_judged = true;
             }
             let is_one_of_many = self.has_other_place(attempt);
-            let heard =
-                if is_one_of_many { InviteOutcome::OtherPlace } else { InviteOutcome::Silent };
-            self.tell_trunk(ctx, attempt, trial, heard);
+            let result =
+                if is_one_of_many { InviteOutcome::AddressFailed } else { InviteOutcome::TimedOut };
+            self.tell_trunk(ctx, attempt, trial, result);
         }
     }
 
-    fn tell_trunk(&self, ctx: &mut Ctx<'_>, attempt: u16, trial: TrunkTrial, heard: InviteOutcome) {
+    fn tell_trunk(&self, ctx: &mut Ctx<'_>, attempt: u16, trial: TrunkTrial, result: InviteOutcome) {
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
         let tried_at = trial.since.unwrap_or(ctx.now);
         let (trunk, peer) = (target.trunk.clone(), target.hop.peer);
         let admission = &self.record.admission;
         let is_users = admission.trunk.as_str() == USERS;
         let user = is_users.then(|| fnv(without_parameters(&admission.from).as_bytes()));
-        ctx.event(Event::Trunk(TrunkNews { trunk, tried_at, peer, user, heard }));
+        ctx.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, user, result }));
     }
 }
 

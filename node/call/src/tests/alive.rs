@@ -117,7 +117,7 @@ fn an_end_that_knows_the_call_no_longer_ends_it_at_once() {
         assert_eq!(sent.contains(&"BYE > target0".to_owned()), status == 408);
         let cdr = world.cdr();
         assert_eq!((cdr.cause.status, cdr.hangup_by), (status, HangupBy::Switch));
-        assert_eq!(&*cdr.cause.text, "the callee is gone");
+        assert_eq!(&*cdr.cause.text, "the callee's dialog no longer exists");
     }
 }
 

@@ -10,7 +10,7 @@ use holdline_sip::locate::{LocateRequest, LocatedServer, Location};
 use super::driver::*;
 use crate::{Event, Input};
 use holdline_routing::{
-    InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, TrunkNews, TrunkProxy, TrunksView,
+    InviteOutcome, Names, Route, Routing, Trunk, TrunkAddress, CallOutcome, TrunkProxy, TrunksView,
 };
 
 /// What some names lead to.
@@ -71,8 +71,8 @@ fn two_places() -> Book {
 
 fn news(world: &World) -> Vec<(SocketAddr, InviteOutcome)> {
     let news = world.events.iter().filter_map(|event| {
-        let Event::Trunk(TrunkNews { peer, heard, .. }) = event else { return None };
-        Some((*peer, *heard))
+        let Event::Trunk(CallOutcome { peer, result, .. }) = event else { return None };
+        Some((*peer, *result))
     });
     news.collect()
 }
@@ -85,7 +85,7 @@ fn a_503_leads_to_the_next_address_of_the_name_and_then_to_the_next_trunk() {
     assert_eq!(first.request_uri(), Some("sip:+49@carrier.test"));
     world.receive(target(0), response(&first, 503, ""));
     assert_eq!(world.sent()[1].summary(), "INVITE > target1");
-    assert!(news(&world).contains(&(target(0), InviteOutcome::OtherPlace)), "{:?}", news(&world));
+    assert!(news(&world).contains(&(target(0), InviteOutcome::AddressFailed)), "{:?}", news(&world));
     let targets: Vec<String> =
         world.record().targets.iter().map(|target| target.hop.peer.to_string()).collect();
     assert_eq!(targets, ["198.51.100.1:5060", "198.51.100.2:5060", "198.51.100.9:5060"]);
@@ -99,7 +99,7 @@ fn another_failure_leads_to_the_next_trunk_at_once() {
     let first = world.the("INVITE > target0").message();
     world.receive(target(0), response(&first, 500, ""));
     assert_eq!(world.sent()[1].summary(), "INVITE > 198.51.100.9:5060");
-    assert!(!news(&world).iter().any(|(_, heard)| *heard == InviteOutcome::OtherPlace));
+    assert!(!news(&world).iter().any(|(_, result)| *result == InviteOutcome::AddressFailed));
 }
 
 #[test]

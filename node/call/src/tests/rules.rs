@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdline_model::{Aor, CallId, CallRecord, Format, HangupBy, Hop, LocationRecord, UserRecord};
 use holdline_routing::{
     Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
-    NumberRule, NumberSet, Policy, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkGate,
-    TrunkGroup, TrunkHealth, TrunkStanding, TrunkTrials, TrunksView,
+    NumberRule, NumberSet, Policy, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkState,
+    TrunkGroup, TrunkHealth, Reachability, TrunkTrials, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
@@ -146,7 +146,7 @@ fn what_is_refused_has_its_status_and_a_record_that_says_why_whoever_answers() {
         ("030666", "069123", "", 607, "barred by blocked"),
         ("anonymous", "069123", "P-Asserted-Identity: <tel:030666>\r\n", 607, "barred by blocked"),
         ("040555", "069123", "", 403, "caller ID 040555 is not allowed from pbx"),
-        ("030555", "069123", &large, 513, "the header fields that rules write are too large"),
+        ("030555", "069123", &large, 513, "the headers added by rules are too large"),
     ] {
         let mut world = ruled(|_| {});
         world.decide = Decide::Withhold;
@@ -318,8 +318,8 @@ fn tested(to: &str) -> TestedCall {
 fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
     let trials = TrunkTrials::new(1);
     let health = TrunkHealth {
-        gate: TrunkGate::Trial(trials.clone()),
-        standing: TrunkStanding::Active,
+        state: TrunkState::Recovering(trials.clone()),
+        reachability: Reachability::Reachable,
         prober: None,
         latency_ms: None,
         quality: None,
@@ -329,7 +329,7 @@ fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
         TrunksView { trunks: [("carrier-a".into(), health)].into(), ..TrunksView::default() };
     let found = tester().test_route(START, Hop::udp(switch(), caller()), &view, &tested("069123"));
     let steps = [
-        "it comes from trunk \"pbx\", tenant acme, at PoP fra",
+        "call from trunk \"pbx\", tenant acme, at PoP fra",
         "inbound rules: caller 030555 → +4930555",
         "inbound rules: callee 069123 → +4969123",
         "+4969123 has the route \"+49\"",
@@ -338,7 +338,7 @@ fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
         "trunk \"carrier-b\" is usable",
         "outbound rules of \"carrier-b\": callee +4969123 → 069123",
         "outbound rules of \"carrier-b\": caller +4930555 → 030555",
-        "it may last 60 s",
+        "maximum duration 60 s",
     ];
     assert_eq!(found.steps, steps);
     assert!(trials.has_any());

@@ -208,7 +208,7 @@ fn a_side_that_does_not_know_update_is_asked_by_options_and_one_that_is_silent_e
     world.receive(target(0), response(&to(&sent, "OPTIONS > target0"), 200, ""));
     to(&sent, "OPTIONS > caller");
     world.pass(32_000);
-    assert_eq!(&*world.cdr().cause.text, "the caller is gone");
+    assert_eq!(&*world.cdr().cause.text, "the caller's dialog no longer exists");
 }
 
 #[test]

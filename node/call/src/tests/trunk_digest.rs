@@ -9,7 +9,7 @@ use holdline_sip::message::{HeaderName, Message};
 use super::driver::*;
 use crate::{Event, Unconfirmed};
 use holdline_routing::{
-    PeerSecret, Routing, Trunk, TrunkCredentials, TrunkPolicy, TrunkProof, TrunkSecret,
+    PeerSecret, Routing, Trunk, TrunkCredentials, TrunkPolicy, TrunkAuth, TrunkSecret,
 };
 
 const MD5: &str = r#"Digest realm="carrier", nonce="n1", algorithm=MD5, qop="auth", opaque="o""#;
@@ -123,7 +123,7 @@ fn another_nonce_is_answered_if_nothing_else_was_wrong_but_not_for_ever() {
     }
     world.receive(target(0), challenge(&last, 401, &[&(MD5.replace("n1", "n9") + ", stale=true")]));
     assert_eq!(world.summaries(), ["ACK > target0", "500 INVITE > caller"]);
-    assert_eq!(&*world.cdr().cause.text, "the trunk refused our credentials");
+    assert_eq!(&*world.cdr().cause.text, "the trunk rejected our credentials");
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn peer(by_source: bool) -> World {
         let by_digest = (name == "pbx").then_some(secret);
         let by_source = by_source || name != "pbx";
         TrunkPolicy {
-            proof: TrunkProof { by_source, by_certificate: None, by_digest },
+            proof: TrunkAuth { by_source, by_certificate: None, by_digest },
             ..TrunkPolicy::default()
         }
     }));

@@ -8,30 +8,30 @@ use super::driver::*;
 use super::was_refused;
 use crate::{Emergency, Event, Input, Refusal};
 use holdline_routing::{
-    GroupMember, InviteOutcome, Policy, TrunkGate, TrunkHealth, TrunkNews, TrunkStanding,
+    GroupMember, InviteOutcome, Policy, TrunkState, TrunkHealth, CallOutcome, Reachability,
     TrunksView,
 };
 use holdline_routing::{Route, Routing, TrunkGroup, WhenDown};
 
-fn view(gates: [(&str, TrunkGate); 2]) -> Input {
-    let health = |gate| TrunkHealth {
-        gate,
-        standing: TrunkStanding::Active,
+fn view(gates: [(&str, TrunkState); 2]) -> Input {
+    let health = |state| TrunkHealth {
+        state,
+        reachability: Reachability::Reachable,
         prober: None,
         latency_ms: None,
         quality: None,
         calls: 0,
     };
-    let trunks = gates.into_iter().map(|(name, gate)| (Name::from(name), health(gate)));
+    let trunks = gates.into_iter().map(|(name, state)| (Name::from(name), health(state)));
     Input::Trunks(Arc::new(TrunksView { trunks: trunks.collect(), ..TrunksView::default() }))
 }
 
-const SHUT: TrunkGate = TrunkGate::Shut { until: Some(Millis(u64::MAX)) };
+const DOWN: TrunkState = TrunkState::Down { until: Some(Millis(u64::MAX)) };
 
 fn news(world: &World) -> Vec<(String, InviteOutcome)> {
     let told = world.events.iter().filter_map(|event| {
-        let Event::Trunk(TrunkNews { trunk, heard, .. }) = event else { return None };
-        Some((trunk.to_string(), *heard))
+        let Event::Trunk(CallOutcome { trunk, result, .. }) = event else { return None };
+        Some((trunk.to_string(), *result))
     });
     told.collect()
 }
@@ -39,7 +39,7 @@ fn news(world: &World) -> Vec<(String, InviteOutcome)> {
 #[test]
 fn the_order_of_targets_is_written_into_the_admission() {
     let mut world = World::new();
-    world.input(view([("carrier-a", SHUT), ("carrier-b", TrunkGate::Open)]));
+    world.input(view([("carrier-a", DOWN), ("carrier-b", TrunkState::Up)]));
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.the("INVITE > target1");
     let targets: Vec<_> = world.record().targets.iter().map(|t| t.trunk.to_string()).collect();
@@ -52,7 +52,7 @@ fn a_new_owner_goes_on_with_the_committed_order_whatever_it_knows_of_the_trunks(
     world.receive(caller(), invite_to("1", "+49", SDP));
     let first = world.the("INVITE > target0").message();
     world.take_over();
-    world.input(view([("carrier-a", TrunkGate::Open), ("carrier-b", SHUT)]));
+    world.input(view([("carrier-a", TrunkState::Up), ("carrier-b", DOWN)]));
     world.pass(1_000);
     assert!(world.summaries().contains(&"INVITE > target0".to_owned()), "the same INVITE again");
     world.receive(target(0), response(&first, 503, ""));
@@ -77,8 +77,8 @@ fn shut_group(world: &mut World) {
     let route = Route { group: Some("out".into()), ..Route::default() };
     let routing = Routing::with_groups(trunks, vec![group], vec![route]).unwrap();
     world.engine.set_routing(Arc::new(routing));
-    let until = TrunkGate::Shut { until: Some(world.now.plus_ms(7_000)) };
-    world.input(view([("carrier-a", until), ("carrier-b", SHUT)]));
+    let until = TrunkState::Down { until: Some(world.now.plus_ms(7_000)) };
+    world.input(view([("carrier-a", until), ("carrier-b", DOWN)]));
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_call_of_emergency_tries_trunks_that_are_shut_but_none_that_is_disabled() {
     assert_eq!(sent[0], "100 INVITE > caller");
     assert!(sent[1].starts_with("INVITE > target"), "{sent:?}");
     assert_eq!(world.record().targets.len(), 2);
-    world.input(view([("carrier-a", TrunkGate::Disabled), ("carrier-b", TrunkGate::Disabled)]));
+    world.input(view([("carrier-a", TrunkState::Disabled), ("carrier-b", TrunkState::Disabled)]));
     world.receive(caller(), invite_to("3", "112", SDP));
     assert_eq!(world.summaries(), ["503 INVITE > caller"]);
 }
@@ -165,7 +165,7 @@ fn silence_is_told_and_a_takeover_measures_no_latency() {
     let mut world = World::new();
     world.receive(caller(), invite_to("1", "+49", SDP));
     world.pass(4_000);
-    assert_eq!(news(&world), [("carrier-a".to_owned(), InviteOutcome::Silent)]);
+    assert_eq!(news(&world), [("carrier-a".to_owned(), InviteOutcome::TimedOut)]);
     let second = world.the("INVITE > target1").message();
     world.take_over();
     world.events.clear();

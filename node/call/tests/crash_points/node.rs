@@ -8,8 +8,8 @@ use std::time::Duration;
 use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
 use holdline_model::{Millis, Name, NodeId, SessionTimer, Transport};
 use holdline_routing::{
-    AliveCheck, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials, TrunkGate, TrunkHealth,
-    TrunkPolicy, TrunkSecret, TrunkStanding, TrunksView,
+    AliveCheck, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials, TrunkState, TrunkHealth,
+    TrunkPolicy, TrunkSecret, Reachability, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
@@ -80,8 +80,8 @@ impl ModelNode {
 /// choice of the one that admits the call, and a later owner does not choose again.
 fn trunks_seen_by(id: NodeId, routing: &Routing) -> Arc<TrunksView> {
     let health = TrunkHealth {
-        gate: if id.0 == 1 { TrunkGate::Open } else { TrunkGate::Shut { until: None } },
-        standing: TrunkStanding::Active,
+        state: if id.0 == 1 { TrunkState::Up } else { TrunkState::Down { until: None } },
+        reachability: Reachability::Reachable,
         prober: None,
         latency_ms: None,
         quality: None,

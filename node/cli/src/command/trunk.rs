@@ -48,7 +48,7 @@ fn row(trunk: &TrunkView) -> Vec<String> {
         trunk.name.clone(),
         trunk.address.clone(),
         trunk.state.clone(),
-        trunk.standing.clone(),
+        trunk.reachability.clone(),
         human::dash(trunk.prober),
         human::dash(trunk.latency_ms.map(|ms| format!("{ms} ms"))),
         trunk.calls.to_string(),
@@ -65,8 +65,8 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         trunk.shut_until.as_deref().map(|at| format!(", on trial from {}", human::time(at)));
     let since = trunk.disabled_since.as_deref().map(|at| format!(" since {}", human::time(at)));
     let probes = match (trunk.probed, trunk.prober) {
-        (true, Some(node)) => format!("{}, asked by node {node}", trunk.standing),
-        (true, None) => format!("{}, asked by no node at the moment", trunk.standing),
+        (true, Some(node)) => format!("{}, asked by node {node}", trunk.reachability),
+        (true, None) => format!("{}, asked by no node at the moment", trunk.reachability),
         (false, _) => "not probed".to_owned(),
     };
     let state = [trunk.state, until.unwrap_or_default(), since.unwrap_or_default()].concat();

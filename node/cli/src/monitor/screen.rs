@@ -94,7 +94,7 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
             vec![name.to_owned(), gate.to_owned(), of.map_or(0, |it| it.calls_now).to_string()];
         cells.extend(stats::cells(&figures).into_iter().take(shown));
         cells.push(stats::failures(&figures, 6));
-        (cells, !["", "open"].contains(&gate))
+        (cells, !["", "up"].contains(&gate))
     };
     let used = state.stats.as_ref().map_or(&[][..], |it| &it.rows);
     let idle =

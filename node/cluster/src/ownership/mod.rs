@@ -6,7 +6,6 @@
 //! This module neither detects failures nor waits for leases. The caller supplies each node's
 //! liveness.
 #![warn(
-    missing_docs,
     clippy::wildcard_enum_match_arm,
     clippy::float_arithmetic,
     clippy::iter_over_hash_type

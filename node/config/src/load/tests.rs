@@ -184,7 +184,7 @@ fn the_parts_checks_are_asked() {
         "{raft}"
     );
     let call = message("[[trunk]]", "failover_statuses = [200]\n[[trunk]]");
-    assert!(call.starts_with("node.toml:12:1: sip: failover_statuses has 200"), "{call}");
+    assert!(call.starts_with("node.toml:12:1: sip: failover_statuses contains 200"), "{call}");
     let timers = message("[[trunk]]", "t1_ms = 500\nt2_ms = 100\n[[trunk]]");
     assert!(timers.contains("sip.t1_ms: T2 (100 ms) is shorter than T1 (500 ms)"), "{timers}");
     let unknown = message("[sip]", "[cluster.raft]\nheartbeat = 1\n[sip]");

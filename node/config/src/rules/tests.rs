@@ -21,7 +21,7 @@ fn manual() -> String {
 fn outcome(shared: &SharedConfig, origin: CallOrigin<'_>, number: &str) -> String {
     let (routing, uri) = (shared.routing().unwrap(), format!("sip:{number}@h"));
     let call = InboundCall { origin, uri: &uri, asserted: &[], dialled_by: None };
-    let screened = routing.screen(&call, &|_| false, &mut Steps::kept());
+    let screened = routing.screen(&call, &|_| false, &mut Steps::recording());
     let origin =
         CallOrigin { caller: screened.caller.as_deref().unwrap_or(origin.caller), ..origin };
     let route =
@@ -69,19 +69,19 @@ fn the_examples_of_the_manual_do_what_it_says() {
 fn each_mistake_is_named_with_its_line() {
     let mistakes = [
         ("Europe/Berlin", "Europe/Berln", "did you mean \"Europe/Berlin\""),
-        ("sat,sun", "weekend", "is not a time of the week"),
+        ("sat,sun", "weekend", "is not a valid time window"),
         ("[\"office\"]", "[\"ofice\"]", "did you mean \"office\""),
         ("[\"fra\"]", "[]", "is not a condition"),
-        (r"(\d\d)", r"(\d{99}){99}", "could take long"),
+        (r"(\d\d)", r"(\d{99}){99}", "is too complex"),
         ("X-Internal-*", "v", "that rules may touch"),
         ("copy = \"From\"", "copy = \"Authorization\"", "that rules may touch"),
         ("\"{tenant}\"", r#""a\r\nVia: b""#, "is not a header field's value"),
         ("sbc.example.com", "a>;b", "is not a host"),
         ("status = 603", "status = 200", "is not a status"),
-        ("T18:00:00Z", "T18:00:00", "is not a time with its offset"),
+        ("T18:00:00Z", "T18:00:00", "is not a timestamp with a UTC offset"),
         ("0.012", "-1", "is not a cost"),
-        ("prepend = \"7701\"", "prepend = \"7\", country = 1", "make no rule"),
-        ("\"fax\"", "\"france-off-peak\"", "stands twice"),
+        ("prepend = \"7701\"", "prepend = \"7\", country = 1", "cannot be combined"),
+        ("\"fax\"", "\"france-off-peak\"", "is defined twice"),
     ];
     let text = mistakes.iter().fold(manual(), |text, (good, bad, _)| text.replacen(good, bad, 1));
     let error = read(&text).unwrap_err();

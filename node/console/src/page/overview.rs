@@ -48,7 +48,7 @@ fn verdict(
         findings.retain(|(_, what, _)| *what != alarm.cause);
         findings.push((alarms::tone(alarm), alarm.cause.clone(), &alarm.next_step));
     }
-    for trunk in trunks.iter().filter(|it| it.state == "shut") {
+    for trunk in trunks.iter().filter(|it| it.state == "down") {
         if !raised.iter().any(|alarm| alarm.subject == trunk.name) {
             let what = format!("trunk {} fails, and gets no calls", trunk.name);
             findings.push((Tone::Warn, what, "look at its answers under Trunks"));

@@ -87,11 +87,11 @@ fn state(trunk: &TrunkView) -> Markup {
 }
 
 fn standing(trunk: &TrunkView) -> (Tone, &str) {
-    match (&*trunk.state, &*trunk.standing) {
-        ("shut", _) => (Tone::Bad, "shut"),
-        ("open", _) if trunk.lookup_error.is_some() => (Tone::Bad, "not resolved"),
-        ("open", "active") => (Tone::Good, "open"),
-        ("open", other) | (other, _) => (Tone::Warn, other),
+    match (&*trunk.state, &*trunk.reachability) {
+        ("down", _) => (Tone::Bad, "down"),
+        ("up", _) if trunk.lookup_error.is_some() => (Tone::Bad, "not resolved"),
+        ("up", "reachable") => (Tone::Good, "up"),
+        ("up", other) | (other, _) => (Tone::Warn, other),
     }
 }
 

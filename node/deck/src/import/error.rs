@@ -71,7 +71,6 @@ pub struct RowFault {
 
 /// What is wrong with a row.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "each variant's message says it")]
 pub enum RowProblem {
     #[error("a prefix in scientific notation has lost its digits: format the column as text")]
     Scientific,

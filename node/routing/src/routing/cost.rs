@@ -1,4 +1,4 @@
-//! Least-cost routing: what a call costs at a trunk by its rate deck, and whether the carrier takes it at all.
+//! Least-cost routing (LCR): the price of a call on a trunk, and whether its rate deck allows it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,22 +13,21 @@ use crate::CallOrigin;
 /// The rate deck of a trunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrunkDeck {
-    /// The deck's.
+    /// Name of the deck.
     pub name: Name,
-    /// Its rates.
     pub table: Arc<RateTable>,
-    /// What one unit of its currency is worth in that in which trunks are compared.
+    /// Value of one unit of the deck's currency in the currency used to compare trunks.
     pub exchange_rate: Price,
 }
 
 impl Routing {
-    /// The same with rate decks, by the names of their trunks.
+    /// Adds rate decks, keyed by trunk name.
     #[must_use]
     pub fn with_decks(self, decks: BTreeMap<Name, TrunkDeck>) -> Self {
         Self { decks, ..self }
     }
 
-    /// Why a trunk's deck keeps a call to `number` from it.
+    /// Returns the reason why a trunk's deck excludes a call to `number`, if it does.
     pub(super) fn unrated(
         &self,
         trunk: &Trunk,
@@ -41,7 +40,8 @@ impl Routing {
         }
     }
 
-    /// What a call of one minute costs at a member of a group: by its deck if it has one.
+    /// Returns the price of a one-minute call on a group member: from its deck if it has one,
+    /// otherwise its configured cost.
     pub(super) fn cost(
         &self,
         member: &ResolvedMember,
@@ -56,7 +56,7 @@ impl Routing {
         Some(minute.exchanged(deck.exchange_rate))
     }
 
-    /// What a trunk's deck says of a number, for people.
+    /// Describes the rate that a trunk's deck has for `number`.
     pub(super) fn explain_rate(
         &self,
         trunk: &Trunk,
@@ -65,16 +65,16 @@ impl Routing {
     ) -> Option<String> {
         let deck = self.decks.get(&trunk.name)?;
         let Some(rate) = deck.rate(number, origin) else {
-            return Some(format!("deck \"{}\" has no prefix of {number}", deck.name));
+            return Some(format!("deck \"{}\" has no rate for {number}", deck.name));
         };
         let (tariff, jurisdiction) = (rate.tariff, Jurisdiction::of(origin.caller, number));
         let priced = [
             Some(format!("at {}", tariff.rate(jurisdiction))),
             deck.table.currency().map(ToString::to_string),
             deck.table.has_jurisdictions().then(|| jurisdiction.as_str().to_owned()),
-            Some(format!("a minute, billed {}/{}", tariff.minimum_s, tariff.increment_s)),
+            Some(format!("per minute, billed {}/{}", tariff.minimum_s, tariff.increment_s)),
             (tariff.connect_fee > Price::default())
-                .then(|| format!("and {} a call", tariff.connect_fee)),
+                .then(|| format!("plus {} per call", tariff.connect_fee)),
         ];
         let terms = match tariff.status {
             RateStatus::Priced => priced.into_iter().flatten().collect::<Vec<_>>().join(" "),
@@ -88,7 +88,7 @@ impl Routing {
 
 impl TrunkDeck {
     fn rate(&self, number: &str, origin: &CallOrigin<'_>) -> Option<DeckRate<'_>> {
-        // Exchanges take a # for the end of the number.
+        // Switches treat a trailing # as end of dialing, not as part of the number.
         let number = number.trim_end_matches("%23").trim_end_matches('#');
         self.table.lookup(DialPrefix::of_number(number)?, origin.now)
     }

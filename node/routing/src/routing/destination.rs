@@ -1,7 +1,7 @@
-//! Where a configuration sends a call of the past: by this two configurations are compared.
+//! Replays a past call against a configuration, so that two configurations can be compared.
 //!
-//! All trunks count as usable, and whose turn it is follows from the call. So two configurations differ about a call
-//! only by what they say.
+//! All trunks are treated as up, and load balancing is derived from the call's identifier. Any
+//! difference in the result is therefore caused by the configurations alone.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,18 +12,20 @@ use super::{FoundRoute, InboundCall, Policy, Routing, Selector, Trunk, TrunkChoi
 use crate::dice::mix;
 use crate::{CallOrigin, Rules, Steps};
 
-/// Where a call goes first.
+/// The first destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Destination {
-    /// To this trunk, or to users.
+    /// The named trunk, or local users.
     Party(Name),
-    /// Nowhere, with this status.
+    /// The call is rejected with this status code.
     Refused(u16),
 }
 
 impl Routing {
-    /// Where the call of a record would go first, at the time when it came. `users`: what records have in place of a
-    /// trunk for users; `pop`: the site if the record names none; `is_listed`: as for [`Routing::screen`].
+    /// Returns the first destination that the call in `cdr` would have had at its start time.
+    ///
+    /// `users` is the name that CDRs use in place of a trunk for local users. `pop` is used if the
+    /// CDR names no PoP. `is_listed` is as for [`Routing::screen`].
     pub fn destination(
         &self,
         cdr: &Cdr,
@@ -57,7 +59,7 @@ impl Routing {
             None => {}
         }
         let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
-        let ask = TrunkRequest {
+        let request = TrunkRequest {
             uri: screened.uri.as_deref().unwrap_or(uri),
             call_id: &cdr.caller_call_id,
             source: nowhere.ip(),
@@ -69,10 +71,10 @@ impl Routing {
                 ..origin
             },
         };
-        let Some((found, dialled)) = self.find(ask.uri, &ask.origin) else {
+        let Some((found, dialled)) = self.find(request.uri, &request.origin) else {
             return Destination::Refused(404);
         };
-        match Selector::new(cdr.call.nonce).trunks(self, found, &dialled.number(), &ask) {
+        match Selector::new(cdr.call.nonce).trunks(self, found, &dialled.number(), &request) {
             Ok(trunks) => self
                 .first(found, &trunks, cdr.call.nonce)
                 .map_or(Destination::Refused(503), Destination::Party),
@@ -81,7 +83,8 @@ impl Routing {
         }
     }
 
-    /// The first of the trunks. Weights show over many calls only, so there the call draws a lot.
+    /// Returns the first trunk. Weighted round robin needs many calls to show its proportions, so
+    /// for that policy the trunk is drawn from a hash of the call.
     fn first(&self, found: FoundRoute<'_>, trunks: &[&Trunk], call: u64) -> Option<Name> {
         if found.group.policy != Policy::Weighted {
             return trunks.first().map(|trunk| trunk.name.clone());
@@ -90,10 +93,10 @@ impl Routing {
             let members =
                 tier.iter().filter_map(|it| Some((&self.trunks.get(it.trunk)?.name, it.weight)));
             let members = members.filter(|(name, _)| trunks.iter().any(|it| it.name == **name));
-            let mut lots =
+            let mut tickets =
                 members.flat_map(|(name, weight)| std::iter::repeat_n(name, weight.into()));
-            let drawn = usize::try_from(mix(call) & 0xffff).ok()? * lots.clone().count() / 0x1_0000;
-            lots.nth(drawn).cloned()
+            let drawn = usize::try_from(mix(call) & 0xffff).ok()? * tickets.clone().count() / 0x1_0000;
+            tickets.nth(drawn).cloned()
         })
     }
 }

@@ -1,34 +1,34 @@
-//! The dialled number in a Request-URI (`sip:`, `sips:` or `tel:`).
-//!
-//! Takes out what routing looks at. RFC 3261 section 19.1, RFC 3966 section 3.
+//! Extracts the dialed number from a `sip:`, `sips:` or `tel:` Request-URI (RFC 3261 section 19.1,
+//! RFC 3966 section 3).
 
 use std::borrow::Cow;
 
 use holdline_sip::message::Uri;
 
-/// What routing needs of a Request-URI.
+/// The part of a Request-URI that routing uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Dialled<'a> {
-    /// The user as written, user parameters (after `;`) included; empty if there is none.
+    /// The user part as written, including user parameters. Empty if there is none.
     pub user: &'a str,
 }
 
 impl<'a> Dialled<'a> {
-    /// Takes the user out of a Request-URI; `None` for a scheme that we cannot route.
+    /// Extracts the user part. Returns `None` for a scheme that cannot be routed.
     pub(super) fn of(uri: &'a str) -> Option<Self> {
         let uri = Uri::parse(uri).ok()?;
         let is_routed = uri.is_sip() || uri.scheme.eq_ignore_ascii_case("tel");
         is_routed.then(|| Self { user: uri.user.unwrap_or_default() })
     }
 
-    /// The number without visual separators (RFC 3966 section 5.1.1), escapes and user parameters.
+    /// Returns the number without visual separators (RFC 3966 section 5.1.1), escapes or
+    /// parameters.
     pub(super) fn number(&self) -> String {
         let number = self.user.split_once(';').map_or(self.user, |(number, _)| number);
         plain(number).chars().filter(|c| !matches!(c, '-' | '.' | '(' | ')')).collect()
     }
 
-    /// The user to send on, with `strip` leading characters of the number removed. As written if
-    /// nothing is to be removed, else without visual separators.
+    /// Returns the user part to forward, with `strip` leading characters of the number removed.
+    /// Visual separators are kept only if `strip` is 0.
     pub(super) fn stripped(&self, strip: usize) -> String {
         if strip == 0 {
             return self.user.to_owned();
@@ -40,8 +40,8 @@ impl<'a> Dialled<'a> {
         }
     }
 
-    /// The same of somebody who is not believed: without the parameters by which networks tell each other
-    /// where a call is to go, whatever number was dialled (RFC 4694, RFC 4904).
+    /// Like [`Self::stripped`], for an untrusted caller. Also removes the parameters that would
+    /// override the dialed number's routing (RFC 4694, RFC 4904).
     pub(super) fn as_dialled(&self, strip: usize) -> String {
         let user = self.stripped(strip);
         let mut parts = user.split(';');
@@ -54,7 +54,8 @@ impl<'a> Dialled<'a> {
     }
 }
 
-/// A `sip:`, `sips:` or `tel:` URI with another number; its parameters stay. Other schemes have no place for one.
+/// Replaces the number in a `sip:`, `sips:` or `tel:` URI and keeps its parameters. A URI with
+/// another scheme is returned unchanged.
 #[must_use]
 pub fn with_number(uri: &str, number: &str) -> String {
     let Some((Dialled { user }, (scheme, rest))) = Dialled::of(uri).zip(uri.split_once(':')) else {
@@ -65,8 +66,8 @@ pub fn with_number(uri: &str, number: &str) -> String {
     format!("{scheme}:{number}{at}{}", rest.strip_prefix(old).unwrap_or(rest))
 }
 
-/// Text without the escapes that it does not need (RFC 3261 section 19.1.2): `%2B1900` is `+1900` to whoever gets
-/// it, so to routes and limits, too.
+/// Decodes unnecessary escapes (RFC 3261 section 19.1.2). A carrier reads `%2B1900` as `+1900`, so
+/// routes and limits must do the same.
 #[must_use]
 pub fn plain(text: &str) -> Cow<'_, str> {
     let mut parts = text.split('%');
@@ -97,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_number_is_found_in_every_form_of_uri() {
+    fn the_number_is_extracted_from_every_uri_form() {
         for (uri, number) in [
             ("sip:+49-30.123@192.0.2.1", "+4930123"),
             ("sips:(030)123;isub=1@example.com:5061;user=phone", "030123"),
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_believed_dials_a_number_and_no_way_around_it() {
+    fn routing_parameters_of_an_untrusted_caller_are_removed() {
         let dialled =
             Dialled::of("sip:+4930;npdi;rn=+1900;isub=3;phone-context=+1900;cic=+1;tgrp=x@h")
                 .unwrap();

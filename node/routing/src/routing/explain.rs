@@ -1,43 +1,43 @@
-//! Why a call takes its route, and how the trunks of that are doing: for people. Nothing is decided here.
+//! Explains a routing decision step by step, for route tests and traces. Nothing is decided here.
 
 use super::outbound::{Exclusion, callee_rules};
 use super::{FoundRoute, Policy, ResolvedRoute, Route, Routing, Selector, TrunkRequest};
-use crate::trunks::{TrunkGate, TrunkTrials, TrunksView};
+use crate::trunks::{TrunkState, TrunkTrials, TrunksView};
 use crate::{Names, Steps};
 
 impl Selector {
-    /// Says what [`Selector::choose`] is about to find, if anybody listens.
+    /// Records what [`Selector::choose`] will decide and why, if `steps` is recording.
     pub fn explain(
         &self,
         routing: &Routing,
         names: &dyn Names,
-        ask: &TrunkRequest<'_>,
+        request: &TrunkRequest<'_>,
         steps: &mut Steps,
     ) {
-        if !steps.are_kept() {
+        if !steps.is_recording() {
             return;
         }
-        let Some(dialled) = routing.dialled(ask.uri, &ask.origin) else { return };
+        let Some(dialled) = routing.dialled(request.uri, &request.origin) else { return };
         let number = dialled.number();
         for ResolvedRoute { route, .. } in routing.routes_of(&number) {
-            let Some(unmet) = route.when.unmet(&ask.origin) else { break };
-            steps.say(|| format!("route {} is for other {unmet}", called(route)));
+            let Some(unmet) = route.when.unmet(&request.origin) else { break };
+            steps.record(|| format!("route {} is skipped: it applies to other {unmet}", called(route)));
         }
-        let Some((found, _)) = routing.find(ask.uri, &ask.origin) else { return };
+        let Some((found, _)) = routing.find(request.uri, &request.origin) else { return };
         let route = found.route;
-        steps.say(|| format!("{number} has the route {}", called(route)));
+        steps.record(|| format!("{number} matches route {}", called(route)));
         if route.strip > 0 {
-            steps.say(|| format!("the route strips it to {}", dialled.stripped(route.strip)));
+            steps.record(|| format!("the route strips the number to {}", dialled.stripped(route.strip)));
         }
-        if ask.is_emergency || route.is_emergency(&number) {
-            steps.say(|| "it is an emergency call: trunks that are shut are tried, too".to_owned());
+        if request.is_emergency || route.is_emergency(&number) {
+            steps.record(|| "emergency call: trunks that are down are also tried".to_owned());
         }
         if let Some(group) = &route.group {
-            steps.say(|| {
-                format!("group \"{group}\" deals calls out {}", manner(found.group.policy))
+            steps.record(|| {
+                format!("group \"{group}\" distributes calls {}", describe(found.group.policy))
             });
         }
-        self.explain_trunks(routing, names, found, ask, steps);
+        self.explain_trunks(routing, names, found, request, steps);
     }
 
     fn explain_trunks(
@@ -45,33 +45,33 @@ impl Selector {
         routing: &Routing,
         names: &dyn Names,
         found: FoundRoute<'_>,
-        ask: &TrunkRequest<'_>,
+        request: &TrunkRequest<'_>,
         steps: &mut Steps,
     ) {
         let called =
-            routing.dialled(ask.uri, &ask.origin).map(|it| it.number()).unwrap_or_default();
+            routing.dialled(request.uri, &request.origin).map(|it| it.number()).unwrap_or_default();
         let tiers = found.group.tiers.iter().enumerate();
         for (rank, tier, member) in
             tiers.flat_map(|(rank, tier)| tier.iter().map(move |it| (rank, tier, it)))
         {
             let Some(trunk) = routing.trunks.get(member.trunk) else { continue };
             let health = self.view.trunks.get(&trunk.name);
-            let leads_nowhere = trunk.asked().is_some_and(|asked| names.location(asked).is_none());
+            let is_unresolved = trunk.host_name().is_some_and(|host| names.location(host).is_none());
             let state = match (
-                routing.exclusion(found.route, trunk, &called, ask),
-                health.map(|it| &it.gate),
+                routing.exclusion(found.route, trunk, &called, request),
+                health.map(|it| &it.state),
             ) {
-                (Some(Exclusion::Transit), _) => "is another tenant's, and not in `transit`",
-                (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is left out by its rate deck",
-                (Some(Exclusion::CallerId), _) => "may not show this caller ID",
-                (None, Some(TrunkGate::Disabled)) => "is disabled by an administrator",
-                _ if leads_nowhere => "has a name that leads nowhere",
-                (None, Some(TrunkGate::Shut { .. })) => "is shut, because it fails",
-                (None, Some(TrunkGate::Trial(_))) => "is on trial",
-                (None, Some(TrunkGate::Open) | None) => "is usable",
+                (Some(Exclusion::Transit), _) => "belongs to another tenant that is not listed in `transit`",
+                (Some(Exclusion::NoRate | Exclusion::Blocked), _) => "is excluded by its rate deck",
+                (Some(Exclusion::CallerId), _) => "does not allow this caller ID",
+                (None, Some(TrunkState::Disabled)) => "is disabled by an administrator",
+                _ if is_unresolved => "has a host name that does not resolve",
+                (None, Some(TrunkState::Down { .. })) => "is down",
+                (None, Some(TrunkState::Recovering(_))) => "is recovering",
+                (None, Some(TrunkState::Up) | None) => "is up",
             };
             let weights: u16 = tier.iter().map(|it| it.weight).sum();
-            let figure = match found.group.policy {
+            let detail = match found.group.policy {
                 Policy::InOrder | Policy::RoundRobin => None,
                 Policy::Weighted | Policy::Hash(_) => {
                     Some(format!(", share {} %", member.weight * 100 / weights))
@@ -81,23 +81,23 @@ impl Selector {
                     health.and_then(|it| it.latency_ms).map(|ms| format!(", {ms} ms"))
                 }
                 Policy::LeastCost => {
-                    routing.cost(member, &called, &ask.origin).map(|cost| format!(", cost {cost}"))
+                    routing.cost(member, &called, &request.origin).map(|cost| format!(", cost {cost}"))
                 }
                 Policy::BestQuality => {
                     health.and_then(|it| it.quality).map(|ner| format!(", quality {ner} %"))
                 }
             };
-            let (figure, spare) =
-                (figure.unwrap_or_default(), if rank > 0 { ", in reserve" } else { "" });
-            steps.say(|| format!("trunk \"{}\" {state}{figure}{spare}", trunk.name));
-            if let Some(rate) = routing.explain_rate(trunk, &called, &ask.origin) {
-                steps.say(|| rate);
+            let (detail, backup) =
+                (detail.unwrap_or_default(), if rank > 0 { ", backup" } else { "" });
+            steps.record(|| format!("trunk \"{}\" {state}{detail}{backup}", trunk.name));
+            if let Some(rate) = routing.explain_rate(trunk, &called, &request.origin) {
+                steps.record(|| rate);
             }
             let mut number: String = called.chars().skip(found.route.strip).collect();
-            for (stage, rules) in callee_rules(found.route, trunk, &called, ask) {
+            for (stage, rules) in callee_rules(found.route, trunk, &called, request) {
                 let new = rules.called(&number).into_owned();
                 if new != number {
-                    steps.say(|| format!("{}: callee {number} → {new}", stage.at(&trunk.name)));
+                    steps.record(|| format!("{}: callee {number} → {new}", stage.at(&trunk.name)));
                 }
                 number = new;
             }
@@ -106,14 +106,15 @@ impl Selector {
 }
 
 impl TrunksView {
-    /// The same with trials of its own: a call that nobody places spends none.
+    /// Returns a copy with separate trial allowances, so that a route test consumes no real trial
+    /// call.
     #[must_use]
     pub fn untouched(&self) -> Self {
         let mut view = self.clone();
         for health in view.trunks.values_mut() {
-            if let TrunkGate::Trial(trials) = &health.gate {
+            if let TrunkState::Recovering(trials) = &health.state {
                 let left = u32::from(trials.has_any());
-                health.gate = TrunkGate::Trial(TrunkTrials::new(left));
+                health.state = TrunkState::Recovering(TrunkTrials::new(left));
             }
         }
         view
@@ -128,13 +129,13 @@ fn called(route: &Route) -> String {
     }
 }
 
-const fn manner(policy: Policy) -> &'static str {
+const fn describe(policy: Policy) -> &'static str {
     match policy {
         Policy::InOrder => "in order",
-        Policy::RoundRobin => "in turn: the order differs from call to call",
-        Policy::Weighted => "by weight: the order differs from call to call",
-        Policy::Hash(_) => "by a hash: the order may differ from call to call",
-        Policy::LeastCalls => "by fewest calls",
+        Policy::RoundRobin => "round robin (the order varies by call)",
+        Policy::Weighted => "by weight (the order varies by call)",
+        Policy::Hash(_) => "by hash (the order may vary by call)",
+        Policy::LeastCalls => "by fewest active calls",
         Policy::LowestLatency => "by latency",
         Policy::LeastCost => "by cost",
         Policy::BestQuality => "by quality",

@@ -1,4 +1,4 @@
-//! A trunk group: trunks that serve the same numbers, and how calls are dealt out among them.
+//! Trunk groups: trunks that serve the same numbers, and the policy that distributes calls.
 
 use std::num::NonZeroU16;
 
@@ -7,80 +7,79 @@ use holdline_model::Name;
 /// Trunks that serve the same numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrunkGroup {
-    /// Its name, unique among groups and trunks.
+    /// Unique among groups and trunks.
     pub name: Name,
-    /// How calls are dealt out among members of the same priority.
+    /// Distributes calls among members of equal priority.
     pub policy: Policy,
-    /// The trunks; each once, at most [`TrunkGroup::MAX_MEMBERS`].
+    /// At most [`TrunkGroup::MAX_MEMBERS`], without duplicates.
     pub members: Vec<GroupMember>,
-    /// What happens to a call when no member is usable.
+    /// The action to take when all members are down.
     pub when_down: WhenDown,
 }
 
 /// A trunk in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupMember {
-    /// The trunk.
     pub trunk: Name,
-    /// Its share of the calls in comparison with the others; 1 to [`GroupMember::MAX_WEIGHT`].
+    /// Relative share of the calls, from 1 to [`GroupMember::MAX_WEIGHT`].
     pub weight: NonZeroU16,
-    /// Members with a larger number are tried only after those with a smaller one.
+    /// Members with a lower number are tried first.
     pub priority: u16,
-    /// What a minute costs, in millionths.
+    /// Price per minute, in millionths of the currency unit.
     pub cost: Option<u64>,
 }
 
-/// How calls are dealt out among trunks of the same priority. The policy puts all of them in order:
-/// the first gets the call, the others are tried in turn if it fails.
+/// The load-balancing policy among trunks of equal priority. A policy orders all of them: the first
+/// receives the call, and the others are its failover targets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Policy {
-    /// Always the first that is usable, as configured.
+    /// In the configured order.
     #[default]
     InOrder,
-    /// One after the other.
+    /// Each trunk in turn.
     RoundRobin,
-    /// By weight, as evenly interleaved as the weights allow.
+    /// Smooth weighted round robin.
     Weighted,
-    /// The one with the fewest calls up in the whole cluster, in proportion to the weights.
+    /// Fewest active calls in the cluster, relative to weight.
     LeastCalls,
-    /// The one that answers fastest; those that are about as fast take turns.
+    /// Lowest latency. Trunks with similar latency share the calls.
     LowestLatency,
-    /// The same trunk for the same caller or number, by rendezvous hashing: when a trunk goes or comes,
-    /// only its own share moves.
+    /// Rendezvous hashing: the same key always selects the same trunk, and adding or removing a
+    /// trunk moves only that trunk's share.
     Hash(HashOver),
-    /// The cheapest; those that cost the same take turns, those without a cost come last.
+    /// Lowest cost. Trunks of equal cost share the calls, and trunks without a cost come last.
     LeastCost,
-    /// The one that has put most of its recent calls through; those that are about as good take turns.
+    /// Highest recent NER. Trunks of similar quality share the calls.
     BestQuality,
 }
 
-/// What decides, where the same is to lead to the same trunk.
+/// The key for [`Policy::Hash`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HashOver {
     /// The caller's Call-ID.
     CallId,
-    /// The IP address that the call came from.
+    /// The source IP address of the call.
     Source,
-    /// The dialled number.
+    /// The dialed number.
     User,
 }
 
-/// What happens to a call when no trunk of its route is usable.
+/// The action to take when all trunks of a route are down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenDown {
-    /// They are tried all the same, in order: their state may be out of date.
+    /// Try them anyway, because their state may be out of date.
     #[default]
     Try,
-    /// It is refused at once: 503 with the time after which a trunk will be tried again.
+    /// Reject the call at once with 503. Retry-After gives the time of the next trial call.
     Refuse,
 }
 
 impl TrunkGroup {
-    /// Most members of one group.
+    /// Maximum number of members.
     pub const MAX_MEMBERS: usize = 64;
 }
 
 impl GroupMember {
-    /// The largest weight.
+    /// Maximum weight.
     pub const MAX_WEIGHT: u16 = 100;
 }

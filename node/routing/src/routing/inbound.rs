@@ -1,6 +1,6 @@
-//! What happens to a call before it is routed: its numbers are normalised, its caller ID screened, and it may be barred.
+//! Inbound processing before routing: number normalization, caller ID screening and call barring.
 //!
-//! Invariant: an emergency call is never refused here.
+//! Invariant: an emergency call is never rejected here.
 
 use std::borrow::Cow;
 
@@ -10,34 +10,35 @@ use super::route::SHORT_CODE_DIGITS;
 use super::{Dialled, EMERGENCY_NUMBERS, Routing, is_sos, with_number};
 use crate::{CallOrigin, RuleStage, Rules, Steps};
 
-/// A call as it comes in.
+/// A call as received.
 #[derive(Clone, Copy, Debug)]
 pub struct InboundCall<'a> {
-    /// With the calling number as it came.
+    /// The call's origin, with the calling number as received.
     pub origin: CallOrigin<'a>,
     /// The Request-URI.
     pub uri: &'a str,
-    /// The numbers in P-Asserted-Identity and the like: a block list knows a caller by these, too.
+    /// The numbers in P-Asserted-Identity and similar headers. Barring also matches on these.
     pub asserted: &'a [String],
-    /// Whose rules translate the called number, if not those of where the call comes from.
+    /// Rules that translate the called number, in place of the source's inbound rules.
     pub dialled_by: Option<&'a Rules>,
 }
 
-/// A call as routes see it.
+/// A call after inbound processing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScreenedCall {
-    /// The Request-URI, if it is another one now.
+    /// The new Request-URI, if a rule changed it.
     pub uri: Option<String>,
-    /// The calling number, if it is another one now.
+    /// The new calling number, if a rule changed it.
     pub caller: Option<String>,
-    /// No rule may refuse it.
+    /// Whether this is an emergency call, which no rule may reject.
     pub is_emergency: bool,
-    /// Why it goes nowhere.
+    /// The cause, if the call is rejected.
     pub refusal: Option<Cause>,
 }
 
 impl Routing {
-    /// The rules for calls from a trunk; if there is none of that name, for those of a tenant's users.
+    /// Returns the inbound rules of `trunk` or, if there is no such trunk, of the users of
+    /// `tenant`.
     #[must_use]
     pub fn inbound_rules(&self, trunk: &str, tenant: &str) -> &Rules {
         match self.trunks.iter().find(|it| it.name.as_str() == trunk) {
@@ -46,7 +47,7 @@ impl Routing {
         }
     }
 
-    /// A URI with its number translated as a called one; `None` if it stays.
+    /// Applies the called-number rules to a URI. Returns `None` if the number is unchanged.
     pub(super) fn translated(uri: &str, rules: &Rules) -> Option<String> {
         rules.callee.first()?;
         let number = Dialled::of(uri)?.number();
@@ -54,7 +55,8 @@ impl Routing {
         (new != number).then(|| with_number(uri, &new))
     }
 
-    /// Applies the inbound rules and the barrings. `is_listed`: whether a URI is on the list of emergency numbers.
+    /// Applies the inbound rules and call barring. `is_listed` returns true for a URI whose number
+    /// is a configured emergency number.
     pub fn screen(
         &self,
         call: &InboundCall<'_>,
@@ -75,7 +77,7 @@ impl Routing {
         let origin = CallOrigin { caller: shown.as_deref().unwrap_or(received), ..call.origin };
         let caller = (origin.caller != received).then(|| origin.caller.to_owned());
         if let Some(caller) = &caller {
-            steps.say(|| format!("inbound rules: caller {received} → {caller}"));
+            steps.record(|| format!("inbound rules: caller {received} → {caller}"));
         }
         let is_emergency = |uri: &str| {
             is_listed(uri)
@@ -83,19 +85,20 @@ impl Routing {
                     .route(uri, &origin)
                     .is_some_and(|route| route.is_emergency(&Self::number(uri)))
         };
-        // Whoever has forgotten to configure these has not meant to bar them. They get no other privilege.
-        let is_spared = |uri: &str| {
+        // 112, 911 and `urn:service:sos` are never barred, even if the operator forgot to configure
+        // them as emergency numbers. They get no other emergency privilege.
+        let is_exempt = |uri: &str| {
             is_emergency(uri)
                 || is_sos(uri)
                 || EMERGENCY_NUMBERS.contains(&Self::number(uri).as_str())
         };
-        // 911234567890 may be a number in India: only its translation tells.
-        let stays = || is_spared(call.uri) && Self::number(call.uri).len() <= SHORT_CODE_DIGITS;
+        // Only short codes skip translation: 911234567890 may be an ordinary number in India.
+        let stays = || is_exempt(call.uri) && Self::number(call.uri).len() <= SHORT_CODE_DIGITS;
         let uri = Self::translated(call.uri, call.dialled_by.unwrap_or(rules)).filter(|_| !stays());
         let dialled = uri.as_deref().unwrap_or(call.uri);
         let called = Self::number(dialled);
         if uri.is_some() {
-            steps.say(|| format!("inbound rules: callee {} → {called}", Self::number(call.uri)));
+            steps.record(|| format!("inbound rules: callee {} → {called}", Self::number(call.uri)));
         }
         let asserted =
             call.asserted.iter().filter_map(|number| rules.calling(RuleStage::Inbound, number));
@@ -111,8 +114,8 @@ impl Routing {
                 text: format!("caller ID {received} is not allowed from {}", origin.trunk).into(),
             }),
         };
-        if let Some(cause) = refusal.take_if(|_| is_spared(dialled)) {
-            steps.say(|| format!("an emergency call passes, though: {}", cause.text));
+        if let Some(cause) = refusal.take_if(|_| is_exempt(dialled)) {
+            steps.record(|| format!("emergency call allowed despite: {}", cause.text));
         }
         ScreenedCall { is_emergency: is_emergency(dialled), uri, caller, refusal }
     }

@@ -1,12 +1,10 @@
-//! Routing: whose a call is by its source address, and where it goes by its dialled number.
+//! The routing table: identifies a call's trunk by its source, and its route by the dialed number.
 //!
-//! A value made from configuration and never changed; a new configuration is a new `Routing`. It
-//! does not read configuration (that is `node`) and does not ask where names lead: [`Names`] knows.
-//! It says which trunks serve a number; in which order they are tried for one call is the choice of
-//! a [`Selector`], which knows their state.
+//! A `Routing` is immutable; each configuration version builds a new one. It performs no DNS
+//! queries and reads resolved addresses from [`Names`]. It determines which trunks serve a number,
+//! and a [`Selector`] orders them for each call by their health.
 //!
-//! Invariant: every trunk that a route or group names exists, so resolving cannot fail, only find
-//! nothing.
+//! Invariant: every trunk that a route or group refers to exists.
 
 mod cost;
 mod destination;
@@ -35,11 +33,11 @@ pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
 pub use holdline_model::{AliveCheck, Cidr, InvalidCidr, Trust};
 pub use inbound::{InboundCall, ScreenedCall};
 pub use policy::{
-    PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkProof, TrunkSecret,
+    PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkAuth, TrunkSecret,
 };
 pub use route::Route;
 pub use select::{Selector, TrunkChoice, TrunkRequest};
-pub(crate) use trunk::PlaceDraw;
+pub(crate) use trunk::ServerSelection;
 pub use trunk::{Trunk, TrunkAddress, TrunkProxy};
 
 use crate::dice::Dice;
@@ -48,23 +46,23 @@ use crate::{Barring, CallOrigin, Names, Rules};
 use dialled::Dialled;
 pub use dialled::{plain, with_number};
 
-/// All trunks, groups and routes.
+/// All trunks, trunk groups and routes of one configuration version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routing {
     trunks: Vec<Trunk>,
-    /// The configured groups, then those that routes with trunks of their own amount to.
+    /// The configured groups, followed by one implicit group for each route that lists trunks.
     groups: Vec<ResolvedGroup>,
     /// Longest prefix first.
     routes: Vec<ResolvedRoute>,
-    /// Their places, by prefix.
+    /// Indexes into `routes`, by prefix.
     by_prefix: BTreeMap<String, Vec<usize>>,
     barrings: Vec<Barring>,
-    /// For the calls of users, by tenant.
+    /// Inbound rules for calls from local users, by tenant.
     user_rules: BTreeMap<Name, Rules>,
-    /// A trunk or a route has rules.
+    /// Whether any trunk or route has rules.
     has_rules: bool,
     version: u64,
-    /// By trunk.
+    /// Rate decks by trunk name.
     decks: BTreeMap<Name, TrunkDeck>,
 }
 
@@ -79,7 +77,7 @@ struct ResolvedRoute {
 struct ResolvedGroup {
     policy: Policy,
     when_down: WhenDown,
-    /// Members of the same priority, by priority.
+    /// Members grouped by priority, most preferred first.
     tiers: Vec<Vec<ResolvedMember>>,
 }
 
@@ -92,18 +90,18 @@ struct ResolvedMember {
 }
 
 impl Routing {
-    /// Checks trunks and routes against each other.
+    /// Builds a routing table without trunk groups.
     ///
     /// # Errors
-    /// The first fault found, naming the trunk or the route.
+    /// Returns the first error found in the trunks or routes.
     pub fn new(trunks: Vec<Trunk>, routes: Vec<Route>) -> Result<Self, RoutingError> {
         Self::with_groups(trunks, Vec::new(), routes)
     }
 
-    /// Checks trunks, groups and routes against each other.
+    /// Builds a routing table, and validates the references between trunks, groups and routes.
     ///
     /// # Errors
-    /// The first fault found, naming the trunk, the group or the route.
+    /// Returns the first error found.
     pub fn with_groups(
         trunks: Vec<Trunk>,
         groups: Vec<TrunkGroup>,
@@ -132,8 +130,8 @@ impl Routing {
             (b.prefix.len(), &a.prefix, a.rank()).cmp(&(a.prefix.len(), &b.prefix, b.rank()))
         });
         let mut by_prefix: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        for (place, ResolvedRoute { route, .. }) in resolved.iter().enumerate() {
-            by_prefix.entry(route.prefix.clone()).or_default().push(place);
+        for (position, ResolvedRoute { route, .. }) in resolved.iter().enumerate() {
+            by_prefix.entry(route.prefix.clone()).or_default().push(position);
         }
         let of_trunks = trunks.iter().flat_map(|it| [&it.policy.inbound, &it.policy.outbound]);
         let has_rules =
@@ -148,57 +146,57 @@ impl Routing {
         })
     }
 
-    /// The same with these barrings; the first that is for a call refuses it.
+    /// Sets the barring rules. The first rule that matches a call rejects it.
     #[must_use]
     pub fn with_barrings(self, barrings: Vec<Barring>) -> Self {
         Self { barrings, ..self }
     }
 
-    /// The same with inbound rules for the calls of each tenant's users.
+    /// Sets the inbound rules for calls from each tenant's users.
     #[must_use]
     pub fn with_user_rules(self, rules: impl IntoIterator<Item = (Name, Rules)>) -> Self {
         let user_rules = rules.into_iter().filter(|(_, rules)| rules != Rules::NONE).collect();
         Self { user_rules, ..self }
     }
 
-    /// The same as this version of the cluster's configuration.
+    /// Sets the configuration version.
     #[must_use]
     pub fn with_version(self, version: u64) -> Self {
         Self { version, ..self }
     }
 
-    /// Which version of the cluster's configuration it is; 0: a node's own file.
+    /// Returns the configuration version that this table was built from.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
     }
 
-    /// Whether there is any rule or barring.
+    /// Returns true if any rule or barring is configured.
     #[must_use]
     pub fn has_rules(&self) -> bool {
         self.has_rules || !self.barrings.is_empty() || !self.user_rules.is_empty()
     }
 
-    /// The trunks, as configured.
+    /// Returns the trunks in configuration order.
     #[must_use]
     pub fn trunks(&self) -> &[Trunk] {
         &self.trunks
     }
 
-    /// The trunk with this name.
+    /// Returns the trunk with this name.
     #[must_use]
     pub fn trunk(&self, name: &Name) -> Option<&Trunk> {
         self.trunks.iter().find(|trunk| trunk.name == *name)
     }
 
-    /// What a party of a call is believed and told: a trunk, or users. One that is not configured any more
-    /// is a stranger.
+    /// Returns the trust level of a party. Users, and trunks that are no longer configured, are
+    /// untrusted.
     pub fn trust(&self, party: &Name) -> Trust {
         self.trunk(party).map_or(Trust::Outside, |trunk| trunk.policy.trust)
     }
 
-    /// How a party of a call is dealt with: as when the call was admitted, or as now if its record does not say.
-    /// `None` for users.
+    /// Returns the settings of a party's trunk as recorded at admission, or its current settings if
+    /// none were recorded. Returns `None` for users.
     #[must_use]
     pub fn terms_in(&self, record: &CallRecord, party: &Name) -> Option<TrunkTerms> {
         let mut recorded = record.terms().into_iter().flat_map(|terms| &terms.trunks);
@@ -206,14 +204,17 @@ impl Routing {
         recorded.or_else(|| self.trunk(party).map(Trunk::terms))
     }
 
-    /// What a party of a call that was admitted is believed and told.
+    /// Returns the trust level of a party in an admitted call.
     #[must_use]
     pub fn trust_in(&self, record: &CallRecord, party: &Name) -> Trust {
         self.terms_in(record, party).map_or(Trust::Outside, |terms| terms.trust)
     }
 
-    /// Whether a party may have another one call a number, by REFER or a redirection: who obeys pays. So users may
-    /// have users do so, trunks that are believed trunks, and all those who are inside everybody.
+    /// Returns true if `from` may make `to` call a number, by REFER or redirection.
+    ///
+    /// The party that follows the request pays for the new call. It is therefore allowed only
+    /// between two users, from a trusted trunk to another trunk, or if either party is an inside
+    /// trunk.
     pub fn may_direct(&self, record: &CallRecord, from: &Name, to: &Name) -> bool {
         match [from, to].map(|party| self.terms_in(record, party).map(|terms| terms.trust)) {
             [Some(Trust::Inside), _] | [_, Some(Trust::Inside)] | [None, None] => true,
@@ -222,7 +223,7 @@ impl Routing {
         }
     }
 
-    /// Whether routes lead to other trunks, but calls from this one reach none of them.
+    /// Returns true if routes lead to other trunks, but calls from this trunk may use none of them.
     #[must_use]
     pub fn is_confined(&self, name: &Name) -> bool {
         let Some(from) = self.trunk(name) else { return false };
@@ -235,7 +236,7 @@ impl Routing {
         others.peek().is_some() && !others.any(|trunk| from.reaches(&trunk.tenant))
     }
 
-    /// The trunk that is reached at an address.
+    /// Returns the trunk whose destination is this transport and address.
     pub fn at(&self, transport: Transport, address: SocketAddr) -> Option<&Trunk> {
         let mut trunks = self.trunks.iter();
         trunks.find(|trunk| {
@@ -243,15 +244,15 @@ impl Routing {
         })
     }
 
-    /// The trunks that are known by their password alone, wherever their calls come from.
+    /// Returns the trunks that are identified by digest credentials alone, from any source.
     pub fn known_by_digest(&self) -> impl Iterator<Item = (&Trunk, &PeerSecret)> {
-        let alone = |proof: &TrunkProof| !proof.by_source && proof.by_certificate.is_none();
+        let alone = |proof: &TrunkAuth| !proof.by_source && proof.by_certificate.is_none();
         let trunks = self.trunks.iter().filter(move |trunk| alone(&trunk.policy.proof));
         trunks.filter_map(|trunk| Some((trunk, trunk.policy.proof.by_digest.as_ref()?)))
     }
 
-    /// The trunk that a sender belongs to: one that its certificate is for before others, and of those
-    /// the one with the smallest block around its address.
+    /// Returns the trunk that a sender belongs to. A certificate match takes precedence, followed
+    /// by the longest matching CIDR prefix.
     #[must_use]
     pub fn source(&self, sender: &Sender, names: &dyn Names) -> Option<&Trunk> {
         let claims =
@@ -259,8 +260,8 @@ impl Routing {
         claims.max_by_key(|(claim, _)| *claim).map(|(_, trunk)| trunk)
     }
 
-    /// The number in a URI, as limits look at it: the user part without visual separators, or the whole
-    /// URI in lower case if it has none.
+    /// Returns the number in a URI as limits match it: the user part without visual separators or,
+    /// if there is no user part, the whole URI in lower case.
     #[must_use]
     pub fn number(uri: &str) -> String {
         let number = Dialled::of(uri).map(|dialled| dialled.number()).unwrap_or_default();
@@ -273,9 +274,9 @@ impl Routing {
         number
     }
 
-    /// Where a call to a Request-URI may go if nothing is known of the trunks, in the order of the
-    /// configuration; empty if no route's prefix matches. Trunks with names are left out. `local`: the
-    /// address of ours that it leaves from.
+    /// Returns the targets for a Request-URI in configuration order, ignoring trunk health and
+    /// trunks with host names. The result is empty if no route matches. `local` is our source
+    /// address.
     #[must_use]
     pub fn targets(&self, request_uri: &str, local: SocketAddr) -> Vec<Target> {
         let Some((found, dialled)) = self.find(request_uri, &CallOrigin::default()) else {
@@ -285,30 +286,31 @@ impl Routing {
         let user = dialled.stripped(found.route.strip);
         let trunks = members.filter_map(|member| self.trunks.get(member.trunk));
         let (mut dice, avoid) = (Dice::new(0), |_| false);
-        let mut draw = PlaceDraw { names: &crate::NoNames, avoid: &avoid, dice: &mut dice };
+        let mut draw = ServerSelection { names: &crate::NoNames, avoid: &avoid, dice: &mut dice };
         let targets = trunks.flat_map(|trunk| trunk.targets(&user, local, &mut draw, 1));
         targets.take(limits::MAX_TARGETS).collect()
     }
 
-    /// The route of a call to a Request-URI.
+    /// Returns the route that matches a Request-URI.
     #[must_use]
     pub fn route(&self, request_uri: &str, origin: &CallOrigin<'_>) -> Option<&Route> {
         self.find(request_uri, origin).map(|(found, _)| found.route)
     }
 
-    /// The routes whose prefix a number has, in the order in which they are looked at.
+    /// Returns the routes whose prefix matches `number`, in evaluation order.
     fn routes_of(&self, number: &str) -> impl Iterator<Item = &ResolvedRoute> {
         let longest = self.routes.first().map_or(0, |first| first.route.prefix.len());
         let heads = (0..=longest.min(number.len())).rev().filter_map(|end| number.get(..end));
-        let places = heads.filter_map(|head| self.by_prefix.get(head)).flatten();
-        places.filter_map(|place| self.routes.get(*place))
+        let positions = heads.filter_map(|head| self.by_prefix.get(head)).flatten();
+        positions.filter_map(|position| self.routes.get(*position))
     }
 
     fn route_of(&self, number: &str, origin: &CallOrigin<'_>) -> Option<&ResolvedRoute> {
         self.routes_of(number).find(|it| it.route.when.unmet(origin).is_none())
     }
 
-    /// The number that an emergency call without one goes to: one that a route for emergencies serves, if there is one.
+    /// Returns the number to dial for `urn:service:sos`, preferring one that has an emergency
+    /// route.
     fn sos(&self, origin: &CallOrigin<'_>) -> &str {
         let is_served =
             |number: &&str| self.route_of(number, origin).is_some_and(|it| it.route.emergency);
@@ -327,7 +329,7 @@ impl Routing {
         }
     }
 
-    /// The route of a Request-URI, and the number taken out of it.
+    /// Returns the route for a Request-URI, and the dialed number.
     fn find<'a: 'b, 'b>(
         &'a self,
         request_uri: &'b str,
@@ -339,8 +341,8 @@ impl Routing {
     }
 }
 
-/// Whether a Request-URI is the service URN of emergency calls, or one below it (RFC 5031): what phones send that know
-/// no number for where they are.
+/// Returns true for the emergency service URN and its sub-services (RFC 5031). Phones send it when
+/// they do not know the local emergency number.
 fn is_sos(request_uri: &str) -> bool {
     let (head, rest) = request_uri.split_at_checked(SOS.len()).unwrap_or_default();
     head.eq_ignore_ascii_case(SOS) && (rest.is_empty() || rest.starts_with(['.', ';']))
@@ -348,19 +350,19 @@ fn is_sos(request_uri: &str) -> bool {
 
 const SOS: &str = "urn:service:sos";
 
-/// What is dialled in an emergency, the widest spread first.
+/// Well-known emergency numbers, most widely used first.
 const EMERGENCY_NUMBERS: [&str; 2] = ["112", "911"];
 
-/// What a route leads to.
+/// A matched route and its trunk group.
 #[derive(Clone, Copy, Debug)]
 struct FoundRoute<'a> {
-    /// Of the group, in `groups`.
+    /// Index of the group in `groups`.
     index: usize,
     group: &'a ResolvedGroup,
     route: &'a Route,
 }
 
-/// Whether what is dialled is a number rather than a name.
+/// Returns true if the user part of the URI is a phone number rather than a name.
 pub fn is_number(request_uri: &str) -> bool {
     let is_digit = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'*' | b'#');
     Dialled::of(request_uri).is_some_and(|dialled| {
@@ -391,8 +393,9 @@ fn check_trunks(trunks: &[Trunk]) -> Result<HashMap<&str, usize>, RoutingError> 
     Ok(index)
 }
 
-/// Two trunks may nest their blocks (the smaller one wins), but not share one, unless certificates tell
-/// them apart; nor may they share a certificate that is all they are known by.
+/// Checks that every sender maps to one trunk. Source prefixes may nest (the longest wins), but may
+/// be equal only if certificates distinguish the trunks. Trunks that are identified only by
+/// certificate need different domains.
 fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
     let mut seen: HashMap<(Option<&str>, Cidr), &Name> = HashMap::new();
     let mut certificates: HashMap<&str, &Name> = HashMap::new();
@@ -410,7 +413,7 @@ fn check_sources(trunks: &[Trunk]) -> Result<(), RoutingError> {
         let next = trunk.proxy.as_ref().map_or(&trunk.address, |proxy| &proxy.address);
         let implied = match next {
             TrunkAddress::Socket(address) => Some(Cidr::host(address.ip().to_canonical())),
-            // What a name leads to is not known yet.
+            // The addresses of a host name are not known yet.
             TrunkAddress::Name(_) => None,
         };
         let implied = implied.filter(|_| trunk.sources.is_empty());
@@ -437,7 +440,7 @@ fn resolve_group(
         let (count, max) = (members.len(), TrunkGroup::MAX_MEMBERS);
         return Err(RoutingError::TooManyMembers { group: name, count, max });
     }
-    // Stable: members of the same priority stay in the order in which they were written.
+    // The sort is stable, so members of equal priority keep their configured order.
     members.sort_by_key(|member| member.priority);
     let mut tiers: Vec<Vec<ResolvedMember>> = Vec::new();
     let mut priority = None;
@@ -482,7 +485,7 @@ fn resolve_route(
     Ok(ResolvedRoute { route, group })
 }
 
-/// A route with trunks of its own: always the first that is usable.
+/// Builds the implicit group of a route that lists trunks. They are tried in order.
 fn group_of_route(
     prefix: &str,
     trunks: Vec<Name>,

@@ -1,41 +1,41 @@
-//! The policies: each puts trunks of the same priority in order, for one call.
+//! Load-balancing policies. Each orders the trunks of one priority for one call.
 
 use holdline_deck::Price;
 
 use super::{HashOver, Policy};
 use crate::dice::{fnv, fnv_from, mix};
 
-/// What a policy looks at, of one trunk.
+/// The properties of a trunk that policies compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TrunkCandidate<'a> {
-    /// Its place in the tier, as configured.
+    /// Configured position within the tier.
     pub(super) position: usize,
     pub(super) name: &'a str,
     pub(super) weight: u16,
-    /// Calls it has, and was given since they were counted.
+    /// Active calls as last published, plus the calls assigned since.
     pub(super) calls: u64,
     pub(super) latency_ms: Option<u32>,
     pub(super) cost: Option<Price>,
     pub(super) quality: Option<u8>,
 }
 
-/// What a policy remembers from call to call, for one tier of one group.
+/// The state that a policy keeps between calls, for one tier of one group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PolicyMemory {
-    /// How many calls came so far.
+    /// Number of calls so far.
     calls: usize,
-    /// How much each trunk is owed, by its place in the tier.
-    owed: Vec<i64>,
+    /// Current credit of each trunk for weighted round robin, by position in the tier.
+    credit: Vec<i64>,
 }
 
 impl PolicyMemory {
-    /// Turns that begin somewhere: engines that are given different seeds do not all begin with the
-    /// same trunk.
+    /// Starts the rotation at an offset derived from `seed`, so that call engines do not all begin
+    /// with the same trunk.
     pub(super) fn starting(seed: u64) -> Self {
-        Self { calls: usize::try_from(mix(seed) & 0xffff).unwrap_or_default(), owed: Vec::new() }
+        Self { calls: usize::try_from(mix(seed) & 0xffff).unwrap_or_default(), credit: Vec::new() }
     }
 
-    /// Puts usable trunks in order. `key` is what the policy hashes over, if it does.
+    /// Orders the usable trunks. `key` is used only by [`Policy::Hash`].
     pub(super) fn order(&mut self, policy: Policy, key: &[u8], of: &mut Vec<TrunkCandidate<'_>>) {
         if of.len() < 2 {
             return;
@@ -46,7 +46,7 @@ impl PolicyMemory {
             Policy::Weighted => self.by_weight(of),
             Policy::LeastCalls => {
                 self.rotate(of);
-                // Compared as fractions calls / weight, without dividing.
+                // Compare calls / weight by cross-multiplying, to avoid division.
                 of.sort_by(|a, b| share(a, b).cmp(&share(b, a)));
             }
             Policy::LowestLatency => self.by_latency(of),
@@ -69,30 +69,31 @@ impl PolicyMemory {
         of.rotate_left(by);
     }
 
-    /// Smooth weighted round robin: each trunk is owed its weight for every call, the one that is owed
-    /// most gets it and pays what all were owed. Weights 5, 1, 1 give a a b a c a a, not a a a a a b c.
+    /// Smooth weighted round robin. For each call, every trunk gains credit equal to its weight.
+    /// The trunk with the most credit receives the call and loses the sum of all weights. Weights
+    /// 5, 1, 1 give a a b a c a a rather than a a a a a b c.
     fn by_weight(&mut self, of: &mut [TrunkCandidate<'_>]) {
-        let places = of.iter().map(|trunk| trunk.position + 1).max().unwrap_or(0);
-        if self.owed.len() < places {
-            self.owed.resize(places, 0);
+        let positions = of.iter().map(|trunk| trunk.position + 1).max().unwrap_or(0);
+        if self.credit.len() < positions {
+            self.credit.resize(positions, 0);
         }
         let mut total = 0;
         for trunk in of.iter() {
             let weight = i64::from(trunk.weight);
             total += weight;
-            if let Some(owed) = self.owed.get_mut(trunk.position) {
-                *owed += weight;
+            if let Some(credit) = self.credit.get_mut(trunk.position) {
+                *credit += weight;
             }
         }
-        let owed = |trunk: &TrunkCandidate<'_>| self.owed.get(trunk.position).copied().unwrap_or(0);
-        of.sort_by_key(|trunk| std::cmp::Reverse(owed(trunk)));
-        if let Some(owed) = of.first().and_then(|first| self.owed.get_mut(first.position)) {
-            *owed -= total;
+        let credit = |trunk: &TrunkCandidate<'_>| self.credit.get(trunk.position).copied().unwrap_or(0);
+        of.sort_by_key(|trunk| std::cmp::Reverse(credit(trunk)));
+        if let Some(credit) = of.first().and_then(|first| self.credit.get_mut(first.position)) {
+            *credit -= total;
         }
     }
 
-    /// The best first; one that was never measured counts among them. Now and then a call goes to each in turn, or
-    /// nobody would learn that a bad one has mended.
+    /// Puts the best trunks first; an unmeasured trunk counts as one of the best. Every
+    /// `SAMPLE_EVERY`th call goes to each trunk in turn, so that a bad trunk's recovery is noticed.
     fn by_quality(&mut self, of: &mut [TrunkCandidate<'_>]) {
         let best = of.iter().filter_map(|trunk| trunk.quality).max().unwrap_or(0);
         let lag = |trunk: &TrunkCandidate<'_>| {
@@ -109,8 +110,9 @@ impl PolicyMemory {
         }
     }
 
-    /// The fastest first. Those that are about as fast take turns, so that noise does not send all
-    /// calls to one; a trunk that was never measured counts among the fastest, so that it is.
+    /// Puts the fastest trunks first. Trunks with similar latency rotate, so that noise does not
+    /// send all calls to one. An unmeasured trunk counts as one of the fastest, so that it gets
+    /// measured.
     fn by_latency(&mut self, of: &mut [TrunkCandidate<'_>]) {
         let latency = |trunk: &TrunkCandidate<'_>| trunk.latency_ms.unwrap_or(0);
         let best = of.iter().filter_map(|trunk| trunk.latency_ms).min().unwrap_or(0);
@@ -127,8 +129,8 @@ fn share(of: &TrunkCandidate<'_>, other: &TrunkCandidate<'_>) -> u64 {
     of.calls.saturating_mul(u64::from(other.weight))
 }
 
-/// Rendezvous hashing (Thaler and Ravishankar): each trunk draws as many numbers as it has weight,
-/// from the key and its own name alone; the highest wins.
+/// Weighted rendezvous hashing (Thaler and Ravishankar). A trunk's score is the highest of `weight`
+/// hashes of the key and the trunk's name.
 fn score(key: &[u8], trunk: &TrunkCandidate<'_>) -> u64 {
     let seed = fnv_from(fnv(trunk.name.as_bytes()), key);
     (0..u64::from(trunk.weight))
@@ -137,14 +139,14 @@ fn score(key: &[u8], trunk: &TrunkCandidate<'_>) -> u64 {
         .unwrap_or(0)
 }
 
-/// Latencies that differ by less than this part, or by so many milliseconds, are about the same.
+/// Latencies are similar if they exceed the best by at most 1/`ABOUT_PART` of it plus `ABOUT_MS`.
 const ABOUT_PART: u32 = 8;
 const ABOUT_MS: u32 = 2;
 
-/// Qualities that differ by so many points are about the same.
+/// Qualities are similar if they differ by at most this many percentage points.
 const ABOUT_PERCENT: u8 = 5;
 
-/// One call in so many is dealt out whatever the quality.
+/// One call in this many is assigned regardless of quality.
 const SAMPLE_EVERY: usize = 20;
 
 #[cfg(test)]
@@ -176,11 +178,11 @@ mod tests {
     }
 
     #[test]
-    fn round_robin_takes_turns_and_keeps_the_others_in_order() {
+    fn round_robin_rotates_and_keeps_the_failover_order() {
         let trunks = [trunk(0, "a", 1), trunk(1, "b", 1), trunk(2, "c", 1)];
         assert_eq!(firsts(Policy::RoundRobin, &trunks, 7), "abcabca");
         let mut of = trunks.to_vec();
-        let mut turn = PolicyMemory { calls: 1, owed: Vec::new() };
+        let mut turn = PolicyMemory { calls: 1, credit: Vec::new() };
         turn.order(Policy::RoundRobin, b"", &mut of);
         assert_eq!(of.iter().map(|trunk| trunk.name).collect::<String>(), "bca");
     }
@@ -192,24 +194,24 @@ mod tests {
     }
 
     #[test]
-    fn weights_hold_among_those_that_are_left() {
+    fn weights_apply_among_the_remaining_trunks() {
         let trunks = [trunk(0, "a", 5), trunk(2, "c", 1)];
         let firsts = firsts(Policy::Weighted, &trunks, 60);
         assert_eq!(firsts.matches('a').count(), 50);
     }
 
     #[test]
-    fn the_fewest_calls_in_proportion_to_the_weight_come_first() {
+    fn least_calls_is_relative_to_weight() {
         let with = |calls, trunk| TrunkCandidate { calls, ..trunk };
         let trunks =
             [with(10, trunk(0, "a", 1)), with(25, trunk(1, "b", 3)), with(9, trunk(2, "c", 1))];
         assert_eq!(firsts(Policy::LeastCalls, &trunks, 3), "bbb");
         let even = [trunk(0, "a", 1), trunk(1, "b", 1)];
-        assert_eq!(firsts(Policy::LeastCalls, &even, 4), "abab", "ties take turns");
+        assert_eq!(firsts(Policy::LeastCalls, &even, 4), "abab", "ties rotate");
     }
 
     #[test]
-    fn the_fastest_come_first_and_those_as_fast_take_turns() {
+    fn lowest_latency_comes_first_and_similar_latencies_rotate() {
         let with = |latency_ms, trunk| TrunkCandidate { latency_ms, ..trunk };
         let trunks = [
             with(Some(80), trunk(0, "a", 1)),
@@ -222,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cheapest_take_turns() {
+    fn the_cheapest_trunks_rotate() {
         let with =
             |cost, trunk| TrunkCandidate { cost: Some(Price::from_millionths(cost)), ..trunk };
         let trunks = [
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn the_best_share_the_calls_and_a_bad_one_is_sampled() {
+    fn the_best_trunks_share_calls_and_a_bad_one_is_sampled() {
         let with = |quality, trunk| TrunkCandidate { quality: Some(quality), ..trunk };
         let trunks =
             [with(60, trunk(0, "a", 1)), with(97, trunk(1, "b", 1)), with(99, trunk(2, "c", 1))];
@@ -244,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_share_of_a_trunk_that_goes_is_moved() {
+    fn removing_a_trunk_moves_only_its_own_share() {
         let all = [trunk(0, "a", 1), trunk(1, "b", 1), trunk(2, "c", 2), trunk(3, "d", 1)];
         let policy = Policy::Hash(HashOver::CallId);
         let before = firsts(policy, &all, 4_000);

@@ -1,92 +1,94 @@
-//! What a trunk has to say about a call that is routed to it: whether it takes it, and how it wants the number.
+//! Outbound processing: whether a trunk may carry a call, and the number format that it needs.
 
 use holdline_model::Target;
 
 use super::{EMERGENCY_NUMBERS, Route, Routing, Trunk, TrunkRequest, with_number};
 use crate::{RuleStage, Rules};
 
-/// Why a trunk of a call's route is not for this call, whatever its state.
+/// The reason why a trunk of the route cannot carry a call, regardless of its health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Exclusion {
-    /// It is another tenant's.
+    /// The trunk belongs to another tenant.
     Transit,
-    /// Its rate deck has no prefix of the called number.
+    /// Its rate deck has no rate for the called number.
     NoRate,
-    /// Its rate deck has that blocked.
+    /// Its rate deck blocks the called number.
     Blocked,
-    /// It may not show the calling number.
+    /// It does not allow the calling number.
     CallerId,
 }
 
 impl Routing {
-    /// Why a trunk of a route is not for a call; `None` if it is.
+    /// Returns the reason why `trunk` cannot carry the call, or `None` if it can.
     pub(super) fn exclusion(
         &self,
         route: &Route,
         trunk: &Trunk,
         number: &str,
-        ask: &TrunkRequest<'_>,
+        request: &TrunkRequest<'_>,
     ) -> Option<Exclusion> {
-        let may_show = || {
-            let caller = route.rules.calling(RuleStage::Route, ask.origin.caller);
+        let is_allowed = || {
+            let caller = route.rules.calling(RuleStage::Route, request.origin.caller);
             caller
                 .is_some_and(|it| trunk.policy.outbound.calling(RuleStage::Outbound, &it).is_some())
         };
-        if ask.is_emergency || route.is_emergency(number) {
+        if request.is_emergency || route.is_emergency(number) {
             None
-        } else if ask.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
+        } else if request.from.is_some_and(|from| !from.reaches(&trunk.tenant)) {
             Some(Exclusion::Transit)
         } else if EMERGENCY_NUMBERS.contains(&number) {
-            // Not configured as such, but no deck has a price for them.
+            // Not configured as an emergency number, but it must pass although no deck has a rate
+            // for it.
             None
-        } else if let Some(unrated) = self.unrated(trunk, number, &ask.origin) {
+        } else if let Some(unrated) = self.unrated(trunk, number, &request.origin) {
             Some(unrated)
         } else {
-            (self.has_rules && !may_show()).then_some(Exclusion::CallerId)
+            (self.has_rules && !is_allowed()).then_some(Exclusion::CallerId)
         }
     }
 
-    /// Gives a target the called number as its route and its trunk want it.
+    /// Applies the called-number rules of the route and the trunk to a target.
     pub(super) fn translate(
         &self,
         route: &Route,
         target: &mut Target,
         number: &str,
-        ask: &TrunkRequest<'_>,
+        request: &TrunkRequest<'_>,
     ) {
         let Some(trunk) = self.trunk(&target.trunk) else { return };
-        for (_, rules) in callee_rules(route, trunk, number, ask) {
+        for (_, rules) in callee_rules(route, trunk, number, request) {
             if let Some(uri) = Self::translated(&target.uri, rules) {
                 target.uri = uri;
             }
         }
     }
 
-    /// A target that a redirection names for the same call, under the rules of that call's route and of its own trunk;
-    /// `None` if they exclude it.
+    /// Applies the rules of the call's route and of the target's trunk to a target taken from a 3xx
+    /// response. Returns `None` if they exclude it.
     #[must_use]
-    pub fn redirected_to(&self, mut target: Target, ask: &TrunkRequest<'_>) -> Option<Target> {
+    pub fn redirected_to(&self, mut target: Target, request: &TrunkRequest<'_>) -> Option<Target> {
         let (trunk, none) = (self.trunk(&target.trunk)?, Route::default());
-        let route = self.route(ask.uri, &ask.origin).unwrap_or(&none);
-        let number = self.dialled(ask.uri, &ask.origin).map(|dialled| dialled.number());
+        let route = self.route(request.uri, &request.origin).unwrap_or(&none);
+        let number = self.dialled(request.uri, &request.origin).map(|dialled| dialled.number());
         let called = number.as_deref().unwrap_or_default();
-        if callee_rules(route, trunk, called, ask).any(|(_, rules)| !rules.callee.is_empty()) {
+        if callee_rules(route, trunk, called, request).any(|(_, rules)| !rules.callee.is_empty()) {
             target.uri = with_number(&target.uri, number.as_ref()?.get(route.strip..)?);
-            self.translate(route, &mut target, called, ask);
+            self.translate(route, &mut target, called, request);
         }
-        self.exclusion(route, trunk, called, ask).is_none().then_some(target)
+        self.exclusion(route, trunk, called, request).is_none().then_some(target)
     }
 }
 
-/// The rules for a called number on its way out. A trunk's are made for ordinary numbers: 112 must not become 12.
+/// Returns the outbound rules for a called number. A trunk's rules are written for ordinary numbers
+/// and are skipped for emergency calls: 112 must not become 12.
 pub(super) fn callee_rules<'a>(
     route: &'a Route,
     trunk: &'a Trunk,
     number: &str,
-    ask: &TrunkRequest<'_>,
+    request: &TrunkRequest<'_>,
 ) -> impl Iterator<Item = (RuleStage, &'a Rules)> + use<'a> {
     let is_emergency =
-        ask.is_emergency || route.is_emergency(number) || EMERGENCY_NUMBERS.contains(&number);
+        request.is_emergency || route.is_emergency(number) || EMERGENCY_NUMBERS.contains(&number);
     let outbound = (!is_emergency).then_some((RuleStage::Outbound, &trunk.policy.outbound));
     [(RuleStage::Route, &route.rules)].into_iter().chain(outbound)
 }

@@ -1,4 +1,4 @@
-//! How we deal with a trunk, apart from where it is.
+//! Per-trunk settings other than addresses: authentication, trust, redirection and rules.
 
 use std::fmt;
 
@@ -7,92 +7,86 @@ use holdline_sip::digest::{Algorithm, ha1};
 
 use crate::Rules;
 
-/// How we deal with a trunk. The default: it is known by its source and asks for no password, it is believed,
-/// and its calls stay within its tenant.
+/// Per-trunk settings. By default a trunk is identified by source address, needs no credentials, is
+/// trusted, and can call only within its tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkPolicy {
-    /// How calls from it prove that they are its own.
-    pub proof: TrunkProof,
-    /// What we answer its challenges with.
+    /// How calls from the trunk are authenticated.
+    pub proof: TrunkAuth,
+    /// Our credentials for the trunk's digest challenges.
     pub credentials: Option<TrunkCredentials>,
-    /// What becomes of its redirections.
+    /// How 3xx responses from the trunk are handled.
     pub redirect: RedirectPolicy,
-    /// Whether it is asked, while a call is up, if its end of the call is still there.
+    /// In-dialog keepalive that checks whether the trunk's leg of an established call still exists.
     pub alive: Option<AliveCheck>,
-    /// What it is believed and told of who calls.
+    /// Whether caller identity is accepted from the trunk and disclosed to it.
     pub trust: Trust,
-    /// The tenants whose users and trunks its calls reach besides those of its own; `*`: all.
+    /// Other tenants whose users and trunks this trunk may call. `*` means all.
     pub transit: Vec<Name>,
-    /// For calls from it, before they are routed.
+    /// Rules for calls from the trunk, applied before routing.
     pub inbound: Rules,
-    /// For calls to it, after the rules of their route.
+    /// Rules for calls to the trunk, applied after the route's rules.
     pub outbound: Rules,
 }
 
-/// What becomes of a redirection (300, 301, 302) by a trunk.
+/// The handling of a 300, 301 or 302 response from a trunk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RedirectPolicy {
-    /// The caller gets it.
+    /// Relay the response to the caller.
     #[default]
     Relay,
-    /// The call goes to the contacts, as far as routing leads there.
+    /// Call the Contact addresses that routing allows.
     Follow,
 }
 
-/// How calls from a trunk prove that they are its own. Every proof that is asked for must hold.
+/// How calls from a trunk are authenticated. Every configured check must pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TrunkProof {
-    /// It comes from one of the trunk's sources.
+pub struct TrunkAuth {
+    /// The request must come from one of the trunk's source addresses.
     pub by_source: bool,
-    /// It comes over a connection whose peer has shown a certificate that is good for this domain.
+    /// The peer must present a TLS certificate that is valid for this domain.
     pub by_certificate: Option<String>,
-    /// It knows a password.
+    /// The request must carry these digest credentials.
     pub by_digest: Option<PeerSecret>,
 }
 
-impl Default for TrunkProof {
+impl Default for TrunkAuth {
     fn default() -> Self {
         Self { by_source: true, by_certificate: None, by_digest: None }
     }
 }
 
-/// What a trunk that calls us has to know.
+/// The digest credentials that a trunk must present to us.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PeerSecret {
-    /// Its name to us.
     pub username: String,
-    /// The realm that we ask in.
+    /// The realm of our challenge.
     pub realm: Name,
-    /// What we know of its password.
+    /// The password hash (HA1).
     pub ha1: Ha1,
 }
 
-/// Who we are to a trunk.
+/// The digest credentials that we present to a trunk.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TrunkCredentials {
-    /// Our name to it.
     pub username: String,
-    /// What proves it.
     pub secret: TrunkSecret,
 }
 
-/// What proves who we are to a trunk.
+/// Our password for a trunk, or its hash.
 #[derive(Clone, PartialEq, Eq)]
 pub enum TrunkSecret {
-    /// The password: good for whatever realm the trunk asks in.
+    /// A plaintext password, which works for any realm.
     Password(String),
-    /// What a password becomes in the one realm that the trunk asks in, by the algorithms that it is known
-    /// for.
+    /// HA1 hashes for a single realm. Only challenges with an algorithm that has a hash can be met.
     Ha1 {
-        /// By MD5.
         md5: Option<[u8; 16]>,
-        /// By SHA-256.
         sha256: Option<[u8; 32]>,
     },
 }
 
 impl TrunkCredentials {
-    /// What we know of the password in a realm.
+    /// Returns the HA1 hashes for `realm`.
     #[must_use]
     pub fn ha1(&self, realm: &str) -> Ha1 {
         match &self.secret {
@@ -103,7 +97,7 @@ impl TrunkCredentials {
         }
     }
 
-    /// Whether a challenge by this algorithm can be answered.
+    /// Returns true if we can respond to a challenge that uses `algorithm`.
     #[must_use]
     pub const fn knows(&self, algorithm: Algorithm) -> bool {
         match (&self.secret, algorithm) {

@@ -1,60 +1,60 @@
-//! A route: which trunks serve the numbers that begin with a prefix.
+//! Routes: the mapping from number prefixes to trunks.
 
 use holdline_model::Name;
 
 use crate::{Conditions, Rules};
 
-/// Numbers with this prefix go to these trunks, or to this group of trunks.
+/// Sends numbers with a prefix to a list of trunks or to a trunk group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// What the dialled number begins with, `+` included, without visual separators. Empty: every
-    /// number. The longest prefix wins.
+    /// Prefix of the dialed number, including any `+`, without visual separators. An empty prefix
+    /// matches every number. The longest matching prefix wins.
     pub prefix: String,
-    /// Names of trunks, in the order of trying; at most [`holdline_model::limits::MAX_TARGETS`].
-    /// Empty if there is a group.
+    /// Trunk names in failover order, at most [`holdline_model::limits::MAX_TARGETS`]. Empty if
+    /// `group` is set.
     pub trunks: Vec<Name>,
-    /// The trunk group that serves the numbers instead.
+    /// The trunk group to use in place of `trunks`.
     pub group: Option<Name>,
-    /// How many leading characters of the number are removed before it is sent on.
+    /// Number of leading characters to remove from the number.
     pub strip: usize,
-    /// Calls that must be tried whatever is known of the trunks: they pass through open breakers.
+    /// Marks matching calls as emergency calls, which also try trunks that are down.
     pub emergency: bool,
-    /// What tells it from other routes with its prefix.
+    /// Distinguishes routes that have the same prefix.
     pub name: Option<Name>,
-    /// Which calls it is for. Others go on to the next route, and to shorter prefixes.
+    /// Conditions that a call must meet. Other calls fall through to the next matching route.
     pub when: Conditions,
-    /// Of routes with one prefix, that with the smallest is looked at first; then that with more conditions; then by
-    /// their names. Where they stand in the document does not count.
+    /// Among routes with the same prefix, the lowest priority value is evaluated first, then the
+    /// route with more conditions, then by name. The order in the document does not matter.
     pub priority: u16,
-    /// What it does to its calls, after `strip`.
+    /// Rules applied after `strip`.
     pub rules: Rules,
 }
 
 impl Route {
-    /// What it is known by: its name, else its prefix.
+    /// Returns the route's name or, if it has none, its prefix.
     #[must_use]
     pub fn id(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.prefix)
     }
 
-    /// Its place among those with its prefix.
+    /// Returns the sort key among routes with the same prefix.
     #[must_use]
     pub fn rank(&self) -> impl Ord {
         (self.priority, std::cmp::Reverse(self.when.count()), self.id())
     }
 
-    /// Whether it makes an emergency call of one to a number. A route for 911 takes 911123456789, too: to a carrier
-    /// that is Delhi.
+    /// Returns true if this route makes a call to `number` an emergency call. A route for 911 also
+    /// matches 911123456789, but a carrier would deliver that as an ordinary call to Delhi.
     pub(super) fn is_emergency(&self, number: &str) -> bool {
-        let only_begins_so = number.len() >= FULL_NUMBER_DIGITS
+        let is_full_number = number.len() >= FULL_NUMBER_DIGITS
             && number.starts_with(|c: char| c.is_ascii_digit())
             && (1..=SHORT_CODE_DIGITS).contains(&self.prefix.len());
-        self.emergency && !only_begins_so
+        self.emergency && !is_full_number
     }
 }
 
-/// An emergency number of so many digits is one before any translation.
+/// Maximum length of a short code. An emergency short code is never translated.
 pub(super) const SHORT_CODE_DIGITS: usize = 6;
 
-/// So many digits are no short code with a slip of the finger after it.
+/// A number of this length is a full phone number, not a short code with mistyped extra digits.
 const FULL_NUMBER_DIGITS: usize = 10;

@@ -1,6 +1,8 @@
-//! The choice of trunks for one call: which of a route's trunks are usable, and in which order they
-//! are tried. Made once, by the engine that admits the call; the outcome is written into the
-//! admission, and neither apply nor a later owner chooses again.
+//! Trunk selection for one call: which trunks of the route are usable, and in which order they are
+//! tried.
+//!
+//! The engine that admits the call selects once and stores the result in the admission. Neither
+//! apply nor a successor selects again.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -12,79 +14,78 @@ use holdline_model::{Cause, Millis, Name, Target, limits};
 use super::order::{PolicyMemory, TrunkCandidate};
 use super::outbound::Exclusion;
 use super::{
-    FoundRoute, HashOver, PlaceDraw, Policy, ResolvedMember, Routing, Trunk, Trust, WhenDown,
+    FoundRoute, HashOver, ServerSelection, Policy, ResolvedMember, Routing, Trunk, Trust, WhenDown,
 };
 use crate::dice::Dice;
 use crate::sips::{as_dialled, secured};
-use crate::trunks::{TrunkGate, TrunksView};
+use crate::trunks::{TrunkState, TrunksView};
 use crate::{CallOrigin, Names};
 
-/// A call that looks for trunks.
+/// The call for which trunks are selected.
 #[derive(Clone, Copy, Debug)]
 pub struct TrunkRequest<'a> {
     /// The Request-URI.
     pub uri: &'a str,
     /// The caller's Call-ID.
     pub call_id: &'a str,
-    /// Where the call came from.
+    /// Source address of the call.
     pub source: IpAddr,
-    /// The address of ours that it leaves from.
+    /// Our address for the outbound leg.
     pub local: SocketAddr,
-    /// The trunk that it came from; `None`: it is a user's.
+    /// The inbound trunk. `None` for a call from a user.
     pub from: Option<&'a Trunk>,
-    /// It must be tried whatever is known of the trunks: the number is one of emergency. A route can say
-    /// so, too.
+    /// Whether the number is a configured emergency number. A route can also mark a call as such.
     pub is_emergency: bool,
-    /// Whose it is and when it comes, with the calling number after the inbound rules.
+    /// The call's origin, with the calling number after the inbound rules.
     pub origin: CallOrigin<'a>,
 }
 
-/// Where a call goes.
+/// The result of trunk selection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrunkChoice {
-    /// To these, in order; never empty.
+    /// The targets in failover order. Never empty.
     Targets(Vec<Target>),
-    /// No route leads to the number.
+    /// No route matches the number.
     NoRoute,
-    /// Its route leads to trunks that calls from where it came from do not reach.
+    /// All trunks of the route belong to tenants that the inbound trunk may not call.
     NoTransit,
-    /// It is to go over TLS on every hop (`sips:`), and its route leads to no trunk over TLS.
+    /// The call is to a `sips:` URI, and the route has no TLS trunk.
     NotSecure,
-    /// No trunk is usable, and the group is not to be tried all the same.
+    /// All trunks are down or disabled, and none is to be tried anyway.
     AllDown {
-        /// When the first of them will be tried again, if that is known.
+        /// Time of the earliest trial call, if known.
         until: Option<Millis>,
     },
-    /// Its route leads to no trunk that takes such a call.
+    /// All trunks are excluded by their rate decks or caller ID rules.
     Refused(Cause),
 }
 
-/// Chooses. Remembers whose turn it is, and what it gave to whom since the calls were counted.
+/// Selects trunks for calls, and keeps the load-balancing state between them.
 #[derive(Clone, Debug)]
 pub struct Selector {
     seed: u64,
     pub(super) view: Arc<TrunksView>,
-    /// Calls given to trunks since the view was made.
+    /// Calls assigned to each trunk since the view was published.
     given: BTreeMap<Name, u64>,
-    /// By group and tier. Bounded by the configuration.
+    /// Policy state by group and tier. Its size is bounded by the configuration.
     turns: BTreeMap<(usize, usize), PolicyMemory>,
-    /// For the order of the addresses that a name leads to.
+    /// Randomizes the order of SRV targets.
     dice: Dice,
 }
 
-/// Trunks that a call may go to, sorted by whether they work.
+/// The eligible trunks of a call, split by health.
 #[derive(Debug, Default)]
 struct SortedTrunks<'a> {
-    /// In the order of trying.
+    /// In failover order.
     usable: Vec<&'a Trunk>,
-    /// Only for calls that must be tried.
+    /// Tried only for emergency calls, or if no trunk is usable.
     down: Vec<&'a Trunk>,
-    /// When the first of those will be tried again.
+    /// Time of the earliest trial call among the trunks that are down.
     until: Option<Millis>,
 }
 
 impl Selector {
-    /// One that has heard nothing of the trunks yet. `seed` decides where its turns begin.
+    /// Creates a selector that considers all trunks up. `seed` sets the start of its rotations.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let view = Arc::default();
@@ -92,74 +93,74 @@ impl Selector {
         Self { seed, view, given: BTreeMap::new(), turns: BTreeMap::new(), dice }
     }
 
-    /// Uses what is known of the trunks now.
+    /// Replaces the trunk health used for selection.
     pub fn set_view(&mut self, view: Arc<TrunksView>) {
         self.view = view;
         self.given.clear();
     }
 
-    /// Whether an administrator keeps calls from a trunk.
+    /// Returns true if an administrator has disabled the trunk.
     pub fn is_disabled(&self, trunk: &Name) -> bool {
-        let gate = self.view.trunks.get(trunk).map(|health| &health.gate);
-        matches!(gate, Some(TrunkGate::Disabled))
+        let state = self.view.trunks.get(trunk).map(|health| &health.state);
+        matches!(state, Some(TrunkState::Disabled))
     }
 
-    /// Another configuration: its groups have turns of their own.
+    /// Resets the load-balancing state. Call this when the configuration changes.
     pub fn forget_turns(&mut self) {
         self.turns.clear();
     }
 
-    /// Chooses trunks for a call.
+    /// Selects the targets for a call.
     pub fn choose(
         &mut self,
         routing: &Routing,
         names: &dyn Names,
-        ask: &TrunkRequest<'_>,
+        request: &TrunkRequest<'_>,
     ) -> TrunkChoice {
-        let Some((found, dialled)) = routing.find(ask.uri, &ask.origin) else {
+        let Some((found, dialled)) = routing.find(request.uri, &request.origin) else {
             return TrunkChoice::NoRoute;
         };
         let number = dialled.number();
-        let is_emergency = ask.is_emergency || found.route.is_emergency(&number);
-        let usable = match self.trunks(routing, found, &number, ask) {
+        let is_emergency = request.is_emergency || found.route.is_emergency(&number);
+        let usable = match self.trunks(routing, found, &number, request) {
             Ok(usable) => usable,
             Err(refusal) => return refusal,
         };
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
-        let is_believed = ask.from.is_some_and(|from| from.policy.trust != Trust::Outside);
+        let is_trusted = request.from.is_some_and(|from| from.policy.trust != Trust::Outside);
         let strip = found.route.strip;
-        let user = if is_believed { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
-        let mut targets = self.targets(&usable, &user, ask.local, names);
+        let user = if is_trusted { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
+        let mut targets = self.targets(&usable, &user, request.local, names);
         for target in targets.iter_mut().filter(|_| routing.has_rules) {
-            routing.translate(found.route, target, &number, ask);
+            routing.translate(found.route, target, &number, request);
         }
         if targets.is_empty() {
-            // An administrator disabled all of them, or it is not known where their names lead.
+            // All trunks are disabled, or their host names are unresolved.
             return TrunkChoice::AllDown { until: None };
         }
-        // Whoever needs help is not refused for that.
-        let mut targets = if is_emergency { targets } else { secured(ask.uri, targets) };
+        // An emergency call to a `sips:` URI may use an insecure trunk rather than fail.
+        let mut targets = if is_emergency { targets } else { secured(request.uri, targets) };
         for target in targets.iter_mut().filter(|target| target.hop.transport.is_secure()) {
-            target.uri = as_dialled(ask.uri, &target.uri).into_owned();
+            target.uri = as_dialled(request.uri, &target.uri).into_owned();
         }
         if targets.is_empty() { TrunkChoice::NotSecure } else { TrunkChoice::Targets(targets) }
     }
 
-    /// The trunks of a route in the order of trying, for a call to `number`; or why there are none.
+    /// Returns the route's trunks in failover order, or the reason why there are none.
     pub(super) fn trunks<'a>(
         &mut self,
         routing: &'a Routing,
         found: FoundRoute<'_>,
         number: &str,
-        ask: &TrunkRequest<'_>,
+        request: &TrunkRequest<'_>,
     ) -> Result<Vec<&'a Trunk>, TrunkChoice> {
-        let is_emergency = ask.is_emergency || found.route.is_emergency(number);
-        let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, ask);
+        let is_emergency = request.is_emergency || found.route.is_emergency(number);
+        let exclusion = |trunk: &Trunk| routing.exclusion(found.route, trunk, number, request);
         let mut members =
             found.group.tiers.iter().flatten().filter_map(|it| routing.trunks.get(it.trunk));
-        // If all are left out, the one that came furthest says why.
+        // If all trunks are excluded, report the reason of the one that passed the most checks.
         match members.try_fold(Exclusion::Transit, |why, trunk| Some(why.max(exclusion(trunk)?))) {
             None => {}
             Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
@@ -168,20 +169,20 @@ impl Selector {
                 return Err(TrunkChoice::Refused(Cause { status: 404, text }));
             }
             Some(Exclusion::Blocked) => {
-                let text = "a rate deck has this number blocked".into();
+                let text = "the number is blocked by a rate deck".into();
                 return Err(TrunkChoice::Refused(Cause { status: 403, text }));
             }
             Some(Exclusion::CallerId) => {
                 let text =
-                    format!("no trunk of the route may show caller ID {}", ask.origin.caller);
+                    format!("no trunk of the route allows caller ID {}", request.origin.caller);
                 return Err(TrunkChoice::Refused(Cause { status: 403, text: text.into() }));
             }
         }
-        let key = key(found.group.policy, ask, number);
+        let key = key(found.group.policy, request, number);
         let reaches = |trunk: &Trunk| exclusion(trunk).is_none();
         let by_cost = found.group.policy == Policy::LeastCost;
         let cost =
-            |member: &ResolvedMember| by_cost.then(|| routing.cost(member, number, &ask.origin))?;
+            |member: &ResolvedMember| by_cost.then(|| routing.cost(member, number, &request.origin))?;
         let SortedTrunks { mut usable, down, until } =
             self.sort(routing, found, &key, &reaches, &cost);
         if usable.is_empty() && !is_emergency && found.group.when_down == WhenDown::Refuse {
@@ -193,7 +194,8 @@ impl Selector {
         Ok(usable)
     }
 
-    /// The targets of trunks in order. Those of many addresses leave room for the others.
+    /// Expands trunks into targets. The targets per trunk are limited, so that a trunk with many
+    /// addresses cannot displace the others.
     fn targets(
         &mut self,
         trunks: &[&Trunk],
@@ -204,7 +206,7 @@ impl Selector {
         let each = (limits::MAX_TARGETS / trunks.len().max(1)).clamp(1, MAX_TARGETS_OF_TRUNK);
         let view = Arc::clone(&self.view);
         let avoid = |address: SocketAddr| view.avoid.contains(&address);
-        let mut draw = PlaceDraw { names, avoid: &avoid, dice: &mut self.dice };
+        let mut draw = ServerSelection { names, avoid: &avoid, dice: &mut self.dice };
         let targets = trunks.iter().flat_map(|trunk| trunk.targets(user, local, &mut draw, each));
         targets.take(limits::MAX_TARGETS).collect()
     }
@@ -227,7 +229,7 @@ impl Selector {
             let trunk_at = |candidate: &TrunkCandidate<'_>| {
                 members.get(candidate.position).and_then(|member| routing.trunks.get(member.trunk))
             };
-            // If none is usable they may be tried all the same, and then in the order of the policy.
+            // If no trunk is usable, those that are down may be tried anyway, in policy order.
             let ordered = if usable.is_empty() { &mut down } else { &mut usable };
             turn.order(found.group.policy, key, ordered);
             for trunk in usable.iter().filter_map(trunk_at) {
@@ -238,7 +240,7 @@ impl Selector {
         sorted
     }
 
-    /// The members of a tier, those that may be usable apart from those that are not.
+    /// Splits the members of a tier into usable trunks and trunks that are down.
     fn candidates<'a>(
         &self,
         routing: &'a Routing,
@@ -262,15 +264,15 @@ impl Selector {
                 cost: cost(member),
                 quality: health.and_then(|health| health.quality),
             };
-            match health.map(|health| &health.gate) {
-                None | Some(TrunkGate::Open) => usable.push(candidate),
-                Some(TrunkGate::Trial(trials)) if trials.has_any() => usable.push(candidate),
-                Some(TrunkGate::Trial(_)) => down.push(candidate),
-                Some(TrunkGate::Shut { until }) => {
+            match health.map(|health| &health.state) {
+                None | Some(TrunkState::Up) => usable.push(candidate),
+                Some(TrunkState::Recovering(trials)) if trials.has_any() => usable.push(candidate),
+                Some(TrunkState::Recovering(_)) => down.push(candidate),
+                Some(TrunkState::Down { until }) => {
                     sorted.until = [sorted.until, *until].into_iter().flatten().min();
                     down.push(candidate);
                 }
-                Some(TrunkGate::Disabled) => {}
+                Some(TrunkState::Disabled) => {}
             }
         }
         (usable, down)
@@ -278,12 +280,12 @@ impl Selector {
 }
 
 impl TrunksView {
-    /// Adds a trunk to those that are tried. One on trial is only added if it is tried first, and so
-    /// for certain: a trial that waits for another trunk to fail tells nothing.
+    /// Appends a trunk to the failover order. A recovering trunk is added only in first position:
+    /// further down it might never be called, and its trial would be wasted.
     fn admit<'a>(&self, trunk: &'a Trunk, sorted: &mut SortedTrunks<'a>) {
-        let on_trial = match self.trunks.get(&trunk.name).map(|health| &health.gate) {
-            Some(TrunkGate::Trial(trials)) => Some(trials),
-            None | Some(TrunkGate::Open | TrunkGate::Shut { .. } | TrunkGate::Disabled) => None,
+        let on_trial = match self.trunks.get(&trunk.name).map(|health| &health.state) {
+            Some(TrunkState::Recovering(trials)) => Some(trials),
+            None | Some(TrunkState::Up | TrunkState::Down { .. } | TrunkState::Disabled) => None,
         };
         match on_trial {
             Some(trials) if !sorted.usable.is_empty() || !trials.take() => sorted.down.push(trunk),
@@ -292,11 +294,11 @@ impl TrunksView {
     }
 }
 
-/// What the policy hashes over.
-fn key(policy: Policy, ask: &TrunkRequest<'_>, number: &str) -> Vec<u8> {
+/// Returns the hash key for the policy.
+fn key(policy: Policy, request: &TrunkRequest<'_>, number: &str) -> Vec<u8> {
     match policy {
-        Policy::Hash(HashOver::CallId) => ask.call_id.as_bytes().to_vec(),
-        Policy::Hash(HashOver::Source) => ask.source.to_canonical().to_string().into_bytes(),
+        Policy::Hash(HashOver::CallId) => request.call_id.as_bytes().to_vec(),
+        Policy::Hash(HashOver::Source) => request.source.to_canonical().to_string().into_bytes(),
         Policy::Hash(HashOver::User) => number.as_bytes().to_vec(),
         Policy::InOrder
         | Policy::RoundRobin
@@ -308,7 +310,7 @@ fn key(policy: Policy, ask: &TrunkRequest<'_>, number: &str) -> Vec<u8> {
     }
 }
 
-/// Addresses of one trunk that one call tries at most.
+/// Maximum number of addresses of one trunk that a call tries.
 const MAX_TARGETS_OF_TRUNK: usize = 8;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The routing of a test call: through one trunk group, whatever the number, and never for long.
+//! Routing for test calls: through one trunk group whatever the number, with a maximum duration.
 
 use std::time::Duration;
 
@@ -8,21 +8,22 @@ use super::{ResolvedRoute, Route, Routing};
 use crate::{Conditions, Rules};
 
 impl Routing {
-    /// Whether a number may be one of emergency for any caller. Every short code may, in some country.
+    /// Returns true if `number` could be an emergency number for any caller. Every short code could
+    /// be one in some country.
     #[must_use]
     pub fn may_be_emergency(&self, number: &str) -> bool {
         number.trim_start_matches('+').len() < 7
             || self.routes_of(number).any(|it| it.route.is_emergency(number))
     }
 
-    /// The same, but every number goes to this group: by the group's own routes, with their rules, where a prefix fits.
-    /// `None` if no route leads there.
+    /// Routes every number to the group `name`. The group's own routes and their rules still apply
+    /// where a prefix matches. Returns `None` if no route uses the group.
     #[must_use]
     pub fn only_through(mut self, name: &Name) -> Option<Self> {
         let leads_there = |it: &ResolvedRoute| it.route.group.as_ref() == Some(name);
         let group = self.routes.iter().find(|it| leads_there(it))?.group;
-        for places in self.by_prefix.values_mut() {
-            places.retain(|place| self.routes.get(*place).is_some_and(leads_there));
+        for positions in self.by_prefix.values_mut() {
+            positions.retain(|position| self.routes.get(*position).is_some_and(leads_there));
         }
         for resolved in &mut self.routes {
             resolved.route.when = Conditions::default();
@@ -33,7 +34,7 @@ impl Routing {
         Some(self)
     }
 
-    /// The same, but calls of this tenant's users have one rule: they are ended after so long.
+    /// Replaces the rules for the users of `tenant` with a maximum call duration.
     #[must_use]
     pub fn with_max_duration(mut self, tenant: Name, longest: Duration) -> Self {
         self.user_rules

@@ -50,7 +50,7 @@ fn the_longest_prefix_wins_and_keeps_the_order_of_its_trunks() {
 }
 
 #[test]
-fn an_emergency_call_without_a_number_goes_where_emergencies_go() {
+fn the_sos_urn_uses_the_emergency_route() {
     let trunks = || vec![trunk("a", "10.0.0.1:5060", &[]), trunk("b", "10.0.0.2:5060", &[])];
     let with = |prefix: &str, emergency| {
         let special = Route { emergency, ..route(prefix, &["b"], 0) };
@@ -78,7 +78,7 @@ fn no_matching_prefix_gives_no_target() {
 }
 
 #[test]
-fn a_source_belongs_to_the_trunk_with_the_smallest_block_around_it() {
+fn a_source_belongs_to_the_trunk_with_the_longest_matching_prefix() {
     let routing = Routing::new(
         vec![
             trunk("wide", "10.0.0.1:5060", &["10.0.0.0/8"]),
@@ -99,16 +99,16 @@ fn a_source_belongs_to_the_trunk_with_the_smallest_block_around_it() {
     assert_eq!(name("192.0.2.10"), None);
 }
 
-/// A trunk that is known by a certificate for this domain, and by its sources if it is to be.
+/// Builds a trunk that is identified by a certificate for `domain` and, if `by_source`, by source.
 fn certified(name: &str, domain: &str, by_source: bool, sources: &[&str]) -> Trunk {
     let mut trunk = trunk(name, "10.0.0.1:5060", sources);
     trunk.policy.proof =
-        TrunkProof { by_source, by_certificate: Some(domain.to_owned()), ..TrunkProof::default() };
+        TrunkAuth { by_source, by_certificate: Some(domain.to_owned()), ..TrunkAuth::default() };
     trunk
 }
 
 #[test]
-fn a_certificate_tells_whose_a_call_is() {
+fn a_certificate_identifies_the_trunk() {
     let routing = Routing::new(
         vec![
             trunk("plain", "10.0.0.1:5060", &["10.0.0.0/8"]),
@@ -129,7 +129,7 @@ fn a_certificate_tells_whose_a_call_is() {
     assert_eq!(name("10.1.2.3", &["a.test"]).as_deref(), Some("anywhere"));
     assert_eq!(name("10.1.2.3", &["b.test"]).as_deref(), Some("here"));
     assert_eq!(name("10.1.2.3", &["c.test"]).as_deref(), Some("here, too"));
-    assert_eq!(name("192.0.2.1", &["b.test"]), None, "from elsewhere");
+    assert_eq!(name("192.0.2.1", &["b.test"]), None, "wrong source address");
     assert_eq!(name("10.1.2.3", &["d.test"]).as_deref(), Some("plain"));
     let uncertified: Sender = "10.1.2.3".parse::<IpAddr>().unwrap().into();
     let found = routing.source(&uncertified, &crate::NoNames).map(|trunk| trunk.name.as_str());
@@ -137,7 +137,7 @@ fn a_certificate_tells_whose_a_call_is() {
 }
 
 #[test]
-fn a_browser_is_no_trunk_by_where_it_is() {
+fn a_browser_is_not_identified_by_source_address_alone() {
     let mut with_password = trunk("with a password", "10.1.0.1:5060", &["10.1.0.0/16"]);
     with_password.policy.proof.by_digest = Some(crate::PeerSecret {
         username: "pbx".to_owned(),
@@ -155,43 +155,43 @@ fn a_browser_is_no_trunk_by_where_it_is() {
     };
     assert_eq!(name("10.0.0.1", None), None);
     assert_eq!(name("10.0.0.1", Some("c.test")).as_deref(), Some("certified"));
-    assert_eq!(name("10.1.0.1", None).as_deref(), Some("with a password"), "which is asked for");
+    assert_eq!(name("10.1.0.1", None).as_deref(), Some("with a password"), "this trunk also requires credentials");
 }
 
 #[test]
-fn two_trunks_cannot_share_all_that_they_are_known_by() {
-    let fault = |one, two| Routing::new(vec![one, two], vec![]).unwrap_err().to_string();
+fn two_trunks_cannot_have_the_same_identity() {
+    let error = |one, two| Routing::new(vec![one, two], vec![]).unwrap_err().to_string();
     let alone = |name| certified(name, "a.test", false, &[]);
-    let found = fault(alone("a"), alone("b"));
+    let found = error(alone("a"), alone("b"));
     assert!(
-        found.contains("\"a\" and \"b\" are both known by a certificate for a.test"),
+        found.contains("\"a\" and \"b\" are both identified only by a certificate for a.test"),
         "{found}"
     );
     let there = |name| certified(name, "a.test", true, &["10.0.0.0/8"]);
-    let found = fault(there("a"), there("b"));
+    let found = error(there("a"), there("b"));
     assert!(found.contains("both claim the source 10.0.0.0/8"), "{found}");
 }
 
 #[test]
-fn faults_name_the_trunk_or_the_route() {
+fn errors_name_the_trunk_or_the_route() {
     let a = || trunk("a", "10.0.0.1:5060", &[]);
-    let fault = |trunks, routes| Routing::new(trunks, routes).unwrap_err().to_string();
+    let error = |trunks, routes| Routing::new(trunks, routes).unwrap_err().to_string();
     for (text, want) in [
-        (fault(vec![a(), a()], vec![]), "trunk \"a\" is defined twice"),
-        (fault(vec![trunk("z", "0.0.0.0:5060", &[])], vec![]), "trunk \"z\": calls cannot"),
-        (fault(vec![trunk("", "10.0.0.1:5060", &[])], vec![]), "empty name"),
+        (error(vec![a(), a()], vec![]), "trunk \"a\" is defined twice"),
+        (error(vec![trunk("z", "0.0.0.0:5060", &[])], vec![]), "trunk \"z\": calls cannot"),
+        (error(vec![trunk("", "10.0.0.1:5060", &[])], vec![]), "empty name"),
         (
-            fault(vec![a(), trunk("b", "10.0.0.2:5060", &["10.0.0.1"])], vec![]),
+            error(vec![a(), trunk("b", "10.0.0.2:5060", &["10.0.0.1"])], vec![]),
             "trunks \"a\" and \"b\" both claim the source 10.0.0.1/32",
         ),
-        (fault(vec![a()], vec![route("+1", &["b"], 0)]), "route \"+1\" names trunk \"b\""),
-        (fault(vec![a()], vec![route("+1", &[], 0)]), "route \"+1\" names no trunk"),
-        (fault(vec![a()], vec![route("+1", &["a"; 17], 0)]), "names 17 trunks"),
+        (error(vec![a()], vec![route("+1", &["b"], 0)]), "route \"+1\" refers to trunk \"b\""),
+        (error(vec![a()], vec![route("+1", &[], 0)]), "route \"+1\" has no trunks"),
+        (error(vec![a()], vec![route("+1", &["a"; 17], 0)]), "has 17 trunks"),
         (
-            fault(vec![a()], vec![route("1", &["a"], 0), route("1", &["a"], 1)]),
+            error(vec![a()], vec![route("1", &["a"], 0), route("1", &["a"], 1)]),
             "route \"1\" is defined twice",
         ),
-        (fault(vec![a()], vec![route("+1-2", &["a"], 0)]), "visual separator"),
+        (error(vec![a()], vec![route("+1-2", &["a"], 0)]), "visual separator"),
     ] {
         assert!(text.contains(want), "{text}");
     }

@@ -1,4 +1,4 @@
-//! A trunk: a peer we exchange calls with.
+//! Trunks and their addresses.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -10,48 +10,46 @@ use holdline_sip::locate::{InvalidHost, LocateRequest, Location, ServerAddress};
 
 use crate::Names;
 use crate::dice::Dice;
-use crate::routing::{Cidr, RedirectPolicy, TrunkPolicy, TrunkProof, Trust};
+use crate::routing::{Cidr, RedirectPolicy, TrunkPolicy, TrunkAuth, Trust};
 use crate::sender::Sender;
 
-/// A peer we exchange calls with.
+/// A carrier, PBX or other peer that we exchange calls with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trunk {
-    /// Its name, unique among the trunks; it appears in CDRs.
+    /// Unique among trunks. Appears in CDRs.
     pub name: Name,
-    /// Whose calls those are that come from it.
+    /// The tenant that calls from this trunk belong to.
     pub tenant: Name,
-    /// Where its calls go, and what stands in their Request-URI.
+    /// The destination of outbound calls, and the host of their Request-URI.
     pub address: TrunkAddress,
-    /// How they go there, if the address is no name.
+    /// Transport for outbound calls, unless the address is a host name.
     pub transport: Transport,
-    /// Where they go instead, with a Route that says so; their Request-URI stays.
+    /// Outbound proxy. Requests go there with a Route header, and keep their Request-URI.
     pub proxy: Option<TrunkProxy>,
-    /// The source addresses that are its own. Empty: only those that its calls go to.
+    /// Source addresses that identify the trunk. If empty, its destination addresses are used.
     pub sources: Vec<Cidr>,
-    /// How we deal with it.
     pub policy: TrunkPolicy,
 }
 
-/// Where a trunk's calls go.
+/// The destination of a trunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrunkAddress {
-    /// There.
+    /// A fixed IP address and port.
     Socket(SocketAddr),
-    /// Wherever this name leads (RFC 3263).
+    /// A host name, resolved as in RFC 3263.
     Name(LocateRequest),
 }
 
 /// An outbound proxy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrunkProxy {
-    /// Where it is.
     pub address: TrunkAddress,
-    /// How it is reached, if the address is no name.
+    /// Transport to the proxy, unless the address is a host name.
     pub transport: Transport,
 }
 
 impl Trunk {
-    /// What a call keeps of how we deal with it.
+    /// Returns the settings that a call records at admission.
     #[must_use]
     pub fn terms(&self) -> TrunkTerms {
         let TrunkPolicy { trust, alive, redirect, .. } = self.policy;
@@ -59,21 +57,22 @@ impl Trunk {
         TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects }
     }
 
-    /// How specifically the trunk claims a sender: by its certificate or not, and by the longest prefix
-    /// that contains its address. `None`: it is somebody else, or cannot be told from anybody by these.
+    /// Returns how specifically the trunk matches a sender: whether by certificate, and the length
+    /// of the longest matching prefix. Returns `None` if it does not match by source or
+    /// certificate.
     pub(crate) fn claims(&self, sender: &Sender, names: &dyn Names) -> Option<(bool, u8)> {
-        let TrunkProof { by_source, by_certificate, by_digest } = &self.policy.proof;
+        let TrunkAuth { by_source, by_certificate, by_digest } = &self.policy.proof;
         let certified = by_certificate.as_ref().map(|domain| sender.is(domain));
         match (by_source, certified) {
             (_, Some(false)) | (false, None) => None,
             (true, None) if sender.is_browser && by_digest.is_none() => None,
             (false, Some(true)) => Some((true, 0)),
-            (true, _) => Some((certified.is_some(), self.block_around(sender.address, names)?)),
+            (true, _) => Some((certified.is_some(), self.longest_prefix(sender.address, names)?)),
         }
     }
 
-    /// The length of the longest prefix among its sources that contains an address.
-    fn block_around(&self, source: IpAddr, names: &dyn Names) -> Option<u8> {
+    /// Returns the length of the longest source prefix that contains `source`.
+    fn longest_prefix(&self, source: IpAddr, names: &dyn Names) -> Option<u8> {
         if !self.sources.is_empty() {
             let blocks = self.sources.iter().filter(|block| block.contains(source));
             return blocks.map(Cidr::prefix).max();
@@ -81,30 +80,30 @@ impl Trunk {
         let own = Cidr::host(source.to_canonical());
         let claimed = match self.next().0 {
             TrunkAddress::Socket(address) => address.ip().to_canonical() == source.to_canonical(),
-            TrunkAddress::Name(asked) => names.location(asked)?.has(source),
+            TrunkAddress::Name(host) => names.location(host)?.has(source),
         };
         claimed.then(|| own.prefix())
     }
 
-    /// Whether calls from it reach the users and trunks of a tenant.
+    /// Returns true if calls from this trunk may reach the users and trunks of `tenant`.
     #[must_use]
     pub fn reaches(&self, tenant: &str) -> bool {
         let mut others = self.policy.transit.iter().map(Name::as_str);
         self.tenant.as_str() == tenant || others.any(|other| other == tenant || other == "*")
     }
 
-    /// Whether an address is one that calls go to.
+    /// Returns true if `ip` is an address of the trunk or of its proxy.
     #[must_use]
     pub fn is_at(&self, ip: IpAddr, names: &dyn Names) -> bool {
         let proxy = self.proxy.as_ref().map(|proxy| &proxy.address);
-        let mut places = [Some(&self.address), proxy].into_iter().flatten();
-        places.any(|place| match place {
+        let mut servers = [Some(&self.address), proxy].into_iter().flatten();
+        servers.any(|server| match server {
             TrunkAddress::Socket(address) => address.ip().to_canonical() == ip.to_canonical(),
-            TrunkAddress::Name(asked) => names.location(asked).is_some_and(|found| found.has(ip)),
+            TrunkAddress::Name(host) => names.location(host).is_some_and(|found| found.has(ip)),
         })
     }
 
-    /// Where its calls are sent: to its proxy if it has one.
+    /// Returns the next hop: the proxy if there is one, otherwise the trunk.
     fn next(&self) -> (&TrunkAddress, Transport) {
         match &self.proxy {
             Some(proxy) => (&proxy.address, proxy.transport),
@@ -112,41 +111,40 @@ impl Trunk {
         }
     }
 
-    /// The name that has to be found out for its calls; `None` if there is none.
+    /// Returns the host name that must be resolved to send calls, if the next hop is one.
     #[must_use]
-    pub fn asked(&self) -> Option<&LocateRequest> {
+    pub fn host_name(&self) -> Option<&LocateRequest> {
         match self.next().0 {
-            TrunkAddress::Name(asked) => Some(asked),
+            TrunkAddress::Name(host) => Some(host),
             TrunkAddress::Socket(_) => None,
         }
     }
 
-    /// The targets of a call to this user, in the order of trying, at most `limit`: one for each
-    /// address that its name leads to, those that failed lately last. None if it is not known where
-    /// that is.
+    /// Returns at most `limit` targets for a call to `user`, one per address, with recently failed
+    /// addresses last. The result is empty if the host name is unresolved.
     pub(crate) fn targets(
         &self,
         user: &str,
         local: SocketAddr,
-        draw: &mut PlaceDraw<'_>,
+        draw: &mut ServerSelection<'_>,
         limit: usize,
     ) -> Vec<Target> {
-        let mut places = match self.next() {
+        let mut servers = match self.next() {
             (TrunkAddress::Socket(address), transport) => {
                 vec![ServerAddress { transport, address: *address }]
             }
-            (TrunkAddress::Name(asked), _) => draw.places(asked),
+            (TrunkAddress::Name(host), _) => draw.servers(host),
         };
-        places.truncate(limit);
+        servers.truncate(limit);
         let (uri, routes) = (self.uri(user), self.routes());
         let target = |ServerAddress { transport, address }: ServerAddress| {
             let hop = Hop { transport, local, peer: address };
             Target { routes: routes.clone(), ..Target::new(self.name.clone(), hop, uri.clone()) }
         };
-        places.into_iter().map(target).collect()
+        servers.into_iter().map(target).collect()
     }
 
-    /// The Request-URI for a user; without one, the trunk itself.
+    /// Returns the Request-URI for `user`, or for the trunk itself if `user` is empty.
     pub(crate) fn uri(&self, user: &str) -> String {
         let at = if user.is_empty() { "" } else { "@" };
         format!("sip:{user}{at}{}", self.address.with_transport(self.transport))
@@ -161,11 +159,12 @@ impl Trunk {
 }
 
 impl TrunkAddress {
-    /// As in a URI, with its transport unless that is the usual one, or left to the DNS.
+    /// Formats the address for a URI. The transport parameter is omitted for UDP to a fixed
+    /// address, and where DNS selects the transport.
     fn with_transport(&self, transport: Transport) -> String {
         let transport = match self {
             Self::Socket(_) => Some(transport).filter(|transport| *transport != Transport::Udp),
-            Self::Name(asked) => asked.transport,
+            Self::Name(host) => host.transport,
         };
         match transport {
             Some(transport) => format!("{self};transport={}", transport.param()),
@@ -196,22 +195,22 @@ impl fmt::Display for TrunkAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Socket(address) => address.fmt(f),
-            Self::Name(asked) => asked.fmt(f),
+            Self::Name(host) => host.fmt(f),
         }
     }
 }
 
-/// How places are drawn for one call.
-pub(crate) struct PlaceDraw<'a> {
+/// The inputs for ordering a host name's addresses for one call.
+pub(crate) struct ServerSelection<'a> {
     pub(crate) names: &'a dyn Names,
-    /// Addresses that failed lately.
+    /// Returns true for an address that failed recently.
     pub(crate) avoid: &'a dyn Fn(SocketAddr) -> bool,
     pub(crate) dice: &'a mut Dice,
 }
 
-impl PlaceDraw<'_> {
-    fn places(&mut self, asked: &LocateRequest) -> Vec<ServerAddress> {
-        let location: Arc<Location> = match self.names.location(asked) {
+impl ServerSelection<'_> {
+    fn servers(&mut self, host: &LocateRequest) -> Vec<ServerAddress> {
+        let location: Arc<Location> = match self.names.location(host) {
             Some(location) => location,
             None => return Vec::new(),
         };
@@ -219,8 +218,8 @@ impl PlaceDraw<'_> {
             let faces = u64::from(most).saturating_add(1);
             u32::try_from(self.dice.draw() % faces).unwrap_or(0)
         };
-        let mut places = location.draw(limits::MAX_TARGETS, &mut roll);
-        places.sort_by_key(|place| (self.avoid)(place.address));
-        places
+        let mut servers = location.draw(limits::MAX_TARGETS, &mut roll);
+        servers.sort_by_key(|server| (self.avoid)(server.address));
+        servers
     }
 }

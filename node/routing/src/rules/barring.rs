@@ -1,32 +1,32 @@
-//! Call barring: called numbers that may not be reached, and block lists of callers.
+//! Call barring: block lists of called and calling numbers.
 
 use holdline_model::{Cause, Millis, Name};
 
 use super::schedule::timestamp;
 use super::{CallOrigin, Conditions, NumberSet};
 
-/// Calls that are refused, unless they are emergency calls.
+/// A rule that rejects matching calls, except emergency calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Barring {
-    /// Its name, unique among barrings.
+    /// Unique among barring rules.
     pub name: Name,
-    /// The called numbers; `None`: all.
+    /// The barred called numbers. `None` bars all.
     pub callees: Option<NumberSet>,
-    /// Called numbers that pass all the same.
+    /// Called numbers that are exempt.
     pub except: NumberSet,
-    /// Whose calls.
+    /// The calls that the rule applies to.
     pub when: Conditions,
-    /// What the caller is answered.
+    /// SIP status code sent to the caller.
     pub status: u16,
-    /// Why: for the CDR, not for the caller.
+    /// Recorded in the CDR. Not sent to the caller.
     pub reason: Option<String>,
-    /// When it ends by itself.
+    /// Time at which the rule expires.
     pub until: Option<Millis>,
 }
 
 impl Barring {
     pub(crate) fn bars(&self, origin: &CallOrigin<'_>, called: &str) -> bool {
-        // Exchanges take a # for the end of the number.
+        // Switches treat a trailing # as end of dialing, not as part of the number.
         let ended = called.trim_end_matches("%23").trim_end_matches('#');
         self.until.is_none_or(|until| origin.now < until)
             && self.callees.as_ref().is_none_or(|all| all.contains(called) || all.contains(ended))

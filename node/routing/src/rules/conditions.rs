@@ -1,4 +1,4 @@
-//! Conditions: which calls a route or a barring is for, besides by their called number.
+//! Conditions that restrict a route or barring rule by anything other than the called number.
 
 use std::collections::BTreeSet;
 
@@ -6,37 +6,36 @@ use holdline_model::{Millis, Name};
 
 use super::Schedule;
 
-/// Whose a call is, from where, and when.
+/// The properties of a call that conditions test.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct CallOrigin<'a> {
-    /// When it comes.
+    /// Arrival time.
     pub now: Millis,
-    /// The site that it comes in at.
+    /// The PoP that received the call.
     pub pop: &'a str,
-    /// Whose it is.
     pub tenant: &'a str,
-    /// The trunk that it comes from, or what stands for users.
+    /// The inbound trunk, or the placeholder name for local users.
     pub trunk: &'a str,
     /// The calling number.
     pub caller: &'a str,
 }
 
-/// All of them must hold; one that is empty does.
+/// A call must meet all conditions. An empty condition matches every call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Conditions {
-    /// It is a call of one of these.
     pub tenants: Vec<Name>,
-    /// It comes from one of these.
+    /// Inbound trunks.
     pub trunks: Vec<Name>,
-    /// It comes in at one of these.
+    /// PoPs that received the call.
     pub pops: Vec<Name>,
-    /// Its calling number is one of these.
+    /// Calling numbers.
     pub callers: Option<NumberSet>,
-    /// It comes at one of these times.
+    /// Times of the week.
     pub times: Option<Schedule>,
 }
 
-/// Numbers, and with `*` at the end all that begin so. A lookup does not walk the list.
+/// A set of exact numbers and of prefixes, which are written with a trailing `*`. A lookup is
+/// logarithmic in the size of the set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NumberSet {
     numbers: BTreeSet<String>,
@@ -45,7 +44,7 @@ pub struct NumberSet {
 }
 
 impl Conditions {
-    /// What the first one that does not hold is about.
+    /// Returns the subject of the first condition that the call does not meet.
     pub(crate) fn unmet(&self, call: &CallOrigin<'_>) -> Option<&'static str> {
         let lacks =
             |names: &[Name], name| !names.is_empty() && !names.iter().any(|it| it.as_str() == name);
@@ -62,7 +61,7 @@ impl Conditions {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of non-empty conditions.
     #[must_use]
     pub fn count(&self) -> usize {
         let lists = [&self.tenants, &self.trunks, &self.pops].map(|names| !names.is_empty());
@@ -72,7 +71,7 @@ impl Conditions {
 }
 
 impl NumberSet {
-    /// Whether a number is among them.
+    /// Returns true if `number` equals an exact entry or starts with a prefix entry.
     #[must_use]
     pub fn contains(&self, number: &str) -> bool {
         let mut heads = (0..=self.longest_prefix).filter_map(|end| number.get(..end));

@@ -1,60 +1,55 @@
-//! What is wrong with a rule or a condition.
+//! Errors in rules and conditions.
 
-/// A value of a rule or a condition is refused.
+/// An invalid value in a rule or condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// It is not of the kind that its key takes.
+    /// The value has the wrong form for its key.
     #[error("\"{found}\" is not {expected}")]
     Invalid {
-        /// The value.
         found: String,
-        /// What it should be.
         expected: &'static str,
-        /// What to write instead.
         next_step: &'static str,
     },
-    /// A pattern is no regular expression, or one that needs backtracking.
-    #[error("'{pattern}' is not a pattern: {cause}")]
+    /// The pattern is not a regular expression, or needs backtracking.
+    #[error("'{pattern}' is not a valid pattern: {cause}")]
     Pattern {
-        /// The pattern.
         pattern: String,
-        /// What is wrong with it.
         cause: String,
     },
-    /// A pattern is too large.
-    #[error("the pattern '{0}' could take long")]
+    /// The pattern or its automaton exceeds the size limit.
+    #[error("the pattern '{0}' is too complex")]
     SlowPattern(String),
-    /// The keys of a rule do not go together; with those that do.
-    #[error("these keys make no rule")]
+    /// The rule's keys cannot be combined. Carries a description of the valid combinations.
+    #[error("these keys cannot be combined in one rule")]
     Keys(&'static str),
-    /// No time zone has the name; with the nearest one that does.
-    #[error("there is no time zone \"{0}\"")]
+    /// Unknown time zone. Carries the most similar valid name, if there is one.
+    #[error("unknown time zone \"{0}\"")]
     TimeZone(String, Option<String>),
-    /// Two routes cannot be told apart.
-    #[error("route \"{0}\" stands twice")]
+    /// Two routes have the same name or, without names, the same prefix.
+    #[error("route \"{0}\" is defined twice")]
     SameRoute(String),
 }
 
 impl RuleError {
-    /// A value that is not of the kind that its key takes.
+    /// Creates a [`RuleError::Invalid`].
     #[must_use]
     pub fn invalid(found: &str, expected: &'static str, next_step: &'static str) -> Self {
         Self::Invalid { found: found.to_owned(), expected, next_step }
     }
 
-    /// What to do about it.
+    /// Returns advice on how to fix the error.
     #[must_use]
     pub fn next_step(&self) -> String {
         let step = match self {
             Self::Invalid { next_step, .. } | Self::Keys(next_step) => next_step,
             Self::Pattern { .. } => {
-                r"write a regular expression such as '\+49(\d+)'; backreferences and look-around could take long"
+                r"write a regular expression such as '\+49(\d+)'; backreferences and look-around are not supported"
             }
-            Self::SlowPattern(_) => "keep it below 256 characters, and use + or * for large counts",
+            Self::SlowPattern(_) => "keep it below 256 characters, and use + or * in place of large repeat counts",
             Self::TimeZone(_, Some(nearest)) => return format!("did you mean \"{nearest}\"?"),
-            Self::TimeZone(_, None) => "write a name of the IANA database, such as Europe/Berlin",
+            Self::TimeZone(_, None) => "use an IANA time zone name, such as Europe/Berlin",
             Self::SameRoute(_) => {
-                "routes with the same prefix need a `name` each, and no two the same"
+                "give each route with the same prefix a unique `name`"
             }
         };
         step.to_owned()

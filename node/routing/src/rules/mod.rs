@@ -1,7 +1,7 @@
-//! Rules: number translation, caller-ID screening, header manipulation, barring.
+//! Call rules: number translation, caller ID screening, header manipulation and barring.
 //!
-//! A call passes three sets of [`Rules`]: those of where it comes from, of its route, and of the trunk that it goes to.
-//! They are applied once, when it is admitted; what they make of it is in its record.
+//! A call passes through three sets of [`Rules`]: its source's, its route's and its outbound
+//! trunk's. They are applied once, at admission, and the result is stored in the call's record.
 
 mod barring;
 mod conditions;
@@ -18,74 +18,70 @@ pub use error::RuleError;
 pub use number::{Country, NumberEdit, NumberFormat, NumberRule, Replacement, is_dialable};
 pub use schedule::{Schedule, TimeWindow, parse_time};
 
-/// What is done to a call at one stage of its way. The default: nothing.
+/// The rules for one stage of a call. The default changes nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rules {
-    /// For the called number, one after the other.
+    /// Translations of the called number, applied in order.
     pub callee: Vec<NumberRule>,
-    /// For the calling number.
+    /// Translations of the calling number, applied in order.
     pub caller: Vec<NumberRule>,
-    /// The calling numbers that may be shown; `None`: all.
+    /// The allowed calling numbers. `None` allows all.
     pub caller_ids: Option<NumberSet>,
-    /// What is shown in place of another one; `None`: the call does not pass.
+    /// Replaces a calling number that is not allowed. If `None`, such a call does not pass.
     pub default_caller_id: Option<String>,
-    /// For the header fields of the INVITE, one after the other.
+    /// Header rules for the INVITE, applied in order.
     pub headers: Vec<HeaderAction>,
-    /// The host parts of identities.
     pub hosts: Hosts,
-    /// How long the call may last. The shortest of all stages counts.
+    /// Maximum call duration. The shortest value of all stages applies.
     pub max_duration: Option<Duration>,
 }
 
-/// The host parts of identities; `None`: as it is.
+/// Replacement host parts for identity headers. `None` keeps the original.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hosts {
-    /// In From.
+    /// Host of From.
     pub from: Option<String>,
-    /// In To.
+    /// Host of To.
     pub to: Option<String>,
-    /// In P-Asserted-Identity, P-Preferred-Identity and Remote-Party-ID.
+    /// Host of P-Asserted-Identity, P-Preferred-Identity and Remote-Party-ID.
     pub asserted: Option<String>,
 }
 
 /// A header rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HeaderAction {
-    /// The field has this value and no other.
+    /// Replaces all values of a header.
     Set {
-        /// The field.
         name: String,
-        /// Its value, with `{caller}`, `{callee}` and `{tenant}` filled in.
+        /// May contain the placeholders `{caller}`, `{callee}` and `{tenant}`.
         value: String,
     },
-    /// The field goes; with `*` at the end all that begin so.
+    /// Removes a header. A trailing `*` removes all headers with that prefix.
     Remove(String),
-    /// One field gets the values of another, if that is there.
+    /// Copies the values of header `from`, if present, to header `to`.
     Copy {
-        /// Whose values.
         from: String,
-        /// Which field gets them.
         to: String,
     },
 }
 
-/// Where on a call's way rules stand.
+/// The stage at which a set of rules applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleStage {
     /// Before routing.
     Inbound,
-    /// In its route.
+    /// After the route is chosen.
     Route,
-    /// At the trunk that it goes to.
+    /// After the outbound trunk is chosen.
     Outbound,
 }
 
-/// The decisions about a call, a sentence each. The default keeps none, and costs nothing.
+/// The routing decisions for a call, one sentence each. The default records nothing and is free.
 #[derive(Clone, Debug, Default)]
 pub struct Steps(Option<Vec<String>>);
 
 impl Rules {
-    /// Those of what has none.
+    /// The empty rule set.
     pub const NONE: &Self = &Self {
         callee: Vec::new(),
         caller: Vec::new(),
@@ -96,17 +92,19 @@ impl Rules {
         max_duration: None,
     };
 
-    /// What becomes of a called number.
+    /// Translates a called number.
     #[must_use]
     pub fn called<'a>(&self, number: &'a str) -> Cow<'a, str> {
         number::translate(&self.callee, number)
     }
 
-    /// What becomes of a calling number; `None` if it may not be shown. Numbers that come in are screened after their
-    /// translation, those that leave before it: so all lists are in the form that routes use.
+    /// Translates and screens a calling number. Returns `None` if it is not allowed.
+    ///
+    /// Inbound numbers are screened after translation and outbound numbers before it, so that every
+    /// list is written in the format that routes use.
     #[must_use]
     pub fn calling<'a>(&'a self, stage: RuleStage, number: &'a str) -> Option<Cow<'a, str>> {
-        let may_show = |number: &str| {
+        let is_allowed = |number: &str| {
             let is_listed = self.caller_ids.as_ref().is_none_or(|ids| ids.contains(number));
             is_listed || number.eq_ignore_ascii_case("anonymous")
         };
@@ -114,10 +112,10 @@ impl Rules {
         match stage {
             RuleStage::Inbound => {
                 let number = number::translate(&self.caller, number);
-                if may_show(&number) { Some(number) } else { otherwise.map(Cow::Borrowed) }
+                if is_allowed(&number) { Some(number) } else { otherwise.map(Cow::Borrowed) }
             }
             RuleStage::Route | RuleStage::Outbound => {
-                let number = if may_show(number) { number } else { otherwise? };
+                let number = if is_allowed(number) { number } else { otherwise? };
                 Some(number::translate(&self.caller, number))
             }
         }
@@ -125,32 +123,32 @@ impl Rules {
 }
 
 impl RuleStage {
-    /// What people call its rules, on the way to a trunk.
+    /// Returns the display name of this stage's rules for a call to `trunk`.
     #[must_use]
     pub fn at(self, trunk: &str) -> String {
         match self {
             Self::Inbound => "inbound rules".to_owned(),
-            Self::Route => "rules of the route".to_owned(),
+            Self::Route => "route rules".to_owned(),
             Self::Outbound => format!("outbound rules of \"{trunk}\""),
         }
     }
 }
 
 impl Steps {
-    /// Steps that are kept.
+    /// Creates a list that records steps.
     #[must_use]
-    pub const fn kept() -> Self {
+    pub const fn recording() -> Self {
         Self(Some(Vec::new()))
     }
 
-    /// Whether anybody listens.
+    /// Returns true if steps are recorded.
     #[must_use]
-    pub const fn are_kept(&self) -> bool {
+    pub const fn is_recording(&self) -> bool {
         self.0.is_some()
     }
 
-    /// Adds a sentence, unless it was said: a trunk may have several addresses.
-    pub fn say(&mut self, sentence: impl FnOnce() -> String) {
+    /// Records a step. Duplicates are dropped, because a trunk may have several addresses.
+    pub fn record(&mut self, sentence: impl FnOnce() -> String) {
         if let Some(steps) = &mut self.0 {
             let sentence = sentence();
             if !steps.contains(&sentence) {
@@ -159,7 +157,7 @@ impl Steps {
         }
     }
 
-    /// What was said.
+    /// Returns the recorded steps.
     #[must_use]
     pub fn into_sentences(self) -> Vec<String> {
         self.0.unwrap_or_default()

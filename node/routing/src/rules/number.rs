@@ -1,6 +1,6 @@
-//! Number translation: strip and prepend, patterns, and the forms of ITU-T E.164.
+//! Number translation: strip and prepend, regular expressions, and the ITU-T E.164 formats.
 //!
-//! Bounded: a pattern is a small automaton that never backtracks, and a rule sees at most [`MAX_NUMBER_BYTES`].
+//! The work is bounded: patterns never backtrack, and a rule reads at most [`MAX_NUMBER_BYTES`].
 
 use std::borrow::Cow;
 
@@ -11,29 +11,28 @@ use super::RuleError;
 /// One step of a translation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberRule {
-    /// It is for numbers that begin so.
+    /// The rule applies only to numbers with this prefix.
     pub prefix: String,
-    /// What it does.
     pub edit: NumberEdit,
 }
 
-/// What a number rule does. Only a pattern changes a name, such as `anonymous`.
+/// The action of a number rule. Only `Replace` changes a name such as `anonymous`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NumberEdit {
-    /// Changes the beginning.
+    /// Replaces the start of the number.
     Splice {
-        /// So many characters go.
+        /// Number of leading characters to remove.
         strip: usize,
-        /// These take their place.
+        /// Text to put in their place.
         prepend: String,
     },
-    /// Replaces what matches a pattern as a whole.
+    /// Replaces a number that matches a pattern in full.
     Replace(Replacement),
-    /// Reads it as it is dialled in a country, and writes it in this form.
+    /// Parses the number by a country's dial plan and writes it in the given format.
     Format(NumberFormat, Country),
 }
 
-/// How a number is written.
+/// A phone number format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NumberFormat {
     /// `+4930123456`
@@ -42,39 +41,39 @@ pub enum NumberFormat {
     Digits,
     /// `004930123456`
     International,
-    /// `030123456`, and international for other countries.
+    /// `030123456`, or the international format for numbers in other countries.
     National,
 }
 
-/// How numbers are dialled in a country.
+/// The dial plan of a country.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Country {
-    /// Its calling code, without `+`.
+    /// Country calling code, without `+`.
     pub code: String,
-    /// What stands before a national number; may be empty.
+    /// Trunk prefix for national numbers. May be empty.
     pub national_prefix: String,
-    /// What stands before another country's code.
+    /// Prefix for international calls.
     pub international_prefix: String,
 }
 
-/// A pattern and what takes the place of a number that matches it.
+/// A regular expression and its replacement.
 #[derive(Clone, Debug)]
 pub struct Replacement {
     pattern: Regex,
-    /// With its groups in braces.
+    /// The replacement, with group references in the `${1}` form.
     with: String,
 }
 
-/// Applies rules one after the other.
+/// Applies the rules in order.
 pub(super) fn translate<'a>(rules: &[NumberRule], number: &'a str) -> Cow<'a, str> {
     rules.iter().fold(Cow::Borrowed(number), |number, rule| {
-        // Cut, not passed over: digits that are dialled in excess are no way around a rule.
+        // Truncate rather than skip: extra digits must not be a way to bypass a rule.
         let seen = number.get(..number.floor_char_boundary(MAX_NUMBER_BYTES)).unwrap_or_default();
         rule.apply(seen).map_or(number, Cow::Owned)
     })
 }
 
-/// Whether a text may become part of a number in a URI.
+/// Returns true if `text` is safe to use as part of the number in a URI.
 #[must_use]
 pub fn is_dialable(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '*' | '#' | '_');
@@ -82,7 +81,7 @@ pub fn is_dialable(text: &str) -> bool {
 }
 
 impl NumberRule {
-    /// `None`: it is not for this number. No rule leaves nothing.
+    /// Returns the new number, or `None` if the rule does not match or would leave an empty number.
     fn apply(&self, number: &str) -> Option<String> {
         number.strip_prefix(&self.prefix)?;
         let is_number = number.starts_with(|c: char| !c.is_alphabetic());
@@ -97,7 +96,7 @@ impl NumberRule {
 }
 
 impl Country {
-    /// With 0 and 00, as ITU-T recommends; in North America with nothing and 011.
+    /// Uses the prefixes 0 and 00 that ITU-T recommends; in North America, no prefix and 011.
     #[must_use]
     pub fn new(code: u64) -> Self {
         let (national, international) = if code == 1 { ("", "011") } else { ("0", "00") };
@@ -108,16 +107,17 @@ impl Country {
         }
     }
 
-    /// Country code and national number; `None` for short codes and local numbers, which have no other form.
+    /// Returns the country code and national number as digits. Returns `None` for short codes and
+    /// local numbers, which have no international form.
     fn read(&self, number: &str) -> Option<String> {
         let whole =
             number.strip_prefix('+').or_else(|| number.strip_prefix(&self.international_prefix));
         if let Some(whole) = whole {
-            // No country code begins with 0: as digits, +00882 would be a call to +882.
+            // No country code starts with 0. Written as digits, +00882 would be dialed as +882.
             return (whole.len() > 1 && !whole.starts_with('0')).then(|| whole.to_owned());
         }
         let (national, least) = match (self.code.as_str(), self.national_prefix.as_str()) {
-            // Ten digits, with or without a 1 before them.
+            // North American numbers have ten digits, with an optional leading 1.
             ("1", _) => (number.strip_prefix('1').unwrap_or(number), 10),
             (_, "") => (number, 7),
             (_, prefix) => (number.strip_prefix(prefix)?, 4),
@@ -129,7 +129,8 @@ impl Country {
     fn write(&self, whole: &str, format: NumberFormat) -> String {
         let national =
             whole.strip_prefix(&self.code).map(|rest| format!("{}{rest}", self.national_prefix));
-        // It must stay the number that was barred or priced: +490882 as 00882 is one abroad.
+        // The result must still be the number that was screened and priced. Written as 00882,
+        // +490882 would become an international call.
         let national = national.filter(|it| self.read(it).is_none_or(|read| read == whole));
         match (format, national) {
             (NumberFormat::E164, _) => ["+", whole].concat(),
@@ -143,10 +144,12 @@ impl Country {
 }
 
 impl Replacement {
-    /// In `with`, `$1` to `$9` are the pattern's groups and `$0` is the whole number.
+    /// Compiles a replacement. In `with`, `$1` to `$9` refer to the pattern's groups and `$0` to
+    /// the whole number.
     ///
     /// # Errors
-    /// The pattern is none or could take long; the replacement is no number, or names a group that is not there.
+    /// The pattern is invalid or too complex, or the replacement contains characters that are not
+    /// dialable or refers to a group that does not exist.
     pub fn new(pattern: &str, with: &str) -> Result<Self, RuleError> {
         let slow = || RuleError::SlowPattern(pattern.chars().take(MAX_PATTERN_BYTES).collect());
         if pattern.len() > MAX_PATTERN_BYTES {
@@ -161,13 +164,13 @@ impl Replacement {
                 RuleError::Pattern { pattern: pattern.to_owned(), cause }
             })
         };
-        // By itself first: `1)|(2` would break out of the anchors.
+        // Compile the bare pattern first: `1)|(2` would otherwise escape the anchors.
         let groups = compile(pattern)?.captures_len();
         let with = braced(with, groups).ok_or_else(|| {
             RuleError::invalid(
                 with,
-                "a replacement for this pattern",
-                "write digits, letters, + * #, and $1 to $9 for groups that the pattern has",
+                "a valid replacement for this pattern",
+                "use digits, letters, + * #, and $1 to $9 for the pattern's groups",
             )
         })?;
         Ok(Self { pattern: compile(&format!("^(?:{pattern})$"))?, with })
@@ -189,7 +192,7 @@ impl PartialEq for Replacement {
 
 impl Eq for Replacement {}
 
-/// `$10` as `${1}0`: digits follow groups all the time.
+/// Rewrites `$10` as `${1}0`, because a group reference is often followed by digits.
 fn braced(with: &str, groups: usize) -> Option<String> {
     let mut parts = with.split('$');
     let first =
@@ -214,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_read_and_written_as_their_country_dials() {
+    fn numbers_are_formatted_by_the_countrys_dial_plan() {
         use NumberFormat::{Digits, E164, International, National};
         let (de, us) = (Country::new(49), Country::new(1));
         let it = Country { national_prefix: String::new(), ..Country::new(39) };
@@ -236,7 +239,7 @@ mod tests {
             (&it, E164, "0612345678", "+390612345678"),
             (&it, E164, "113", "113"),
             (&it, National, "+390612345678", "0612345678"),
-            // None becomes another number on its way out.
+            // Formatting never turns a number into a different one.
             (&de, National, "+490882123456", "00490882123456"),
             (&de, Digits, "+00882123456", "+00882123456"),
             (&us, National, "+1011882123456", "0111011882123456"),
@@ -247,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_not_spliced_and_no_number_vanishes() {
+    fn splicing_skips_names_and_never_empties_a_number() {
         let splice = |prepend: &str| NumberEdit::Splice { strip: 1, prepend: prepend.into() };
         assert_eq!(by(splice("00"), "+49"), "0049");
         assert_eq!(by(splice("00"), "anonymous"), "anonymous");
@@ -255,25 +258,25 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_is_for_the_whole_number_however_long() {
+    fn a_pattern_must_match_the_whole_number() {
         let edit = || NumberEdit::Replace(Replacement::new(r"0(\d+)|x", "+49$10").unwrap());
         assert_eq!(by(edit(), "030"), "+49300");
         assert_eq!(by(edit(), "1030"), "1030");
         let long = by(edit(), &format!("0900{}", "1".repeat(60_000)));
         assert!(long.starts_with("+49900") && long.len() == MAX_NUMBER_BYTES);
-        // What would keep a backtracking matcher for ever.
+        // This pattern would take exponential time in a backtracking matcher.
         let nested = NumberEdit::Replace(Replacement::new(r"(\d+)+x", "1").unwrap());
         assert_eq!(by(nested, &"2".repeat(120)), "2".repeat(120));
     }
 
     #[test]
-    fn a_pattern_that_could_take_long_is_refused() {
+    fn a_pattern_that_is_too_complex_is_rejected() {
         let error = |pattern, with| Replacement::new(pattern, with).unwrap_err().to_string();
-        assert_eq!(error(r"(\d{99}){99}", "1"), r"the pattern '(\d{99}){99}' could take long");
+        assert_eq!(error(r"(\d{99}){99}", "1"), r"the pattern '(\d{99}){99}' is too complex");
         assert!(error(r"(\d+)\1", "1").ends_with("backreferences are not supported"));
-        assert!(error("1)|(2", "1").contains("is not a pattern"));
+        assert!(error("1)|(2", "1").contains("is not a valid pattern"));
         for with in ["$2", "$", "1@evil", "1\r\n"] {
-            assert!(error("(1)", with).contains("is not a replacement"), "{with}");
+            assert!(error("(1)", with).contains("is not a valid replacement"), "{with}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Time-of-day conditions. The zones are those of the IANA database within the program, never the machine's: all nodes
-//! read a configuration alike.
+//! Time-of-day conditions. They use the IANA time zone database bundled in the binary rather than
+//! the host's, so that all nodes interpret a configuration identically.
 
 use std::str::FromStr;
 
@@ -9,30 +9,31 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 use super::RuleError;
 
-/// Times of the week, by the clocks of one zone.
+/// Times of the week in one time zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     windows: Vec<TimeWindow>,
     zone: TimeZone,
 }
 
-/// `mon-fri 08:00-18:00`, `sat,sun` or `22:00-06:00`. One that passes midnight belongs to the day that it begins on.
+/// A weekly window such as `mon-fri 08:00-18:00`, `sat,sun` or `22:00-06:00`. A window that crosses
+/// midnight belongs to the day on which it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeWindow {
-    /// A bit each, Monday first.
+    /// One bit per weekday. Bit 0 is Monday.
     days: u8,
-    /// Minutes of the day; the second is not in it.
+    /// Start (inclusive) and end (exclusive), in minutes since midnight.
     minutes: (u16, u16),
 }
 
 impl Schedule {
-    /// `None` if there is no such zone.
+    /// Returns `None` if the time zone is unknown.
     #[must_use]
     pub fn new(windows: Vec<TimeWindow>, zone: &str) -> Option<Self> {
         Some(Self { windows, zone: TimeZoneDatabase::bundled().get(zone).ok()? })
     }
 
-    /// The names of all zones.
+    /// Returns the names of all time zones.
     #[must_use]
     pub fn zones() -> Vec<String> {
         TimeZoneDatabase::bundled().available().map(|name| name.to_string()).collect()
@@ -67,21 +68,21 @@ impl FromStr for TimeWindow {
         window.map(|(days, minutes)| Self { days, minutes }).ok_or_else(|| {
             RuleError::invalid(
                 text,
-                "a time of the week",
+                "a valid time window",
                 r#"write "mon-fri 08:00-18:00", "sat,sun" or "22:00-06:00""#,
             )
         })
     }
 }
 
-/// Reads a moment as RFC 3339 writes it.
+/// Parses an RFC 3339 timestamp.
 ///
 /// # Errors
-/// It is none, or has no offset.
+/// The text is not a timestamp, or has no UTC offset.
 pub fn parse_time(text: &str) -> Result<Millis, RuleError> {
     let ms = text.parse::<Timestamp>().ok().and_then(|at| at.as_millisecond().try_into().ok());
     ms.map(Millis).ok_or_else(|| {
-        RuleError::invalid(text, "a time with its offset", "write 2030-01-31T18:00:00Z")
+        RuleError::invalid(text, "a timestamp with a UTC offset", "write 2030-01-31T18:00:00Z")
     })
 }
 
@@ -113,8 +114,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_window_follows_the_clocks_of_its_zone() {
-        // The 5th of January and the 6th of July 2026 are Mondays.
+    fn a_window_follows_daylight_saving_time() {
+        // 5 January and 6 July 2026 are Mondays.
         for (window, at, expected) in [
             ("mon-fri 08:00-18:00", "2026-01-05T06:59:59Z", false),
             ("mon-fri 08:00-18:00", "2026-01-05T07:00:00Z", true),

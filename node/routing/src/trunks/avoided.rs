@@ -1,42 +1,42 @@
-//! Addresses that failed lately, of trunks that have several: they are tried after the others, so that
-//! not every call waits for one that is dead.
+//! Addresses that failed recently, for trunks that have several. They are tried last, so that not
+//! every call waits for a dead server.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use holdline_model::Millis;
 
-use super::{InviteOutcome, TrunkNews};
+use super::{InviteOutcome, CallOutcome};
 
 #[derive(Debug, Default)]
-pub(super) struct AvoidedHops {
+pub(super) struct AvoidedAddresses {
     until: BTreeMap<SocketAddr, Millis>,
     is_changed: bool,
 }
 
-impl AvoidedHops {
-    /// A call found something out.
-    pub(super) fn heard(&mut self, now: Millis, news: &TrunkNews) {
-        match news.heard {
-            InviteOutcome::OtherPlace => {
-                if self.until.len() >= MAX_AVOIDED && !self.until.contains_key(&news.peer) {
+impl AvoidedAddresses {
+    /// Records the outcome of a call.
+    pub(super) fn record(&mut self, now: Millis, outcome: &CallOutcome) {
+        match outcome.result {
+            InviteOutcome::AddressFailed => {
+                if self.until.len() >= MAX_AVOIDED && !self.until.contains_key(&outcome.peer) {
                     let first = self.until.iter().min_by_key(|(_, until)| **until);
                     if let Some(first) = first.map(|(peer, _)| *peer) {
                         self.until.remove(&first);
                     }
                 }
-                let known = self.until.insert(news.peer, now.plus_ms(AVOID_MS));
+                let known = self.until.insert(outcome.peer, now.plus_ms(AVOID_MS));
                 self.is_changed |= known.is_none();
             }
-            InviteOutcome::Progress => self.is_changed |= self.until.remove(&news.peer).is_some(),
+            InviteOutcome::Progress => self.is_changed |= self.until.remove(&outcome.peer).is_some(),
             InviteOutcome::First { .. }
             | InviteOutcome::Failed { .. }
-            | InviteOutcome::Silent
+            | InviteOutcome::TimedOut
             | InviteOutcome::Unreachable => {}
         }
     }
 
-    /// All of them, if that has changed since it was asked last.
+    /// Returns the avoided addresses if they have changed since the last call of this method.
     pub(super) fn at(&mut self, now: Millis) -> Option<BTreeSet<SocketAddr>> {
         let before = self.until.len();
         self.until.retain(|_, until| now < *until);
@@ -49,10 +49,10 @@ impl AvoidedHops {
     }
 }
 
-/// How long an address is tried last, in milliseconds.
+/// Time for which a failed address is tried last, in milliseconds.
 const AVOID_MS: u64 = 60_000;
 
-/// Addresses that are remembered.
+/// Maximum number of addresses kept. When full, the one that expires first is dropped.
 const MAX_AVOIDED: usize = 1_024;
 
 #[cfg(test)]
@@ -62,17 +62,17 @@ mod tests {
     #[test]
     fn an_address_that_failed_is_avoided_for_a_minute_or_until_it_works() {
         let peer: SocketAddr = "192.0.2.1:5060".parse().unwrap();
-        let news =
-            |heard| TrunkNews { trunk: "a".into(), tried_at: Millis(0), peer, user: None, heard };
-        let mut avoided = AvoidedHops::default();
+        let outcome =
+            |result| CallOutcome { trunk: "a".into(), tried_at: Millis(0), peer, user: None, result };
+        let mut avoided = AvoidedAddresses::default();
         assert_eq!(avoided.at(Millis(0)), None);
-        avoided.heard(Millis(0), &news(InviteOutcome::OtherPlace));
+        avoided.record(Millis(0), &outcome(InviteOutcome::AddressFailed));
         assert_eq!(avoided.at(Millis(0)), Some([peer].into()));
-        assert_eq!(avoided.at(Millis(59_999)), None, "nothing has changed");
+        assert_eq!(avoided.at(Millis(59_999)), None, "unchanged");
         assert_eq!(avoided.next_timer(), Some(Millis(60_000)));
         assert_eq!(avoided.at(Millis(60_000)), Some(BTreeSet::new()));
-        avoided.heard(Millis(70_000), &news(InviteOutcome::OtherPlace));
-        avoided.heard(Millis(70_000), &news(InviteOutcome::Progress));
+        avoided.record(Millis(70_000), &outcome(InviteOutcome::AddressFailed));
+        avoided.record(Millis(70_000), &outcome(InviteOutcome::Progress));
         assert_eq!(avoided.at(Millis(70_000)), Some(BTreeSet::new()));
     }
 }

@@ -1,46 +1,47 @@
-//! The circuit breaker of one trunk: it opens when calls fail, and then spares callers the wait and the
-//! trunk the calls; after a while a few calls are sent on trial, and their outcome closes it or opens
-//! it again, for longer.
+//! The circuit breaker of one trunk. It opens when calls fail, so that callers do not wait for a
+//! trunk that is down. After a pause it lets a few trial calls through, and their outcome either
+//! closes it or opens it again for longer.
 //!
-//! | state | calls | leaves it |
-//! |---|---|---|
-//! | closed | all | so many failures in a row, or a 503 that says when to come back |
-//! | open | none | when its time is over, or when a probe is answered |
-//! | half open | so many on trial | one that gets through closes it; one that fails opens it |
+//! | breaker | trunk state | calls | leaves this state |
+//! |---|---|---|---|
+//! | closed | up | all | after consecutive failures, or on a 503 with Retry-After |
+//! | open | down | none | when the pause ends, or when an OPTIONS probe succeeds |
+//! | half-open | recovering | trial calls only | closes on a success, opens on a failure |
 //!
-//! What comes of calls sent before it opened changes nothing that is newer than they are.
+//! Outcomes of calls that were sent before the last state change are ignored.
 
 use std::time::Duration;
 
 use holdline_model::Millis;
 
-use super::view::TrunkGate;
-use super::{BreakerOptions, InviteOutcome, TrunkNews, TrunkTrials};
+use super::view::TrunkState;
+use super::{BreakerOptions, InviteOutcome, CallOutcome, TrunkTrials};
 use crate::dice::Dice;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Breaker {
     state: BreakerState,
-    /// How often it opened without having closed between.
+    /// Number of times the breaker has opened since it last closed. Determines the backoff.
     openings: u32,
-    /// Until when it was open last: a neighbour that still says so tells nothing new.
+    /// End of the most recent open period. A peer's report of the same period is ignored.
     last_until: Millis,
 }
 
 #[derive(Clone, Debug)]
 enum BreakerState {
     Closed {
-        /// Failed calls in a row.
+        /// Consecutive failed calls.
         failures: u32,
-        /// The user who has placed all of them, if one has: what a carrier says to one user's calls does not close it
-        /// to the others.
+        /// The user who placed all of the failed calls, if there is just one. One user's failures
+        /// must not take the trunk down for all others.
         only: Option<u64>,
     },
     Open {
         since: Millis,
         until: Millis,
-        /// The trunk itself named the time: no probe shortens it.
-        is_by_request: bool,
+        /// The period comes from the trunk's Retry-After, so a successful probe does not shorten
+        /// it.
+        from_retry_after: bool,
     },
     HalfOpen {
         since: Millis,
@@ -55,56 +56,57 @@ impl Default for BreakerState {
 }
 
 impl Breaker {
-    /// Takes the outcome of a call into account; true if the breaker has opened by it.
-    pub(super) fn heard(
+    /// Records the outcome of a call. Returns true if it opened the breaker.
+    pub(super) fn record(
         &mut self,
         now: Millis,
         options: &BreakerOptions,
-        news: &TrunkNews,
+        outcome: &CallOutcome,
         dice: &mut Dice,
     ) -> bool {
-        let TrunkNews { tried_at, user, heard, .. } = *news;
-        match heard {
-            InviteOutcome::First { .. } | InviteOutcome::OtherPlace => false,
+        let CallOutcome { tried_at, user, result, .. } = *outcome;
+        match result {
+            InviteOutcome::First { .. } | InviteOutcome::AddressFailed => false,
             InviteOutcome::Progress => self.worked(tried_at),
             InviteOutcome::Failed { status, retry_after_s }
                 if options.statuses.contains(&status) =>
             {
                 match retry_after_s.filter(|seconds| *seconds > 0) {
-                    // Said to one user's calls alone it may be about whom he calls.
-                    Some(_) if self.is_of_one(options, user) => false,
-                    Some(seconds) => self.asked_to_wait(now, options, seconds),
+                    // A 503 that only one user receives may be about the number that this user
+                    // calls.
+                    Some(_) if self.is_single_user(options, user) => false,
+                    Some(seconds) => self.apply_retry_after(now, options, seconds),
                     None => self.failed(now, options, (tried_at, user), dice),
                 }
             }
-            // The trunk works: it is the callee that is busy, gone or unknown.
+            // The trunk works: the callee is busy, unavailable or unknown.
             InviteOutcome::Failed { .. } => self.worked(tried_at),
-            InviteOutcome::Silent | InviteOutcome::Unreachable => {
+            InviteOutcome::TimedOut | InviteOutcome::Unreachable => {
                 self.failed(now, options, (tried_at, None), dice)
             }
         }
     }
 
-    /// Counts a failure; whether all since the last success are calls of the same user, and not yet so many that the
-    /// trunk must be at fault.
-    fn is_of_one(&mut self, options: &BreakerOptions, user: Option<u64>) -> bool {
+    /// Counts a failure. Returns true if one user placed all calls that failed since the last
+    /// success, and they are still too few to blame the trunk.
+    fn is_single_user(&mut self, options: &BreakerOptions, user: Option<u64>) -> bool {
         let BreakerState::Closed { failures, only } = &mut self.state else { return false };
         if only.is_some() && user != *only {
-            // What one user's calls have heard alone does not count for the others.
+            // Failures that only one user saw do not count towards the threshold for other users.
             (*failures, *only) = (0, None);
         } else if *failures == 0 {
             *only = user;
         }
         *failures = failures.saturating_add(1);
-        only.is_some() && *failures < options.failures.get().saturating_mul(OF_ONE)
+        only.is_some() && *failures < options.failures.get().saturating_mul(SINGLE_USER_FACTOR)
     }
 
     fn worked(&mut self, tried_at: Millis) -> bool {
         match &self.state {
-            // A call that was under way when it opened says nothing of how the trunk is now.
+            // A call that was sent before the breaker opened is no evidence of recovery.
             BreakerState::Open { since, .. } | BreakerState::HalfOpen { since, .. }
                 if tried_at < *since => {}
-            BreakerState::Open { is_by_request: true, .. } => {}
+            BreakerState::Open { from_retry_after: true, .. } => {}
             BreakerState::Closed { .. }
             | BreakerState::Open { .. }
             | BreakerState::HalfOpen { .. } => self.close(),
@@ -127,10 +129,10 @@ impl Breaker {
         if !options.is_on {
             return false;
         }
-        let is_of_one = self.is_of_one(options, user);
+        let is_single_user = self.is_single_user(options, user);
         match &self.state {
             BreakerState::Closed { failures, .. } => {
-                if *failures < options.failures.get() || is_of_one {
+                if *failures < options.failures.get() || is_single_user {
                     return false;
                 }
             }
@@ -140,46 +142,46 @@ impl Breaker {
         let doublings = self.openings.min(MAX_DOUBLINGS);
         let wait = Millis::from(options.open).0.saturating_mul(1 << doublings);
         let wait = wait.min(Millis::from(options.open_max).0);
-        // A fifth more or less, so that not all nodes and trunks come back in the same moment.
+        // Add ±20 % jitter, so that nodes and trunks do not all retry at the same moment.
         let wait = wait - wait / 5 + dice.draw() % (wait * 2 / 5 + 1);
         self.open(now, now.plus_ms(wait), false);
         true
     }
 
-    fn asked_to_wait(&mut self, now: Millis, options: &BreakerOptions, seconds: u32) -> bool {
+    fn apply_retry_after(&mut self, now: Millis, options: &BreakerOptions, seconds: u32) -> bool {
         if !options.is_on {
             return false;
         }
         let wait = Duration::from_secs(seconds.into()).min(options.open_max);
         let until = now + wait;
-        if let BreakerState::Open { until: before, is_by_request, .. } = &mut self.state {
+        if let BreakerState::Open { until: before, from_retry_after, .. } = &mut self.state {
             *before = until.max(*before);
-            *is_by_request = true;
+            *from_retry_after = true;
             return false;
         }
         self.open(now, until, true);
         true
     }
 
-    fn open(&mut self, now: Millis, until: Millis, is_by_request: bool) {
+    fn open(&mut self, now: Millis, until: Millis, from_retry_after: bool) {
         self.openings = self.openings.saturating_add(1);
         self.last_until = until;
-        self.state = BreakerState::Open { since: now, until, is_by_request };
+        self.state = BreakerState::Open { since: now, until, from_retry_after };
     }
 
-    /// Another node of the site opened its breaker for this trunk: ours opens with it.
+    /// Opens the breaker because another node of this PoP opened its own for the same trunk.
     pub(super) fn adopt(&mut self, now: Millis, options: &BreakerOptions, until: Millis) {
-        let is_news = until > now && until > self.last_until;
-        if options.is_on && is_news && matches!(self.state, BreakerState::Closed { .. }) {
+        let is_new = until > now && until > self.last_until;
+        if options.is_on && is_new && matches!(self.state, BreakerState::Closed { .. }) {
             self.last_until = until;
             let until = until.min(now + options.open_max);
-            self.state = BreakerState::Open { since: now, until, is_by_request: false };
+            self.state = BreakerState::Open { since: now, until, from_retry_after: false };
         }
     }
 
-    /// A probe was answered: trial calls may begin at once.
-    pub(super) fn probe_answered(&mut self, now: Millis, options: &BreakerOptions) {
-        if matches!(self.state, BreakerState::Open { is_by_request: false, .. }) {
+    /// Starts trial calls at once, because an OPTIONS probe succeeded.
+    pub(super) fn probe_succeeded(&mut self, now: Millis, options: &BreakerOptions) {
+        if matches!(self.state, BreakerState::Open { from_retry_after: false, .. }) {
             self.half_open(now, options);
         }
     }
@@ -199,12 +201,12 @@ impl Breaker {
         match &self.state {
             BreakerState::Closed { .. } => None,
             BreakerState::Open { until, .. } => Some(*until),
-            // The trials were taken, and nothing was heard of them.
+            // If the trial calls never report an outcome, new ones are allowed after a timeout.
             BreakerState::HalfOpen { since, .. } => Some(*since + options.trial_timeout),
         }
     }
 
-    /// Until when it is open, if it is.
+    /// Returns the end of the open period, if the breaker is open.
     pub(super) const fn open_until(&self) -> Option<Millis> {
         match &self.state {
             BreakerState::Open { until, .. } => Some(*until),
@@ -212,19 +214,19 @@ impl Breaker {
         }
     }
 
-    pub(super) fn gate(&self) -> TrunkGate {
+    pub(super) fn state(&self) -> TrunkState {
         match &self.state {
-            BreakerState::Closed { .. } => TrunkGate::Open,
-            BreakerState::Open { until, .. } => TrunkGate::Shut { until: Some(*until) },
-            BreakerState::HalfOpen { trials, .. } => TrunkGate::Trial(trials.clone()),
+            BreakerState::Closed { .. } => TrunkState::Up,
+            BreakerState::Open { until, .. } => TrunkState::Down { until: Some(*until) },
+            BreakerState::HalfOpen { trials, .. } => TrunkState::Recovering(trials.clone()),
         }
     }
 }
 
 const MAX_DOUBLINGS: u32 = 16;
 
-/// How many times as often the calls of one user alone must fail.
-const OF_ONE: u32 = 10;
+/// Factor by which the failure threshold is raised when all failed calls come from one user.
+const SINGLE_USER_FACTOR: u32 = 10;
 
 #[cfg(test)]
 mod tests {
@@ -246,22 +248,22 @@ mod tests {
             Self { breaker: Breaker::default(), options, dice: Dice::new(7), now: Millis(1_000) }
         }
 
-        fn hear(&mut self, heard: InviteOutcome) -> bool {
-            self.hear_of(self.now, heard)
+        fn record(&mut self, result: InviteOutcome) -> bool {
+            self.record_sent_at(self.now, result)
         }
 
-        fn hear_of(&mut self, tried_at: Millis, heard: InviteOutcome) -> bool {
-            self.hear_from(None, tried_at, heard)
+        fn record_sent_at(&mut self, tried_at: Millis, result: InviteOutcome) -> bool {
+            self.record_for_user(None, tried_at, result)
         }
 
-        fn hear_from(&mut self, user: Option<u64>, tried_at: Millis, heard: InviteOutcome) -> bool {
+        fn record_for_user(&mut self, user: Option<u64>, tried_at: Millis, result: InviteOutcome) -> bool {
             let peer = ([192, 0, 2, 7], 5060).into();
-            let news = TrunkNews { trunk: "a".into(), tried_at, peer, user, heard };
-            self.breaker.heard(self.now, &self.options, &news, &mut self.dice)
+            let outcome = CallOutcome { trunk: "a".into(), tried_at, peer, user, result };
+            self.breaker.record(self.now, &self.options, &outcome, &mut self.dice)
         }
 
         fn open(&mut self) -> u64 {
-            while !self.hear(FAILED) {}
+            while !self.record(FAILED) {}
             self.breaker.open_until().unwrap().since(self.now)
         }
 
@@ -270,136 +272,136 @@ mod tests {
             self.breaker.tick(self.now, &self.options);
         }
 
-        fn gate(&self) -> &'static str {
-            self.breaker.gate().as_str()
+        fn state(&self) -> &'static str {
+            self.breaker.state().as_str()
         }
     }
 
     #[test]
-    fn opens_after_failures_in_a_row_and_not_before() {
+    fn opens_after_the_configured_number_of_consecutive_failures() {
         let mut bench = Bench::new();
-        for heard in [FAILED, InviteOutcome::Silent, InviteOutcome::Unreachable, FAILED, BUSY] {
-            assert!(!bench.hear(heard));
+        for result in [FAILED, InviteOutcome::TimedOut, InviteOutcome::Unreachable, FAILED, BUSY] {
+            assert!(!bench.record(result));
         }
         for _ in 0..4 {
-            assert!(!bench.hear(FAILED), "a busy callee means that the trunk works");
+            assert!(!bench.record(FAILED), "a busy callee shows that the trunk works");
         }
-        assert_eq!(bench.gate(), "open");
-        assert!(bench.hear(FAILED));
-        assert_eq!(bench.gate(), "shut");
+        assert_eq!(bench.state(), "up");
+        assert!(bench.record(FAILED));
+        assert_eq!(bench.state(), "down");
     }
 
     #[test]
-    fn one_user_alone_does_not_close_a_trunk_to_the_others() {
-        let asked = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
+    fn failures_of_one_user_do_not_take_the_trunk_down_for_others() {
+        let retry_after = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
         let mut bench = Bench::new();
-        assert_eq!((0..50).filter(|_| bench.hear_from(Some(1), bench.now, FAILED)).count(), 1);
-        for (heard, opens) in [(FAILED, FAILED), (asked, asked)] {
+        assert_eq!((0..50).filter(|_| bench.record_for_user(Some(1), bench.now, FAILED)).count(), 1);
+        for (result, opens) in [(FAILED, FAILED), (retry_after, retry_after)] {
             let mut bench = Bench::new();
             for _ in 0..20 {
-                assert!(!bench.hear_from(Some(1), bench.now, heard));
+                assert!(!bench.record_for_user(Some(1), bench.now, result));
             }
-            let heard = (0..5).filter(|_| !bench.hear_from(Some(2), bench.now, opens)).count();
-            assert_eq!(heard, 4, "it opens once");
+            let result = (0..5).filter(|_| !bench.record_for_user(Some(2), bench.now, opens)).count();
+            assert_eq!(result, 4, "it opens once");
         }
     }
 
     #[test]
-    fn one_trial_that_gets_through_closes_it() {
+    fn a_successful_trial_call_closes_the_breaker() {
         let mut bench = Bench::new();
         let wait = bench.open();
         assert!((8_000..=12_000).contains(&wait), "{wait}");
         bench.pass(wait - 1);
-        assert_eq!(bench.gate(), "shut");
+        assert_eq!(bench.state(), "down");
         bench.pass(1);
-        assert_eq!(bench.gate(), "trial");
-        bench.hear(InviteOutcome::Progress);
-        assert_eq!(bench.gate(), "open");
+        assert_eq!(bench.state(), "recovering");
+        bench.record(InviteOutcome::Progress);
+        assert_eq!(bench.state(), "up");
     }
 
     #[test]
-    fn a_trial_that_fails_opens_it_for_twice_as_long_up_to_a_limit() {
+    fn a_failed_trial_call_doubles_the_open_period_up_to_the_maximum() {
         let mut bench = Bench::new();
         let mut wait = bench.open();
         for least in [16_000, 32_000, 64_000, 128_000, 240_000, 240_000] {
             bench.pass(wait);
-            assert!(bench.hear(FAILED));
+            assert!(bench.record(FAILED));
             wait = bench.breaker.open_until().unwrap().since(bench.now);
             assert!((least..=least * 3 / 2).contains(&wait), "{wait}");
         }
     }
 
     #[test]
-    fn news_of_calls_sent_before_it_opened_change_nothing() {
+    fn outcomes_of_calls_sent_before_opening_are_ignored() {
         let mut bench = Bench::new();
         let before = bench.now;
         bench.pass(1);
         let wait = bench.open();
-        bench.hear_of(before, InviteOutcome::Progress);
-        assert_eq!(bench.gate(), "shut");
+        bench.record_sent_at(before, InviteOutcome::Progress);
+        assert_eq!(bench.state(), "down");
         bench.pass(wait);
-        bench.hear_of(before, InviteOutcome::Silent);
-        assert_eq!(bench.gate(), "trial");
+        bench.record_sent_at(before, InviteOutcome::TimedOut);
+        assert_eq!(bench.state(), "recovering");
     }
 
     #[test]
-    fn retry_after_is_honoured_at_once_and_to_the_end() {
+    fn retry_after_opens_the_breaker_at_once_and_for_the_whole_period() {
         let mut bench = Bench::new();
-        let heard = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
-        assert!(bench.hear(heard));
+        let result = InviteOutcome::Failed { status: 503, retry_after_s: Some(60) };
+        assert!(bench.record(result));
         assert_eq!(bench.breaker.open_until(), Some(bench.now.plus_ms(60_000)));
-        bench.breaker.probe_answered(bench.now, &bench.options);
+        bench.breaker.probe_succeeded(bench.now, &bench.options);
         bench.pass(59_999);
-        assert_eq!(bench.gate(), "shut", "no probe shortens what the trunk asked for");
+        assert_eq!(bench.state(), "down", "a probe must not shorten the Retry-After period");
         bench.pass(1);
-        assert_eq!(bench.gate(), "trial");
+        assert_eq!(bench.state(), "recovering");
         let mut longest = Bench::new();
-        longest.hear(InviteOutcome::Failed { status: 503, retry_after_s: Some(86_400) });
+        longest.record(InviteOutcome::Failed { status: 503, retry_after_s: Some(86_400) });
         assert_eq!(longest.breaker.open_until(), Some(longest.now.plus_ms(300_000)));
     }
 
     #[test]
-    fn an_answered_probe_begins_the_trials() {
+    fn a_successful_probe_starts_trial_calls() {
         let mut bench = Bench::new();
         bench.open();
-        bench.breaker.probe_answered(bench.now, &bench.options);
-        assert_eq!(bench.gate(), "trial");
+        bench.breaker.probe_succeeded(bench.now, &bench.options);
+        assert_eq!(bench.state(), "recovering");
     }
 
     #[test]
-    fn trials_that_nothing_is_heard_of_are_made_again() {
+    fn trial_calls_without_an_outcome_are_allowed_again_after_the_timeout() {
         let mut bench = Bench::new();
         let wait = bench.open();
         bench.pass(wait);
-        let TrunkGate::Trial(trials) = bench.breaker.gate() else { panic!("not on trial") };
+        let TrunkState::Recovering(trials) = bench.breaker.state() else { panic!("not recovering") };
         assert!(trials.take() && !trials.take());
         bench.pass(35_000);
-        let TrunkGate::Trial(trials) = bench.breaker.gate() else { panic!("not on trial") };
+        let TrunkState::Recovering(trials) = bench.breaker.state() else { panic!("not recovering") };
         assert!(trials.take());
     }
 
     #[test]
-    fn a_neighbours_breaker_is_followed_once() {
+    fn a_peers_open_period_is_adopted_only_once() {
         let mut bench = Bench::new();
         let until = bench.now.plus_ms(5_000);
         bench.breaker.adopt(bench.now, &bench.options, until);
         assert_eq!(bench.breaker.open_until(), Some(until));
-        bench.breaker.probe_answered(bench.now, &bench.options);
-        bench.hear(InviteOutcome::Progress);
+        bench.breaker.probe_succeeded(bench.now, &bench.options);
+        bench.record(InviteOutcome::Progress);
         bench.breaker.adopt(bench.now, &bench.options, until);
-        assert_eq!(bench.gate(), "open", "the neighbour has not heard yet that it works again");
+        assert_eq!(bench.state(), "up", "the peer's report is stale");
         bench.breaker.adopt(bench.now, &bench.options, until.plus_ms(1));
-        assert_eq!(bench.gate(), "shut");
+        assert_eq!(bench.state(), "down");
     }
 
     #[test]
-    fn stays_closed_when_it_is_turned_off() {
+    fn a_disabled_breaker_never_opens() {
         let mut bench = Bench::new();
         bench.options.is_on = false;
         for _ in 0..20 {
-            assert!(!bench.hear(FAILED));
+            assert!(!bench.record(FAILED));
         }
-        assert!(!bench.hear(InviteOutcome::Failed { status: 503, retry_after_s: Some(60) }));
-        assert_eq!(bench.gate(), "open");
+        assert!(!bench.record(InviteOutcome::Failed { status: 503, retry_after_s: Some(60) }));
+        assert_eq!(bench.state(), "up");
     }
 }

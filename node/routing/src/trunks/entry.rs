@@ -1,4 +1,4 @@
-//! All that is known of one trunk.
+//! The state of one trunk on this node.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -11,22 +11,22 @@ use super::latency::Latency;
 use super::probe::{ProbeResult, TrunkProbe};
 use super::quality::Quality;
 use super::{
-    BreakerOptions, ClusterSays, TrunkEvent, TrunkGate, TrunkHealth, TrunkOptions, TrunkOutput,
-    TrunkReport, TrunkStanding, WatchedTrunk,
+    BreakerOptions, ClusterReports, TrunkEvent, TrunkState, TrunkHealth, TrunkOptions, TrunkOutput,
+    TrunkReport, Reachability, WatchedTrunk,
 };
 use crate::TrunkAddress;
 use crate::dice::{Dice, fnv, mix};
 
 #[derive(Debug)]
 pub(super) struct TrunkEntry {
-    /// As in a URI.
+    /// The trunk's address as it is written in a URI.
     pub(super) host: String,
     pub(super) watched: WatchedTrunk,
-    /// Where its name leads, if it has one; else its address.
-    places: Vec<ServerAddress>,
+    /// The addresses that the trunk's host name resolves to, or its fixed address.
+    servers: Vec<ServerAddress>,
     turn: usize,
-    /// Where it is asked now.
-    place: Option<ServerAddress>,
+    /// The address that is being probed.
+    server: Option<ServerAddress>,
     pub(super) is_disabled: bool,
     pub(super) calls_here: u64,
     pub(super) breaker: Breaker,
@@ -34,25 +34,25 @@ pub(super) struct TrunkEntry {
     pub(super) latency: Latency,
     pub(super) quality: Quality,
     prober: Option<NodeId>,
-    /// What the prober measured, if that is another node.
+    /// Latency in milliseconds reported by the prober, if that is another node.
     latency_there: Option<u32>,
-    said: Option<TrunkReport>,
-    /// When what changes all the time is said next.
-    say_at: Millis,
+    reported: Option<TrunkReport>,
+    /// Earliest time for the next report that changes only latency or call count.
+    report_at: Millis,
 }
 
 impl TrunkEntry {
     pub(super) fn new(trunk: WatchedTrunk) -> Self {
         Self {
             host: trunk.address.to_string(),
-            places: match trunk.address {
+            servers: match trunk.address {
                 TrunkAddress::Socket(address) => {
                     vec![ServerAddress { transport: trunk.transport, address }]
                 }
                 TrunkAddress::Name(_) => Vec::new(),
             },
             turn: 0,
-            place: None,
+            server: None,
             watched: trunk,
             is_disabled: false,
             calls_here: 0,
@@ -62,8 +62,8 @@ impl TrunkEntry {
             quality: Quality::default(),
             prober: None,
             latency_there: None,
-            said: None,
-            say_at: Millis::default(),
+            reported: None,
+            report_at: Millis::default(),
         }
     }
 
@@ -71,35 +71,35 @@ impl TrunkEntry {
         [self.breaker.next_timer(options), self.probe.next_timer()].into_iter().flatten()
     }
 
-    /// Where its name leads now.
-    pub(super) fn lead_to(&mut self, places: Vec<ServerAddress>) {
-        if matches!(self.watched.address, TrunkAddress::Name(_)) && self.places != places {
-            self.place = self.place.filter(|place| places.contains(place));
-            self.places = places;
+    /// Updates the addresses that the trunk's host name resolves to.
+    pub(super) fn set_servers(&mut self, servers: Vec<ServerAddress>) {
+        if matches!(self.watched.address, TrunkAddress::Name(_)) && self.servers != servers {
+            self.server = self.server.filter(|server| servers.contains(server));
+            self.servers = servers;
         }
     }
 
-    /// The next probe goes to the next address.
-    pub(super) fn next_place(&mut self) {
+    /// Selects the next address to probe, round robin.
+    pub(super) fn next_server(&mut self) {
         self.turn = self.turn.wrapping_add(1);
-        let turn = self.turn.checked_rem(self.places.len());
-        self.place = turn.and_then(|turn| self.places.get(turn)).copied();
+        let turn = self.turn.checked_rem(self.servers.len());
+        self.server = turn.and_then(|turn| self.servers.get(turn)).copied();
     }
 
-    /// Where the probe under way went, or the next one goes.
-    pub(super) fn place(&self) -> Option<ServerAddress> {
-        self.place.or_else(|| self.places.first().copied())
+    /// Returns the address of the probe in flight, or of the next probe.
+    pub(super) fn server(&self) -> Option<ServerAddress> {
+        self.server.or_else(|| self.servers.first().copied())
     }
 
-    /// Whether an address is one of its own.
+    /// Returns true if `address` is one of the trunk's destinations or sources.
     pub(super) fn is_at(&self, address: IpAddr) -> bool {
         let is_it =
-            |place: &ServerAddress| place.address.ip().to_canonical() == address.to_canonical();
-        self.places.iter().chain(&self.place).any(is_it)
+            |server: &ServerAddress| server.address.ip().to_canonical() == address.to_canonical();
+        self.servers.iter().chain(&self.server).any(is_it)
             || self.watched.sources.iter().any(|block| block.contains(address))
     }
 
-    /// A probe of ours was answered, or missed.
+    /// Records the result of a probe sent by this node.
     pub(super) fn probed(
         &mut self,
         now: Millis,
@@ -109,9 +109,9 @@ impl TrunkEntry {
         out: &mut VecDeque<TrunkOutput>,
     ) {
         let is_alive = match outcome {
-            ProbeResult::Answered { after_ms } => {
+            ProbeResult::Responded { after_ms } => {
                 self.latency.measured(after_ms);
-                self.breaker.probe_answered(now, options);
+                self.breaker.probe_succeeded(now, options);
                 true
             }
             ProbeResult::Missed => false,
@@ -120,13 +120,13 @@ impl TrunkEntry {
         out.push_back(TrunkOutput::Event(TrunkEvent::Probed { trunk, is_alive }));
     }
 
-    /// Asks if it is our turn, else believes who does.
+    /// Starts probing if this node is the elected prober; otherwise adopts the prober's result.
     pub(super) fn follow(
         &mut self,
         now: Millis,
         name: &Name,
         me: NodeId,
-        cluster: &ClusterSays,
+        cluster: &ClusterReports,
         options: &TrunkOptions,
         dice: &mut Dice,
     ) {
@@ -137,31 +137,31 @@ impl TrunkEntry {
                 self.probe.begin(now, &options.probe, dice);
             }
             Some(prober) => {
-                self.probe.cease();
+                self.probe.stop();
                 let report = cluster.reports.get(&prober).and_then(|reports| reports.get(name));
                 if let Some(report) = report {
                     self.latency_there = report.latency_ms;
-                    if self.probe.standing() != report.standing {
-                        self.probe.adopt(report.standing);
+                    if self.probe.reachability() != report.reachability {
+                        self.probe.adopt(report.reachability);
                     }
                 }
             }
-            // Nobody can ask at the moment: what was found out last is kept.
-            None => self.probe.cease(),
+            // No node can probe at the moment, so the last result is kept.
+            None => self.probe.stop(),
         }
-        let open = cluster.neighbours.iter().filter(|node| **node != me);
+        let open = cluster.pop_nodes.iter().filter(|node| **node != me);
         let open = open.filter_map(|node| cluster.reports.get(node)?.get(name)?.open_until);
         if let Some(until) = open.max() {
             self.breaker.adopt(now, &options.breaker, until);
         }
     }
 
-    pub(super) fn health(&self, name: &Name, cluster: &ClusterSays) -> TrunkHealth {
+    pub(super) fn health(&self, name: &Name, cluster: &ClusterReports) -> TrunkHealth {
         let elsewhere = cluster.reports.values().filter_map(|reports| reports.get(name));
         let elsewhere: u64 = elsewhere.map(|report| report.calls).fold(0, u64::saturating_add);
         TrunkHealth {
-            gate: self.gate(),
-            standing: self.probe.standing(),
+            state: self.state(),
+            reachability: self.probe.reachability(),
             prober: self.prober,
             latency_ms: self.latency.ms().or(self.latency_there),
             quality: self.quality.percent(),
@@ -169,37 +169,37 @@ impl TrunkEntry {
         }
     }
 
-    fn gate(&self) -> TrunkGate {
-        match (self.is_disabled, self.probe.standing()) {
-            (true, _) => TrunkGate::Disabled,
-            (false, TrunkStanding::Greylisted) => {
-                TrunkGate::Shut { until: self.breaker.open_until() }
+    fn state(&self) -> TrunkState {
+        match (self.is_disabled, self.probe.reachability()) {
+            (true, _) => TrunkState::Disabled,
+            (false, Reachability::Unreachable) => {
+                TrunkState::Down { until: self.breaker.open_until() }
             }
-            (false, TrunkStanding::Active | TrunkStanding::Probing) => self.breaker.gate(),
+            (false, Reachability::Reachable | Reachability::Suspect) => self.breaker.state(),
         }
     }
 
-    /// What is different from what was told before, for logs and counters.
-    pub(super) fn tell_change(
+    /// Emits an event for each difference from the previously published health.
+    pub(super) fn emit_changes(
         &self,
         name: &Name,
-        told: Option<&TrunkHealth>,
+        published: Option<&TrunkHealth>,
         is: &TrunkHealth,
         out: &mut VecDeque<TrunkOutput>,
     ) {
-        let Some(told) = told else { return };
-        if told.standing != is.standing {
-            let (trunk, standing) = (name.clone(), is.standing);
-            out.push_back(TrunkOutput::Event(TrunkEvent::Stands { trunk, standing }));
+        let Some(published) = published else { return };
+        if published.reachability != is.reachability {
+            let (trunk, reachability) = (name.clone(), is.reachability);
+            out.push_back(TrunkOutput::Event(TrunkEvent::ReachabilityChanged { trunk, reachability }));
         }
-        if told.gate != is.gate {
-            let (trunk, gate) = (name.clone(), is.gate.clone());
-            out.push_back(TrunkOutput::Event(TrunkEvent::Gated { trunk, gate }));
+        if published.state != is.state {
+            let (trunk, state) = (name.clone(), is.state.clone());
+            out.push_back(TrunkOutput::Event(TrunkEvent::StateChanged { trunk, state }));
         }
     }
 
-    /// Tells the other nodes, if there is something new.
-    pub(super) fn say(
+    /// Reports the trunk's state to the other nodes if it has changed.
+    pub(super) fn report(
         &mut self,
         now: Millis,
         name: &Name,
@@ -207,26 +207,26 @@ impl TrunkEntry {
         out: &mut VecDeque<TrunkOutput>,
     ) {
         let report = TrunkReport {
-            standing: self.probe.standing(),
+            reachability: self.probe.reachability(),
             latency_ms: self.latency.ms(),
             open_until: self.breaker.open_until(),
             calls: self.calls_here,
         };
-        if self.said == Some(report) || (!is_urgent && now < self.say_at) {
+        if self.reported == Some(report) || (!is_urgent && now < self.report_at) {
             return;
         }
-        self.said = Some(report);
-        self.say_at = now.plus_ms(SAY_EVERY_MS);
-        out.push_back(TrunkOutput::Say(name.clone(), report));
+        self.reported = Some(report);
+        self.report_at = now.plus_ms(REPORT_INTERVAL_MS);
+        out.push_back(TrunkOutput::Report(name.clone(), report));
     }
 }
 
-/// The node that asks a trunk: rendezvous hashing, so that only the trunks of a node that goes are
-/// asked by another.
-fn elected(name: &Name, cluster: &ClusterSays) -> Option<NodeId> {
+/// Elects the node that probes a trunk. Rendezvous hashing ensures that, when a node leaves, only
+/// its own trunks get a new prober.
+fn elected(name: &Name, cluster: &ClusterReports) -> Option<NodeId> {
     let trunk = fnv(name.as_bytes());
-    cluster.askers.iter().copied().max_by_key(|node| mix(trunk ^ mix(node.0)))
+    cluster.probers.iter().copied().max_by_key(|node| mix(trunk ^ mix(node.0)))
 }
 
-/// How often what changes all the time (latency, calls) is said to other nodes, in milliseconds.
-const SAY_EVERY_MS: u64 = 1_000;
+/// Minimum interval between reports that change only latency or call count, in milliseconds.
+const REPORT_INTERVAL_MS: u64 = 1_000;

@@ -1,21 +1,20 @@
-//! How long a trunk takes to say something: an exponentially weighted mean, in whole numbers.
+//! The response time of a trunk, as an exponentially weighted moving average in integers.
 
-/// The mean; `None` before the first measurement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Latency {
-    /// In 1/256 of a millisecond, so that small differences are not rounded away.
+    /// In 1/256 ms, so that small changes are not rounded away. `None` before the first sample.
     mean: Option<u64>,
 }
 
 impl Latency {
-    /// Takes a measurement into account, with a weight of one eighth.
+    /// Adds a sample with a weight of one eighth.
     pub(super) fn measured(&mut self, ms: u64) {
         let ms = ms.min(MAX_MS) * SCALE;
         let mean = self.mean.map_or(ms, |mean| mean - mean / WEIGHT + ms / WEIGHT);
         self.mean = Some(mean);
     }
 
-    /// The mean in milliseconds.
+    /// Returns the average in milliseconds.
     pub(super) fn ms(self) -> Option<u32> {
         self.mean.and_then(|mean| u32::try_from(mean / SCALE).ok())
     }
@@ -24,7 +23,7 @@ impl Latency {
 const SCALE: u64 = 256;
 const WEIGHT: u64 = 8;
 
-/// What took longer is a time-out, and told as one.
+/// Samples are clamped to this value. Anything slower is reported as a timeout.
 const MAX_MS: u64 = 64_000;
 
 #[cfg(test)]
@@ -32,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mean_follows_slowly() {
+    fn the_average_follows_samples_slowly() {
         let mut latency = Latency::default();
         assert_eq!(latency.ms(), None);
         latency.measured(80);

@@ -1,32 +1,31 @@
-//! The state of the trunks, as one node keeps it: what probes and calls say of each, what other nodes
-//! say, what an administrator says; and from all that, whether calls may be sent to it.
+//! Trunk health on one node. Combines OPTIONS probes, call outcomes, reports from other nodes and
+//! the administrator's settings to decide whether each trunk may receive calls.
 //!
-//! A value: `handle(now, input)`, then `poll()` until there is nothing, then wait for the next input
-//! or for `next_timer()`. It chooses no trunk for a call (that is [`crate::routing`], by the
-//! [`TrunksView`] made here) and knows no gossip: reports come and go as values.
+//! Sans-IO: call `handle(now, input)`, drain `poll()`, then wait for the next input or for
+//! `next_timer()`. Trunk selection is in [`crate::routing`], which reads the [`TrunksView`]
+//! published here. Reports to and from other nodes are plain values; the caller gossips them.
 //!
-//! **Who asks.** Each trunk is asked by one node of each site: the one that rendezvous hashing picks
-//! among the nodes that can send, which are those that own slots. One per site and not one per
-//! cluster, because a path may fail between one site and the carrier, and latency is a site's own;
-//! one per site and not every node, because carriers count OPTIONS as we count theirs. The others
-//! of the site believe what it reports. While nodes disagree about who it is, two ask, or for a
-//! moment none does: neither does harm.
+//! **Probing.** One node per PoP probes each trunk, elected by rendezvous hashing among the nodes
+//! that own slots and can therefore send. One prober per cluster would miss a broken path between a
+//! single PoP and the carrier, and latency differs by PoP. Probing from every node would load the
+//! carrier needlessly. The other nodes of the PoP adopt the prober's result. While nodes disagree
+//! about the election, two of them probe or, briefly, none does; both cases are harmless.
 //!
-//! **Breakers** are each node's own, fed by its own calls, and follow a neighbour of the same site
-//! that opened one.
+//! **Circuit breakers** are per node and are fed by that node's calls. A node also opens its
+//! breaker when another node of the same PoP does.
 
 mod avoided;
 mod breaker;
 mod entry;
 mod latency;
-mod news;
+mod outcome;
 mod options;
 mod probe;
 mod probe_id;
 mod probe_message;
 mod quality;
 mod report;
-mod standing;
+mod reachability;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,126 +39,118 @@ use holdline_sip::locate::ServerAddress;
 use crate::csprng::Csprng;
 use crate::dice::Dice;
 use crate::{Cidr, Listeners, TrunkAddress};
-use avoided::AvoidedHops;
+use avoided::AvoidedAddresses;
 use entry::TrunkEntry;
 
-pub use news::{InviteOutcome, TrunkNews};
+pub use outcome::{InviteOutcome, CallOutcome};
 pub use options::{BreakerOptions, ProbeOptions, TrunkOptions};
 pub use probe_id::ProbeId;
 pub use report::{InvalidReport, TrunkReport};
-pub use standing::TrunkStanding;
-pub use view::{TrunkGate, TrunkHealth, TrunkTrials, TrunksView};
+pub use reachability::Reachability;
+pub use view::{TrunkState, TrunkHealth, TrunkTrials, TrunksView};
 
-/// A trunk that is to be watched.
+/// A trunk whose health is tracked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchedTrunk {
-    /// Its name.
     pub name: Name,
-    /// Where it is asked; of a name, each address that it leads to in turn.
+    /// Where probes are sent. The addresses of a host name are probed in turn.
     pub address: TrunkAddress,
-    /// How, if the address is no name.
+    /// Transport for probes, unless the address is a host name.
     pub transport: Transport,
-    /// The source addresses that are its own, besides that.
+    /// Further source addresses from which the trunk may respond.
     pub sources: Vec<Cidr>,
-    /// Whether it is asked at all.
+    /// Whether OPTIONS probes are sent.
     pub is_probed: bool,
 }
 
-/// What happens to the keeper of the trunks.
+/// An input to [`Trunks`].
 #[derive(Clone, Debug)]
 pub enum TrunkInput {
-    /// A call found something out.
-    News(TrunkNews),
-    /// An answer to a probe of this node came.
-    Answer {
-        /// Which probe.
+    /// The outcome of an INVITE sent to a trunk.
+    Outcome(CallOutcome),
+    /// A response to one of this node's probes.
+    ProbeResponse {
+        /// The probe's [`ProbeId::number`].
         number: u64,
-        /// Its status.
+        /// SIP status code.
         status: u16,
-        /// Where it came from.
+        /// Source address of the response.
         from: IpAddr,
     },
-    /// What other nodes say, and who may ask.
-    Cluster(ClusterSays),
-    /// Calls to trunks that the engines of this node have, by trunk.
+    /// The other nodes' reports, and the nodes that are able to probe.
+    Cluster(ClusterReports),
+    /// This node's active calls, by trunk.
     Calls(BTreeMap<Name, u64>),
-    /// The trunks that an administrator disabled.
+    /// The trunks that an administrator has disabled.
     Disabled(BTreeSet<Name>),
-    /// The addresses that this node can send from; empty without a lease.
+    /// The addresses that this node can send from. Empty without a lease.
     Addresses(Vec<SocketAddr>),
-    /// What listens at the cluster's addresses.
+    /// The SIP listeners of the cluster.
     Listeners(Listeners),
-    /// Where the trunks' names lead.
-    Places(BTreeMap<Name, Vec<ServerAddress>>),
-    /// Other trunks are to be watched, or otherwise. One that is as before keeps what is known of it.
+    /// The addresses that the trunks' host names resolve to.
+    Resolved(BTreeMap<Name, Vec<ServerAddress>>),
+    /// A new configuration. Unchanged trunks keep their state.
     Watch(TrunkOptions, Vec<WatchedTrunk>),
-    /// Time has passed.
+    /// A timer expired.
     Tick,
 }
 
-/// The cluster, as far as trunks are concerned.
+/// The cluster state that trunk health depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterSays {
-    /// The nodes of this site that can send, this one included if it can.
-    pub askers: BTreeSet<NodeId>,
-    /// What the other live nodes say of trunks.
+pub struct ClusterReports {
+    /// The nodes of this PoP that can send probes, possibly including this one.
+    pub probers: BTreeSet<NodeId>,
+    /// The reports of the other live nodes, by node and trunk.
     pub reports: BTreeMap<NodeId, BTreeMap<Name, TrunkReport>>,
-    /// Which of those are of this site.
-    pub neighbours: BTreeSet<NodeId>,
+    /// The nodes of this PoP.
+    pub pop_nodes: BTreeSet<NodeId>,
 }
 
-/// What the keeper of the trunks asks for.
+/// An output of [`Trunks`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrunkOutput {
-    /// A datagram to send.
+    /// Send an OPTIONS probe.
     Send {
-        /// How it travels, from which address of ours, and where to.
+        /// Transport, local address and destination.
         hop: Hop,
-        /// The probe.
+        /// The serialized request.
         bytes: Bytes,
     },
-    /// What the engines are to know from now on.
+    /// Publish this view to the call engines.
     View(Arc<TrunksView>),
-    /// What the other nodes are to know of a trunk from now on.
-    Say(Name, TrunkReport),
-    /// Something worth counting or logging.
+    /// Gossip this report to the other nodes.
+    Report(Name, TrunkReport),
+    /// Log or count this event.
     Event(TrunkEvent),
 }
 
-/// Something worth counting or logging.
+/// An event for logs and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrunkEvent {
-    /// A probe was answered, or missed.
+    /// A probe succeeded or failed.
     Probed {
-        /// Which trunk.
         trunk: Name,
-        /// Whether the answer says that it is there.
+        /// Whether the probe succeeded.
         is_alive: bool,
     },
-    /// Probing has come to another verdict, here or at the node that asks.
-    Stands {
-        /// Which trunk.
+    /// The trunk's reachability changed, as determined by this node or by the PoP's prober.
+    ReachabilityChanged {
         trunk: Name,
-        /// The verdict.
-        standing: TrunkStanding,
+        reachability: Reachability,
     },
-    /// Calls are let through, or not, otherwise than before.
-    Gated {
-        /// Which trunk.
+    /// The trunk's state changed.
+    StateChanged {
         trunk: Name,
-        /// Whether calls may be sent to it.
-        gate: TrunkGate,
+        state: TrunkState,
     },
-    /// A call failed at a trunk in a way that counts against it.
+    /// A call failed in a way that counts against the trunk.
     Failed {
-        /// Which trunk.
         trunk: Name,
-        /// How.
-        heard: InviteOutcome,
+        result: InviteOutcome,
     },
 }
 
-/// All trunks.
+/// Tracks the health of all trunks. See the module documentation.
 #[derive(Debug)]
 pub struct Trunks {
     me: NodeId,
@@ -167,19 +158,19 @@ pub struct Trunks {
     entries: BTreeMap<Name, TrunkEntry>,
     addresses: Vec<SocketAddr>,
     listeners: Listeners,
-    cluster: ClusterSays,
-    avoided: AvoidedHops,
+    cluster: ClusterReports,
+    avoided: AvoidedAddresses,
     dice: Dice,
     random: Csprng,
     view: Arc<TrunksView>,
-    /// When latencies and counts are told next; changes of a gate are told at once.
-    tell_at: Millis,
+    /// Earliest time to publish new latencies and call counts. State changes are published at once.
+    publish_at: Millis,
     out: VecDeque<TrunkOutput>,
 }
 
 impl Trunks {
-    /// All trunks in good standing. `seed`, of the system's randomness and another one in each run,
-    /// jitters times and numbers probes, so that nobody answers one that has not heard it.
+    /// Creates the tracker with all trunks up. `seed` drives jitter and probe numbers. It must be
+    /// unpredictable and differ between runs, so that probe responses cannot be forged.
     #[must_use]
     pub fn new(
         me: NodeId,
@@ -195,25 +186,25 @@ impl Trunks {
             entries: entries.collect(),
             addresses: Vec::new(),
             listeners: Listeners::default(),
-            cluster: ClusterSays::default(),
-            avoided: AvoidedHops::default(),
+            cluster: ClusterReports::default(),
+            avoided: AvoidedAddresses::default(),
             dice: Dice::new(random.draw()),
             random,
             view: Arc::default(),
-            tell_at: Millis::default(),
+            publish_at: Millis::default(),
             out: VecDeque::new(),
         }
     }
 
-    /// Handles one input; drain [`Trunks::poll`] afterwards.
+    /// Handles one input. Drain [`Trunks::poll`] afterwards.
     pub fn handle(&mut self, now: Millis, input: TrunkInput) {
         match input {
-            TrunkInput::News(news) => self.news(now, &news),
-            TrunkInput::Answer { number, status, from } => {
-                self.answer(now, number, status, from);
+            TrunkInput::Outcome(outcome) => self.outcome(now, &outcome),
+            TrunkInput::ProbeResponse { number, status, from } => {
+                self.response(now, number, status, from);
             }
-            TrunkInput::Cluster(says) => {
-                self.cluster = says;
+            TrunkInput::Cluster(cluster) => {
+                self.cluster = cluster;
                 self.follow_cluster(now);
             }
             TrunkInput::Calls(calls) => {
@@ -231,24 +222,24 @@ impl Trunks {
                 self.follow_cluster(now);
             }
             TrunkInput::Listeners(listeners) => self.listeners = listeners,
-            TrunkInput::Places(mut places) => {
+            TrunkInput::Resolved(mut servers) => {
                 for (name, entry) in &mut self.entries {
-                    entry.lead_to(places.remove(name).unwrap_or_default());
+                    entry.set_servers(servers.remove(name).unwrap_or_default());
                 }
             }
             TrunkInput::Watch(options, trunks) => self.watch(now, options, trunks),
             TrunkInput::Tick => {}
         }
         self.tick(now);
-        self.tell(now);
+        self.publish(now);
     }
 
-    /// The next output, in order.
+    /// Returns the next output.
     pub fn poll(&mut self) -> Option<TrunkOutput> {
         self.out.pop_front()
     }
 
-    /// When [`TrunkInput::Tick`] is to be given next.
+    /// Returns the time at which [`TrunkInput::Tick`] is due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         let breaker = &self.options.breaker;
@@ -256,7 +247,7 @@ impl Trunks {
         timers.chain(self.avoided.next_timer()).min()
     }
 
-    /// The trunks as last told.
+    /// Returns the most recently published view.
     #[must_use]
     pub fn view(&self) -> Arc<TrunksView> {
         Arc::clone(&self.view)
@@ -278,30 +269,30 @@ impl Trunks {
         self.follow_cluster(now);
     }
 
-    fn news(&mut self, now: Millis, news: &TrunkNews) {
-        let Some(entry) = self.entries.get_mut(&news.trunk) else { return };
-        self.avoided.heard(now, news);
-        entry.quality.heard(news.heard);
-        if let InviteOutcome::First { after_ms } = news.heard {
+    fn outcome(&mut self, now: Millis, outcome: &CallOutcome) {
+        let Some(entry) = self.entries.get_mut(&outcome.trunk) else { return };
+        self.avoided.record(now, outcome);
+        entry.quality.record(outcome.result);
+        if let InviteOutcome::First { after_ms } = outcome.result {
             entry.latency.measured(after_ms);
         }
         let options = &self.options.breaker;
-        entry.breaker.heard(now, options, news, &mut self.dice);
-        let counts = match news.heard {
+        entry.breaker.record(now, options, outcome, &mut self.dice);
+        let counts = match outcome.result {
             InviteOutcome::Failed { status, .. } => options.statuses.contains(&status),
-            InviteOutcome::Silent | InviteOutcome::Unreachable | InviteOutcome::OtherPlace => true,
+            InviteOutcome::TimedOut | InviteOutcome::Unreachable | InviteOutcome::AddressFailed => true,
             InviteOutcome::First { .. } | InviteOutcome::Progress => false,
         };
         if counts {
-            let (trunk, heard) = (news.trunk.clone(), news.heard);
-            self.out.push_back(TrunkOutput::Event(TrunkEvent::Failed { trunk, heard }));
+            let (trunk, result) = (outcome.trunk.clone(), outcome.result);
+            self.out.push_back(TrunkOutput::Event(TrunkEvent::Failed { trunk, result }));
         }
     }
 
-    fn answer(&mut self, now: Millis, number: u64, status: u16, from: IpAddr) {
+    fn response(&mut self, now: Millis, number: u64, status: u16, from: IpAddr) {
         let options = &self.options.probe;
         for (name, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_at(from)) {
-            let outcome = entry.probe.answer(now, options, number, status, &mut self.dice);
+            let outcome = entry.probe.response(now, options, number, status, &mut self.dice);
             if let Some(outcome) = outcome {
                 entry.probed(now, name, outcome, &self.options.breaker, &mut self.out);
                 return;
@@ -309,7 +300,7 @@ impl Trunks {
         }
     }
 
-    /// Who asks which trunk, and what the others say of it.
+    /// Elects each trunk's prober and adopts the other nodes' reports.
     fn follow_cluster(&mut self, now: Millis) {
         for (name, entry) in &mut self.entries {
             entry.follow(now, name, self.me, &self.cluster, &self.options, &mut self.dice);
@@ -324,15 +315,15 @@ impl Trunks {
                 entry.probed(now, name, outcome, breaker, &mut self.out);
             }
             if entry.probe.is_due(now) {
-                entry.next_place();
+                entry.next_server();
             }
-            let Some(ServerAddress { transport, address: peer }) = entry.place() else {
-                entry.probe.cease();
+            let Some(ServerAddress { transport, address: peer }) = entry.server() else {
+                entry.probe.stop();
                 continue;
             };
             let is_usable = |local: &&SocketAddr| local.is_ipv4() == peer.is_ipv4();
             let Some(local) = self.addresses.iter().find(is_usable).copied() else {
-                entry.probe.cease();
+                entry.probe.stop();
                 continue;
             };
             if entry.probe.is_due(now) {
@@ -340,7 +331,7 @@ impl Trunks {
                 let seen = self.listeners.seen(transport, local);
                 let hop = Hop { transport, local: seen, peer };
                 let message = probe_message::probe(id, hop, &entry.host);
-                entry.probe.ask(now, probe, *timers, transport.is_reliable(), id.number, message);
+                entry.probe.send(now, probe, *timers, transport.is_reliable(), id.number, message);
             }
             while let Some(bytes) = entry.probe.poll() {
                 let hop = Hop { transport, local, peer };
@@ -349,26 +340,27 @@ impl Trunks {
         }
     }
 
-    /// Tells engines and nodes what has changed: gates and verdicts at once, the rest now and then.
-    fn tell(&mut self, now: Millis) {
-        let is_time = self.tell_at <= now;
+    /// Publishes changes to the call engines and the other nodes: state and reachability at once,
+    /// latencies and call counts periodically.
+    fn publish(&mut self, now: Millis) {
+        let is_time = self.publish_at <= now;
         if is_time {
-            self.tell_at = now.plus_ms(TELL_EVERY_MS);
+            self.publish_at = now.plus_ms(PUBLISH_INTERVAL_MS);
         }
         let mut changed = Vec::new();
         for (name, entry) in &mut self.entries {
             let health = entry.health(name, &self.cluster);
-            let told = self.view.trunks.get(name);
-            let is_urgent = told.is_none_or(|told| {
-                told.gate != health.gate
-                    || told.standing != health.standing
-                    || told.prober != health.prober
+            let published = self.view.trunks.get(name);
+            let is_urgent = published.is_none_or(|published| {
+                published.state != health.state
+                    || published.reachability != health.reachability
+                    || published.prober != health.prober
             });
-            if is_urgent || (is_time && told != Some(&health)) {
-                entry.tell_change(name, told, &health, &mut self.out);
+            if is_urgent || (is_time && published != Some(&health)) {
+                entry.emit_changes(name, published, &health, &mut self.out);
                 changed.push((name.clone(), health));
             }
-            entry.say(now, name, is_urgent, &mut self.out);
+            entry.report(now, name, is_urgent, &mut self.out);
         }
         let avoid = self.avoided.at(now);
         if !changed.is_empty() || avoid.is_some() {
@@ -380,8 +372,8 @@ impl Trunks {
     }
 }
 
-/// How often latencies and counts are told to the engines, in milliseconds.
-const TELL_EVERY_MS: u64 = 250;
+/// Interval at which latencies and call counts are published to the call engines, in milliseconds.
+const PUBLISH_INTERVAL_MS: u64 = 250;
 
 #[cfg(test)]
 mod tests;

@@ -1,54 +1,53 @@
-//! How trunks are watched.
+//! Settings for trunk health checks.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
 
 use holdline_sip::transaction::TimerConfig;
 
-/// Times and thresholds of [`super::Trunks`], the same for all trunks.
+/// Timers and thresholds of [`super::Trunks`]. They apply to all trunks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunkOptions {
-    /// Of asking by OPTIONS.
     pub probe: ProbeOptions,
-    /// Of not calling what fails.
     pub breaker: BreakerOptions,
-    /// RFC 3261's T1, T2 and T4, for the OPTIONS.
+    /// T1, T2 and T4 of RFC 3261, used to retransmit probes.
     pub timers: TimerConfig,
 }
 
-/// How a trunk is asked whether it is there.
+/// Settings for OPTIONS probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbeOptions {
-    /// How often a trunk that answers is asked; a tenth more or less, at random.
+    /// Interval between probes of a reachable trunk, with ±10 % jitter.
     pub interval: Duration,
-    /// How often one is asked that missed a probe, or answers again.
+    /// Interval between probes after a missed probe, and while an unreachable trunk responds again.
     pub doubt_interval: Duration,
-    /// How long an answer is waited for.
+    /// Time to wait for a final response.
     pub timeout: Duration,
-    /// Probes missed in a row after which a trunk is greylisted.
+    /// Consecutive missed probes after which a trunk is unreachable.
     pub down_after: NonZeroU32,
-    /// Answers in a row after which it is used again.
+    /// Consecutive successful probes after which it is reachable again.
     pub up_after: NonZeroU32,
-    /// Answers that count as none: of an element in front of the trunk, or of one that wants no calls.
+    /// Status codes that count as a missed probe, such as a proxy's 408 or a 503 during
+    /// maintenance.
     pub down_statuses: Vec<u16>,
 }
 
-/// When a trunk that fails calls is left alone.
+/// Settings for the circuit breaker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BreakerOptions {
-    /// Whether breakers open at all.
+    /// If false, the breaker never opens.
     pub is_on: bool,
-    /// Calls failed in a row after which the breaker opens.
+    /// Consecutive failed calls after which the breaker opens.
     pub failures: NonZeroU32,
-    /// How long it stays open the first time; twice as long each further time, a fifth more or less.
+    /// Length of the first open period. It doubles after each failed trial, with ±20 % jitter.
     pub open: Duration,
-    /// How long it stays open at most; also what is believed of a Retry-After.
+    /// Upper bound for the open period, and for a trunk's Retry-After.
     pub open_max: Duration,
-    /// Calls sent on trial when that time is over.
+    /// Number of trial calls allowed when the open period ends.
     pub trials: NonZeroU32,
-    /// How long their outcome is waited for; then as many more are sent.
+    /// Time to wait for the outcome of the trial calls before more are allowed.
     pub trial_timeout: Duration,
-    /// Answers that count as failures, beside silence and transport errors.
+    /// Status codes that count as failures, in addition to timeouts and transport errors.
     pub statuses: Vec<u16>,
 }
 

@@ -1,11 +1,11 @@
-//! One trunk asked by OPTIONS whether it is there: when, and what its answers and silences amount to.
+//! OPTIONS probing of one trunk: the schedule, and the reachability that results.
 //!
 //! ```text
-//!          missed                missed down_after times
-//! active ─────────▶ probing ─────────────────────────────▶ greylisted
-//!    ▲                 │                                        │
-//!    ├─────────────────┘ answered                               │
-//!    └──────────────────────────────────────────────────────────┘ answered up_after times in a row
+//!             missed             missed down_after times
+//! reachable ─────────▶ suspect ───────────────────────────▶ unreachable
+//!     ▲                   │                                      │
+//!     ├───────────────────┘ response                             │
+//!     └──────────────────────────────────────────────────────────┘ up_after consecutive responses
 //! ```
 
 use bytes::Bytes;
@@ -14,23 +14,23 @@ use holdline_sip::transaction::{
     NonInviteClient, NonInviteClientInput, NonInviteClientOutput, ResponseClass, TimerConfig,
 };
 
-use super::{ProbeOptions, TrunkStanding};
+use super::{ProbeOptions, Reachability};
 use crate::dice::Dice;
 
-/// The probing of one trunk.
+/// The probe state of one trunk.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TrunkProbe {
-    standing: TrunkStanding,
-    /// Probes missed in a row.
+    reachability: Reachability,
+    /// Consecutive missed probes.
     missed: u32,
-    /// Probes answered in a row since it was greylisted.
-    answered: u32,
-    /// When it is asked next; `None` if another node asks it, or nobody does.
+    /// Consecutive successful probes.
+    responded: u32,
+    /// Time of the next probe. `None` if this node is not the prober.
     next_at: Option<Millis>,
     flight: Option<Box<ProbeInFlight>>,
 }
 
-/// A probe that waits for its answer.
+/// A probe that is waiting for its final response.
 #[derive(Clone, Debug)]
 struct ProbeInFlight {
     number: u64,
@@ -39,24 +39,24 @@ struct ProbeInFlight {
     client: NonInviteClient,
 }
 
-/// What became of a probe.
+/// The result of one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProbeResult {
-    /// The trunk is there; it took so long.
-    Answered {
-        /// From the first sending to the answer, in milliseconds.
+    /// The trunk responded.
+    Responded {
+        /// Time from the first transmission to the response, in milliseconds.
         after_ms: u64,
     },
-    /// It is not, or wants no calls.
+    /// The probe timed out, or the response had one of the `down_statuses`.
     Missed,
 }
 
 impl TrunkProbe {
-    pub(super) const fn standing(&self) -> TrunkStanding {
-        self.standing
+    pub(super) const fn reachability(&self) -> Reachability {
+        self.reachability
     }
 
-    /// This node asks the trunk from now on: soon, but not all trunks in the same moment.
+    /// Starts probing from this node. The first probe is delayed at random, to spread the trunks.
     pub(super) fn begin(&mut self, now: Millis, options: &ProbeOptions, dice: &mut Dice) {
         if self.next_at.is_none() && self.flight.is_none() {
             let spread = Millis::from(options.doubt_interval).0.max(1);
@@ -64,25 +64,25 @@ impl TrunkProbe {
         }
     }
 
-    /// Another node asks it, or nobody does.
-    pub(super) fn cease(&mut self) {
+    /// Stops probing from this node.
+    pub(super) fn stop(&mut self) {
         self.next_at = None;
         self.flight = None;
     }
 
-    /// What the node says that asks it. Our own count begins anew should we ask again.
-    pub(super) const fn adopt(&mut self, standing: TrunkStanding) {
-        self.standing = standing;
+    /// Adopts the result reported by the prober, and resets this node's counters.
+    pub(super) const fn adopt(&mut self, reachability: Reachability) {
+        self.reachability = reachability;
         self.missed = 0;
-        self.answered = 0;
+        self.responded = 0;
     }
 
     pub(super) fn is_due(&self, now: Millis) -> bool {
         self.flight.is_none() && self.next_at.is_some_and(|at| at <= now)
     }
 
-    /// Sends a probe; drain [`TrunkProbe::poll`] afterwards.
-    pub(super) fn ask(
+    /// Sends a probe. Drain [`TrunkProbe::poll`] afterwards.
+    pub(super) fn send(
         &mut self,
         now: Millis,
         options: &ProbeOptions,
@@ -99,21 +99,22 @@ impl TrunkProbe {
         }));
     }
 
-    /// The next datagram to send.
+    /// Returns the next datagram to send.
     pub(super) fn poll(&mut self) -> Option<Bytes> {
         let flight = self.flight.as_mut()?;
         while let Some(output) = flight.client.poll() {
             match output {
                 NonInviteClientOutput::Send(bytes) => return Some(bytes),
-                // Time and answers are looked at here: a probe is given up long before timer F.
+                // Responses and timeouts are handled by this type: a probe expires long before
+                // Timer F.
                 NonInviteClientOutput::Event(_) => {}
             }
         }
         None
     }
 
-    /// An answer to the probe of that number, if it is the one that is waited for.
-    pub(super) fn answer(
+    /// Handles a response. Returns `None` unless it is the final response to the probe in flight.
+    pub(super) fn response(
         &mut self,
         now: Millis,
         options: &ProbeOptions,
@@ -130,13 +131,13 @@ impl TrunkProbe {
         let outcome = if options.down_statuses.contains(&status) {
             ProbeResult::Missed
         } else {
-            ProbeResult::Answered { after_ms: now.since(flight.sent_at) }
+            ProbeResult::Responded { after_ms: now.since(flight.sent_at) }
         };
         self.settle(now, options, outcome, dice);
         Some(outcome)
     }
 
-    /// Time has passed.
+    /// Handles expired timers: retransmits the probe, or declares it missed.
     pub(super) fn tick(
         &mut self,
         now: Millis,
@@ -169,40 +170,40 @@ impl TrunkProbe {
     fn settle(&mut self, now: Millis, options: &ProbeOptions, of: ProbeResult, dice: &mut Dice) {
         self.flight = None;
         match of {
-            ProbeResult::Answered { .. } => {
+            ProbeResult::Responded { .. } => {
                 self.missed = 0;
-                self.answered = self.answered.saturating_add(1);
-                let is_settled = self.answered >= options.up_after.get();
-                if self.standing != TrunkStanding::Greylisted || is_settled {
-                    self.standing = TrunkStanding::Active;
+                self.responded = self.responded.saturating_add(1);
+                let is_settled = self.responded >= options.up_after.get();
+                if self.reachability != Reachability::Unreachable || is_settled {
+                    self.reachability = Reachability::Reachable;
                 }
             }
             ProbeResult::Missed => {
-                self.answered = 0;
+                self.responded = 0;
                 self.missed = self.missed.saturating_add(1);
-                self.standing = match self.standing {
-                    TrunkStanding::Greylisted => TrunkStanding::Greylisted,
-                    _ if self.missed >= options.down_after.get() => TrunkStanding::Greylisted,
-                    TrunkStanding::Active | TrunkStanding::Probing => TrunkStanding::Probing,
+                self.reachability = match self.reachability {
+                    Reachability::Unreachable => Reachability::Unreachable,
+                    _ if self.missed >= options.down_after.get() => Reachability::Unreachable,
+                    Reachability::Reachable | Reachability::Suspect => Reachability::Suspect,
                 };
             }
         }
         let pause = self.pause(options);
-        // A tenth more or less, so that trunks are not all asked in the same moment for ever.
+        // Add ±10 % jitter, so that the probes of different trunks do not stay synchronized.
         self.next_at = Some(now.plus_ms(pause - pause / 10 + dice.draw() % (pause / 5 + 1)));
     }
 
     fn pause(&self, options: &ProbeOptions) -> u64 {
-        let (doubt, usual) =
+        let (suspect, usual) =
             (Millis::from(options.doubt_interval).0, Millis::from(options.interval).0);
-        match self.standing {
-            TrunkStanding::Active => usual,
-            TrunkStanding::Probing => doubt,
-            TrunkStanding::Greylisted if self.answered > 0 => doubt,
-            // Twice as long for each further silence, up to the usual interval.
-            TrunkStanding::Greylisted => {
+        match self.reachability {
+            Reachability::Reachable => usual,
+            Reachability::Suspect => suspect,
+            Reachability::Unreachable if self.responded > 0 => suspect,
+            // Back off exponentially, up to the normal interval.
+            Reachability::Unreachable => {
                 let doublings = self.missed.saturating_sub(options.down_after.get()).min(16);
-                doubt.saturating_mul(1 << doublings).min(usual.max(doubt))
+                suspect.saturating_mul(1 << doublings).min(usual.max(suspect))
             }
         }
     }
@@ -233,8 +234,8 @@ mod tests {
             bench
         }
 
-        /// Asks when it is due; how long that took.
-        fn ask(&mut self) -> u64 {
+        /// Advances to the next probe and sends it. Returns the time waited, in milliseconds.
+        fn send(&mut self) -> u64 {
             let due = self.probe.next_timer().unwrap();
             let waited = due.since(self.now);
             self.now = due;
@@ -242,23 +243,23 @@ mod tests {
             self.number += 1;
             let message = Bytes::from_static(b"OPTIONS");
             let timers = TimerConfig::default();
-            self.probe.ask(self.now, &self.options, timers, false, self.number, message);
+            self.probe.send(self.now, &self.options, timers, false, self.number, message);
             assert!(self.probe.poll().is_some());
             waited
         }
 
-        fn answered(&mut self, status: u16) -> u64 {
-            let waited = self.ask();
+        fn responded(&mut self, status: u16) -> u64 {
+            let waited = self.send();
             self.now = self.now.plus_ms(20);
             self.probe
-                .answer(self.now, &self.options, self.number, status, &mut self.dice)
+                .response(self.now, &self.options, self.number, status, &mut self.dice)
                 .unwrap();
             waited
         }
 
-        /// Lets a probe pass without an answer; how often it was resent.
+        /// Lets a probe time out. Returns the time waited for it and the number of retransmissions.
         fn missed(&mut self) -> (u64, usize) {
-            let waited = self.ask();
+            let waited = self.send();
             let mut resent = 0;
             loop {
                 self.now = self.probe.next_timer().unwrap();
@@ -272,33 +273,33 @@ mod tests {
     }
 
     #[test]
-    fn a_trunk_that_answers_is_asked_at_the_interval_give_or_take_a_tenth() {
+    fn a_reachable_trunk_is_probed_at_the_interval_with_jitter() {
         let mut bench = Bench::new();
-        assert!(bench.answered(200) < 2_000);
-        let waits: Vec<u64> = (0..50).map(|_| bench.answered(404)).collect();
+        assert!(bench.responded(200) < 2_000);
+        let waits: Vec<u64> = (0..50).map(|_| bench.responded(404)).collect();
         assert!(waits.iter().all(|wait| (27_000..=33_000).contains(wait)), "{waits:?}");
         assert!(waits.iter().max().unwrap() - waits.iter().min().unwrap() > 3_000);
-        assert_eq!(bench.probe.standing(), TrunkStanding::Active);
+        assert_eq!(bench.probe.reachability(), Reachability::Reachable);
     }
 
     #[test]
-    fn is_greylisted_after_misses_in_a_row_and_back_after_answers_in_a_row() {
+    fn consecutive_results_change_reachability() {
         let mut bench = Bench::new();
         let mut seen = Vec::new();
         for status in [0, 200, 0, 0, 0, 200, 0, 200, 200] {
             if status == 0 {
                 bench.missed();
             } else {
-                bench.answered(status);
+                bench.responded(status);
             }
-            seen.push(bench.probe.standing().as_str());
+            seen.push(bench.probe.reachability().as_str());
         }
-        let (active, probing, grey) = ("active", "probing", "greylisted");
+        let (active, probing, grey) = ("reachable", "suspect", "unreachable");
         assert_eq!(seen, [probing, active, probing, probing, grey, grey, grey, grey, active]);
     }
 
     #[test]
-    fn a_probe_is_resent_and_given_up_in_time() {
+    fn a_probe_is_retransmitted_until_its_timeout() {
         let mut bench = Bench::new();
         let before = bench.probe.next_timer().unwrap();
         let (_, resent) = bench.missed();
@@ -307,16 +308,16 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_count_as_none_are_misses() {
+    fn down_statuses_count_as_missed_probes() {
         let mut bench = Bench::new();
         for status in [503, 408, 504] {
-            bench.answered(status);
+            bench.responded(status);
         }
-        assert_eq!(bench.probe.standing(), TrunkStanding::Greylisted);
+        assert_eq!(bench.probe.reachability(), Reachability::Unreachable);
     }
 
     #[test]
-    fn a_dead_trunk_is_asked_ever_more_rarely_until_the_usual_interval() {
+    fn probing_an_unreachable_trunk_backs_off_to_the_normal_interval() {
         let mut bench = Bench::new();
         let waits: Vec<u64> = (0..9).map(|_| bench.missed().0).collect();
         for (wait, about) in waits[1..].iter().zip([2, 2, 2, 4, 8, 16, 30, 30]) {
@@ -326,24 +327,24 @@ mod tests {
     }
 
     #[test]
-    fn late_answers_and_strangers_change_nothing() {
+    fn late_and_unmatched_responses_are_ignored() {
         let mut bench = Bench::new();
         bench.missed();
         let number = bench.number;
-        let late = bench.probe.answer(bench.now, &bench.options, number, 200, &mut bench.dice);
+        let late = bench.probe.response(bench.now, &bench.options, number, 200, &mut bench.dice);
         assert_eq!(late, None);
-        bench.ask();
-        let other = bench.probe.answer(bench.now, &bench.options, 99, 200, &mut bench.dice);
+        bench.send();
+        let other = bench.probe.response(bench.now, &bench.options, 99, 200, &mut bench.dice);
         assert_eq!(other, None);
-        assert_eq!(bench.probe.standing(), TrunkStanding::Probing);
+        assert_eq!(bench.probe.reachability(), Reachability::Suspect);
     }
 
     #[test]
-    fn what_another_node_found_out_is_believed() {
+    fn the_probers_result_is_adopted() {
         let mut bench = Bench::new();
-        bench.probe.cease();
+        bench.probe.stop();
         assert_eq!(bench.probe.next_timer(), None);
-        bench.probe.adopt(TrunkStanding::Greylisted);
-        assert_eq!(bench.probe.standing(), TrunkStanding::Greylisted);
+        bench.probe.adopt(Reachability::Unreachable);
+        assert_eq!(bench.probe.reachability(), Reachability::Unreachable);
     }
 }

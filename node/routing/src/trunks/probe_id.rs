@@ -1,25 +1,25 @@
-//! The number of a probe, in the branch that its answer brings back: so the node that asked finds it
-//! among the answers to calls.
+//! The identifier of a probe. It is carried in the Via branch, so that the node that sent the probe
+//! can tell its response from responses that belong to calls.
 
 use std::fmt;
 
 use holdline_model::NodeId;
 use holdline_sip::message::{Message, Method};
 
-/// Names one probe.
+/// Identifies one probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ProbeId {
-    /// The node that asked.
+    /// The node that sent the probe.
     pub node: NodeId,
-    /// Which of its probes.
+    /// A random number chosen by that node.
     pub number: u64,
 }
 
-/// Ours, and no call's: a call's branch goes on with hexadecimal digits.
+/// Prefix of a probe's branch. It cannot match a call's branch, which continues with hex digits.
 const MARK: &str = "z9hG4bKhlprobe";
 
 impl ProbeId {
-    /// Reads the branch of an answer; `None` if it answers no probe.
+    /// Parses a Via branch. Returns `None` if the branch does not belong to a probe.
     #[must_use]
     pub fn from_branch(branch: &str) -> Option<Self> {
         let (node, number) = branch.strip_prefix(MARK)?.split_once('.')?;
@@ -27,21 +27,21 @@ impl ProbeId {
         Some(Self { node, number: u64::from_str_radix(number, 16).ok()? })
     }
 
-    /// Whether a message is an answer to the probe as it went out.
+    /// Returns true if `message` is a response to this probe.
     #[must_use]
-    pub fn is_answered_by(&self, message: &Message) -> bool {
-        let is_answer = message.status().is_some() && *message.method() == Method::Options;
-        is_answer && message.call_id() == self.call_id()
+    pub fn matches_response(&self, message: &Message) -> bool {
+        let is_response = message.status().is_some() && *message.method() == Method::Options;
+        is_response && message.call_id() == self.call_id()
     }
 
-    /// The Call-ID of the probe.
+    /// Returns the probe's Call-ID.
     #[must_use]
     pub fn call_id(&self) -> String {
         format!("probe{}.{:016x}", self.node, self.number)
     }
 }
 
-/// The branch.
+/// Formats the Via branch.
 impl fmt::Display for ProbeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{MARK}{}.{:016x}", self.node, self.number)
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_branch_tells_the_probe_and_names_no_call() {
+    fn a_branch_identifies_the_probe_and_matches_no_call() {
         let id = ProbeId { node: NodeId(3), number: 0xfeed };
         assert_eq!(ProbeId::from_branch(&id.to_string()), Some(id));
         assert_eq!(CallToken::from_branch(id.to_string().as_bytes()), None);

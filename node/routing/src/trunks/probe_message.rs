@@ -1,4 +1,4 @@
-//! The OPTIONS by which a trunk is asked whether it is there (RFC 3261 section 11).
+//! The OPTIONS request used to probe a trunk (RFC 3261 section 11).
 
 use bytes::Bytes;
 use holdline_model::Hop;
@@ -7,7 +7,7 @@ use holdline_sip::message::{Builder, HeaderName, Method};
 use super::ProbeId;
 use crate::{OurContact, OurVia};
 
-/// A probe of a trunk, whose address or name is `trunk`. `hop`: with the address where it reaches us.
+/// Builds a probe for the trunk at host `trunk`. The local address must be our advertised one.
 pub(crate) fn probe(id: ProbeId, hop: Hop, trunk: &str) -> Bytes {
     let number = id.number;
     let local = hop.local;

@@ -1,20 +1,20 @@
-//! How many of its calls a trunk puts through: the network effectiveness ratio (NER, ITU-T E.425), as an exponentially
-//! weighted mean. A callee who is busy or unknown is not the trunk's fault.
+//! The network effectiveness ratio of a trunk (NER, ITU-T E.425), as an exponentially weighted
+//! moving average. A busy or unknown callee does not count against the trunk.
 
 use super::InviteOutcome;
 
-/// The mean, in hundredths of a percent; `None` before the first call.
+/// The average in hundredths of a percent. `None` before the first call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Quality(Option<u32>);
 
 impl Quality {
-    pub(super) fn heard(&mut self, outcome: InviteOutcome) {
+    pub(super) fn record(&mut self, outcome: InviteOutcome) {
         let value = match outcome {
-            // The call goes on at this trunk, or the caller has given up.
+            // Not a final outcome: the call continues on this trunk, or the caller cancelled.
             InviteOutcome::First { .. }
-            | InviteOutcome::OtherPlace
+            | InviteOutcome::AddressFailed
             | InviteOutcome::Failed { status: 401 | 407 | 422 | 487, .. } => return,
-            InviteOutcome::Silent
+            InviteOutcome::TimedOut
             | InviteOutcome::Unreachable
             | InviteOutcome::Failed { status: 402 | 403 | 408 | 500..=599, .. } => 0,
             InviteOutcome::Progress | InviteOutcome::Failed { .. } => ALL,
@@ -36,11 +36,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_network_s_failures_count_and_they_are_forgotten() {
+    fn only_network_failures_lower_the_quality_and_they_decay() {
         let mut quality = Quality::default();
         let mut after = |status, calls| {
             (0..calls)
-                .for_each(|_| quality.heard(InviteOutcome::Failed { status, retry_after_s: None }));
+                .for_each(|_| quality.record(InviteOutcome::Failed { status, retry_after_s: None }));
             quality.percent()
         };
         assert_eq!(

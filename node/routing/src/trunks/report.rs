@@ -1,44 +1,44 @@
-//! What a node tells the others about a trunk, as gossip carries it: four words.
+//! A node's report on a trunk, encoded for gossip as four space-separated words.
 //!
-//! It comes from nodes that hold the cluster key, but perhaps from another version: what cannot be
-//! read is treated as not said.
+//! Reports come from authenticated nodes, which may run another version. A report that cannot be
+//! parsed is ignored.
 
 use std::fmt;
 use std::str::FromStr;
 
 use holdline_model::Millis;
 
-use super::TrunkStanding;
+use super::Reachability;
 
-/// What a node says of a trunk. At most [`TrunkReport::MAX_BYTES`] as text.
+/// One node's view of a trunk. Its text form has at most [`TrunkReport::MAX_BYTES`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrunkReport {
-    /// What its probes say; believed from the node that probes for the site.
-    pub standing: TrunkStanding,
-    /// The latency that it measured, in milliseconds.
+    /// The probe result. Other nodes adopt it only from their PoP's prober.
+    pub reachability: Reachability,
+    /// Measured latency, in milliseconds.
     pub latency_ms: Option<u32>,
-    /// Until when its breaker is open, if it is.
+    /// End of the open period, if the node's circuit breaker is open.
     pub open_until: Option<Millis>,
-    /// Calls to the trunk in the slots that it owns.
+    /// Active calls to the trunk in the slots that the node owns.
     pub calls: u64,
 }
 
-/// The text is not a report.
+/// The text is not a valid trunk report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a report on a trunk is a standing, a latency, a time and a number of calls")]
+#[error("invalid trunk report: expected reachability, latency, open period and call count")]
 pub struct InvalidReport;
 
 impl TrunkReport {
-    /// The longest text.
-    pub const MAX_BYTES: usize = 10 + 1 + 10 + 1 + 20 + 1 + 20;
+    /// Maximum length of the text form.
+    pub const MAX_BYTES: usize = 11 + 1 + 10 + 1 + 20 + 1 + 20;
 }
 
 impl fmt::Display for TrunkReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { standing, latency_ms, open_until, calls } = self;
+        let Self { reachability, latency_ms, open_until, calls } = self;
         let latency: &dyn fmt::Display = latency_ms.as_ref().map_or(&"-", |ms| ms);
         let until: &dyn fmt::Display = open_until.as_ref().map_or(&"-", |at| at);
-        write!(f, "{standing} {latency} {until} {calls}")
+        write!(f, "{reachability} {latency} {until} {calls}")
     }
 }
 
@@ -48,11 +48,11 @@ impl FromStr for TrunkReport {
     fn from_str(text: &str) -> Result<Self, InvalidReport> {
         let mut words = text.split(' ');
         let mut next = || words.next().ok_or(InvalidReport);
-        let standing = TrunkStanding::from_word(next()?).ok_or(InvalidReport)?;
+        let reachability = Reachability::from_word(next()?).ok_or(InvalidReport)?;
         let latency_ms = optional(next()?)?;
         let open_until = optional(next()?)?.map(Millis);
         let calls = next()?.parse().map_err(|_| InvalidReport)?;
-        Ok(Self { standing, latency_ms, open_until, calls })
+        Ok(Self { reachability, latency_ms, open_until, calls })
     }
 }
 
@@ -65,9 +65,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reports_survive_the_journey() {
+    fn reports_round_trip() {
         let most = TrunkReport {
-            standing: TrunkStanding::Greylisted,
+            reachability: Reachability::Unreachable,
             latency_ms: Some(u32::MAX),
             open_until: Some(Millis(u64::MAX)),
             calls: u64::MAX,
@@ -76,19 +76,19 @@ mod tests {
             assert_eq!(report.to_string().parse(), Ok(report));
             assert!(report.to_string().len() <= TrunkReport::MAX_BYTES);
         }
-        assert_eq!(TrunkReport::default().to_string(), "active - - 0");
+        assert_eq!(TrunkReport::default().to_string(), "reachable - - 0");
     }
 
     #[test]
-    fn what_cannot_be_read_is_refused() {
-        for text in ["", "active", "sleepy - - 0", "active x - 0", "active - - -", "active - - -1"]
+    fn malformed_reports_are_rejected() {
+        for text in ["", "reachable", "sleepy - - 0", "reachable x - 0", "reachable - - -", "reachable - - -1"]
         {
             assert_eq!(text.parse::<TrunkReport>(), Err(InvalidReport), "{text}");
         }
     }
 
     #[test]
-    fn words_of_a_later_version_are_passed_over() {
-        assert_eq!("active 7 - 3 new".parse::<TrunkReport>().unwrap().calls, 3);
+    fn extra_words_from_a_later_version_are_ignored() {
+        assert_eq!("reachable 7 - 3 new".parse::<TrunkReport>().unwrap().calls, 3);
     }
 }

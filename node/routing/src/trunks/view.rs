@@ -1,5 +1,4 @@
-//! What the engines of a node are told about trunks: which may be used, how fast they answer, how
-//! many calls they have. A snapshot, made by [`super::Trunks`] and never changed.
+//! An immutable snapshot of trunk health, published by [`super::Trunks`] to the call engines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -8,70 +7,71 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use holdline_model::{Millis, Name, NodeId};
 
-use super::TrunkStanding;
+use super::Reachability;
 
-/// All trunks, as this node knows them at one moment.
+/// The health of all trunks, as seen by this node at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrunksView {
-    /// By name. What is not in it is taken to be usable.
+    /// Health by trunk name. A trunk that is missing is considered up.
     pub trunks: BTreeMap<Name, TrunkHealth>,
-    /// Addresses of trunks with several that failed lately: they are tried last.
+    /// Addresses that failed recently. They are tried after a trunk's other addresses.
     pub avoid: BTreeSet<SocketAddr>,
 }
 
-/// One trunk.
+/// The health of one trunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrunkHealth {
-    /// Whether calls may be sent to it.
-    pub gate: TrunkGate,
-    /// What probing says.
-    pub standing: TrunkStanding,
-    /// The node that probes it for this site; `None` if it is not probed.
+    /// Whether the trunk may receive calls.
+    pub state: TrunkState,
+    /// The probe result.
+    pub reachability: Reachability,
+    /// The node that probes the trunk for this PoP. `None` if it is not probed.
     pub prober: Option<NodeId>,
-    /// Time from a request to its first answer, smoothed, in milliseconds; `None` before the first.
+    /// Smoothed time from a request to its first response, in milliseconds. `None` before any
+    /// sample.
     pub latency_ms: Option<u32>,
-    /// How many of this node's recent calls it has put through, in percent; `None` before the first.
+    /// NER of this node's recent calls, in percent. `None` before the first call.
     pub quality: Option<u8>,
-    /// Calls to it that are up or being set up in the whole cluster: exact for this node, as last
-    /// gossiped for the others.
+    /// Calls to the trunk in the whole cluster, established or being set up. The count is exact for
+    /// this node, and as last gossiped for the others.
     pub calls: u64,
 }
 
-/// Whether calls may be sent to a trunk.
+/// Whether a trunk may receive calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum TrunkGate {
-    /// Yes.
+pub enum TrunkState {
+    /// The trunk receives calls.
     #[default]
-    Open,
-    /// A few, to find out whether it works again.
-    Trial(TrunkTrials),
-    /// No, because it fails, or does not answer probes.
-    Shut {
-        /// When it will be tried again; `None` if only a probe can tell.
+    Up,
+    /// The circuit breaker is half-open: the trunk receives only trial calls.
+    Recovering(TrunkTrials),
+    /// The circuit breaker is open, or the trunk does not respond to probes.
+    Down {
+        /// Time of the next trial call. `None` if only a successful probe can bring the trunk back.
         until: Option<Millis>,
     },
-    /// No, because an administrator says so.
+    /// An administrator has disabled the trunk.
     Disabled,
 }
 
-/// How many calls may still be sent to a trunk on trial. Shared by all engines of a node.
+/// The remaining trial calls of a recovering trunk, shared by all call engines of a node.
 #[derive(Clone, Debug)]
 pub struct TrunkTrials(Arc<AtomicU32>);
 
 impl TrunkTrials {
-    /// So many trials.
+    /// Creates an allowance of `trials` calls.
     #[must_use]
     pub fn new(trials: u32) -> Self {
         Self(Arc::new(AtomicU32::new(trials)))
     }
 
-    /// Whether one is left.
+    /// Returns true if a trial call remains.
     #[must_use]
     pub fn has_any(&self) -> bool {
         self.0.load(Ordering::Relaxed) > 0
     }
 
-    /// Takes one; false if none is left.
+    /// Takes one trial call. Returns false if none remains.
     #[must_use]
     pub fn take(&self) -> bool {
         self.0
@@ -80,7 +80,7 @@ impl TrunkTrials {
     }
 }
 
-/// The same trials, not just as many.
+/// Compares identity rather than count, so that a new allowance is published as a change.
 impl PartialEq for TrunkTrials {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -89,14 +89,14 @@ impl PartialEq for TrunkTrials {
 
 impl Eq for TrunkTrials {}
 
-impl TrunkGate {
-    /// The word used in the API and in metrics.
+impl TrunkState {
+    /// Returns the name used in the API and in metrics.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
-            Self::Open => "open",
-            Self::Trial(_) => "trial",
-            Self::Shut { .. } => "shut",
+            Self::Up => "up",
+            Self::Recovering(_) => "recovering",
+            Self::Down { .. } => "down",
             Self::Disabled => "disabled",
         }
     }

@@ -400,7 +400,7 @@ impl NodeApi {
         let TrunkAddress::Name(asked) = trunk.next().0 else { return None };
         Some(match self.locator.last(asked) {
             Some(found) => found.map_err(|error| error.to_string()),
-            None => Err("it was not asked for yet".to_owned()),
+            None => Err("not resolved yet".to_owned()),
         })
     }
 

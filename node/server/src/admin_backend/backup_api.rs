@@ -35,7 +35,7 @@ impl BackupApi for NodeApi {
             let outcome = holdline_raft::offload(&tasks, work).await;
             let error = match outcome {
                 Ok(Ok(records)) => {
-                    tracing::info!(event = "backup.started", records, "a backup is streamed");
+                    tracing::info!(event = "backup.started", records, "backup started");
                     return;
                 }
                 Ok(Err(BackupError::Lacking(gap))) => CdrReadError::Lacking(gap).into(),
@@ -78,7 +78,7 @@ impl Write for Chunks {
             }
             pause();
         }
-        Err(io::Error::new(io::ErrorKind::TimedOut, "nobody took anything of it for a minute"))
+        Err(io::Error::new(io::ErrorKind::TimedOut, "the client read no data for one minute"))
     }
 }
 

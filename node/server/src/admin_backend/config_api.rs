@@ -203,7 +203,7 @@ impl InForceQuestion {
     ) -> Result<Bytes, AskRefusal> {
         match in_force(active, self.config_version, IN_FORCE_WITHIN).await {
             true => Ok(Bytes::new()),
-            false => Err(AskRefusal { reason: "this node acts by an older version".to_owned() }),
+            false => Err(AskRefusal { reason: "this node has not activated that configuration version yet".to_owned() }),
         }
     }
 }

@@ -19,7 +19,7 @@ impl MemberChanges {
         if known.len() >= REMEMBERED {
             known.pop_front();
         }
-        let facts = ChangeFacts { at, change: change.to_string(), outcome: "under way".to_owned() };
+        let facts = ChangeFacts { at, change: change.to_string(), outcome: "in progress".to_owned() };
         known.push_back((number, facts));
         number
     }
@@ -31,7 +31,7 @@ impl MemberChanges {
             facts.outcome = match outcome {
                 Ok(_) => "made".to_owned(),
                 Err(ChangeError::Undecided) => ChangeError::Undecided.to_string(),
-                Err(error) => format!("not made: {error}"),
+                Err(error) => format!("failed: {error}"),
             };
         }
     }

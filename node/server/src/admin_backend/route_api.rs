@@ -67,7 +67,7 @@ impl NodeApi {
             Ok(found) => outcome.rerouted = Some(found),
             Err(error) => outcome
                 .warnings
-                .push(format!("the calls of the last hour were not compared: {error}")),
+                .push(format!("could not replay the last hour's calls: {error}")),
         }
     }
 }

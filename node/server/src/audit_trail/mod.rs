@@ -127,7 +127,7 @@ impl AuditTrail {
                 Ok(true) => {}
                 Ok(false) => drop(timeout(LOOK_EVERY, self.pushed.notified()).await),
                 Err(error) => {
-                    tracing::debug!(%error, "audit events stay in the spool");
+                    tracing::debug!(%error, "cannot commit audit events yet; they remain spooled");
                     sleep(RETRY_AFTER).await;
                 }
             }
@@ -145,7 +145,7 @@ impl AuditTrail {
         let reply = self.raft.propose(&command).await.map_err(|_| ClusterApiError::Undecided)?;
         if let Reply::Rejected(rejection) = reply {
             // Sent again they would hold up all others, and with them every change.
-            tracing::error!(event = "audit.lost", %rejection, count, "audit events are lost");
+            tracing::error!(event = "audit.lost", %rejection, count, "audit events were lost");
         }
         let popped = self.on_disk(move |this| Ok(this.lock().0.pop(count)?)).await;
         self.progress.send_modify(|progress| progress.committed += count);

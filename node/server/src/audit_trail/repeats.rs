@@ -34,7 +34,7 @@ impl AuditRepeats {
             let (written, beyond) = self.refusals.entry(event.actor.clone()).or_default();
             if *written == REFUSALS {
                 event.details =
-                    vec!["too many refusals to list: this is the last of them".to_owned()];
+                    vec!["too many rejected requests to list; this is the most recent one".to_owned()];
                 count(beyond, event);
                 return Ok(());
             }

@@ -76,7 +76,7 @@ fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
         if let Err(error) = renew() {
             tracing::error!(
                 event = "admin.certificate_failed", %error, path = %path.display(),
-                "the admin port's certificate is not renewed"
+                "cannot reload the admin API certificate"
             );
         }
     });

@@ -22,7 +22,8 @@ pub enum NodeError {
     DataDir(#[from] DataDirError),
     /// The store is damaged, and nobody else has what was in it.
     #[error(
-        "the store in {} is damaged ({what}), and this node is the only one: restore a backup into a new folder with holdline snapshot restore",
+        "the store in {} is corrupt ({what}), and no other node has a copy: restore a backup \
+         into a new directory with `holdline snapshot restore`",
         path.display()
     )]
     Damaged {
@@ -33,7 +34,8 @@ pub enum NodeError {
     },
     /// The store is older than it was, and the others go on without this node's vote.
     #[error(
-        "the store in {} has lost what this node had promised to keep ({what}): start the node again, and it gets everything from the others",
+        "the store in {} has lost acknowledged writes ({what}): restart the node, and it \
+         will fetch the state from the other nodes",
         path.display()
     )]
     SetBack {
@@ -56,7 +58,7 @@ pub enum NodeError {
         at_most: Format,
     },
     /// Something could not be noted in the data folder.
-    #[error("{} cannot be written: {cause}", path.display())]
+    #[error("cannot write {}: {cause}", path.display())]
     Note {
         /// The folder, or the file in it.
         path: std::path::PathBuf,
@@ -67,20 +69,21 @@ pub enum NodeError {
     #[error(transparent)]
     Keys(#[from] holdline_storage::seal::KeyringError),
     /// The log cannot be opened.
-    #[error("the log in the data folder cannot be opened: {0}")]
+    #[error("cannot open the Raft log in the data directory: {0}")]
     Log(#[from] LogError),
     /// The snapshots cannot be opened.
-    #[error("the snapshots in the data folder cannot be opened: {0}")]
+    #[error("cannot open the snapshots in the data directory: {0}")]
     Snapshots(#[from] SnapshotError),
     /// The state cannot be opened.
-    #[error("the state in the data folder cannot be opened: {0}")]
+    #[error("cannot open the state store in the data directory: {0}")]
     State(#[from] StateError),
     /// Raft cannot start.
     #[error("{}", with_causes(.0))]
     Raft(#[from] StartError),
     /// The address for other nodes cannot be listened on.
     #[error(
-        "cluster.rpc: cannot listen on {address}: {source}; end the other process, or set another address here and in cluster.members of every node"
+        "cluster.rpc: cannot listen on {address}: {source}; stop the process that uses it, \
+         or change the address here and in cluster.members of every node"
     )]
     Rpc {
         /// Where.
@@ -90,7 +93,7 @@ pub enum NodeError {
     },
     /// A SIP address is in use by something that is no Holdline node.
     #[error(
-        "sip.addresses: cannot bind UDP {address}: {source}; end the other process, or set another address"
+        "sip.addresses: cannot bind UDP {address}: {source}; stop the process that uses it, or change the address"
     )]
     Sip {
         /// Where.
@@ -115,7 +118,8 @@ pub enum NodeError {
     ClusterKeys(#[from] ClusterKeyringError),
     /// The certificate for other nodes is not this node's.
     #[error(
-        "cluster.tls: {} is not the certificate of node {node} of cluster \"{cluster}\": issue one with: holdline ca issue {node}",
+        "cluster.tls: {} is not the certificate of node {node} of cluster \"{cluster}\": \
+         issue one with `holdline ca issue {node}`",
         path.display()
     )]
     NotOurs {
@@ -128,7 +132,8 @@ pub enum NodeError {
     },
     /// The cluster's configuration is not for this program.
     #[error(
-        "version {version} of the cluster's configuration cannot be read: {cause}; start the program that the other nodes run"
+        "cannot load version {version} of the cluster configuration: {cause}; run the same \
+         Holdline version as the other nodes"
     )]
     Config {
         /// Which version.
@@ -149,14 +154,14 @@ pub enum NodeError {
     #[error("cluster.gossip: {0}")]
     Gossip(String),
     /// The operating system gives no random numbers.
-    #[error("the operating system gives no random numbers: {0}")]
+    #[error("cannot read random numbers from the operating system: {0}")]
     Random(#[from] getrandom::Error),
     /// With certificates, a node that joins has to know which cluster it joins.
-    #[error("cluster.name: a node that joins with cluster.tls must name the cluster: add it")]
+    #[error("cluster.name is required to join with cluster.tls: set it to the name of the cluster")]
     NameNeeded,
     /// A seed's name is unknown.
     #[error(
-        "cluster.join: \"{name}\" cannot be found: {source}; correct the name, or give an address"
+        "cluster.join: cannot resolve \"{name}\": {source}; correct the name, or use an IP address"
     )]
     Seed {
         /// The seed.
@@ -172,7 +177,8 @@ pub enum NodeError {
     TurnedAway(String),
     /// Another node has refused this one's certificate as revoked.
     #[error(
-        "node {node} was removed from the cluster, says node {by}, and its certificate is revoked: it does not come back; empty its data folder and join with a new number"
+        "node {by} reports that node {node} was removed from the cluster and its certificate \
+         revoked: empty the data directory and join with a new node id"
     )]
     Revoked {
         /// This node.

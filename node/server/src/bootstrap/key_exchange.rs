@@ -80,20 +80,20 @@ impl KeyExchange {
     ) -> Result<Bytes, AskRefusal> {
         let refused = |reason: &str| AskRefusal { reason: reason.to_owned() };
         let KeyQuestion { cluster_keys } = serde_json::from_slice(question).map_err(|_| {
-            refused("this version does not know that question: update both to the same")
+            refused("unknown key rotation request: run the same Holdline version on both nodes")
         })?;
         let keys: Result<Vec<_>, _> =
             cluster_keys.iter().map(|key| ClusterKey::read(key)).collect();
-        let mut keys = keys.map_err(|_| refused("these are no keys"))?;
+        let mut keys = keys.map_err(|_| refused("the request contains an invalid key"))?;
         if !keys.is_empty() {
             let from =
-                from.ok_or_else(|| refused("a key is taken over an encrypted connection alone"))?;
+                from.ok_or_else(|| refused("a key is accepted only over an encrypted connection"))?;
             let said = self.ask(from.0, &[]).await;
             let said =
-                said.ok_or_else(|| refused("the node that brings a key does not answer itself"))?;
+                said.ok_or_else(|| refused("cannot reach the node that sent the key"))?;
             keys.retain(|key| said.taken.contains(&key.id()));
             let learnt = self.change(move |ring| keys.into_iter().for_each(|key| ring.learn(key)));
-            learnt.await.map_err(|error| refused(&format!("the key cannot be kept: {error}")))?;
+            learnt.await.map_err(|error| refused(&format!("cannot store the key: {error}")))?;
         }
         let said = serde_json::to_vec(&self.keyring.ring().said());
         said.map(Bytes::from).map_err(|error| refused(&error.to_string()))
@@ -120,7 +120,7 @@ impl KeyExchange {
                     if let Err(error) = self.go_on().await {
                         warn!(
                             event = "key.write_failed", %error,
-                            "the cluster's keys cannot be kept: trying again"
+                            "cannot store the cluster keys; retrying"
                         );
                     }
                     tokio::time::sleep(EVERY).await;

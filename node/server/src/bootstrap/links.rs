@@ -44,7 +44,7 @@ impl PeerLinks {
                 if let Err(error) = renewed.renew(ring, cluster, node) {
                     error!(
                         event = "key.certificate_failed", %error,
-                        "no certificate can be made of the cluster's key"
+                        "cannot derive a certificate from the cluster key"
                     );
                 }
             });

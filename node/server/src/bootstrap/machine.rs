@@ -162,7 +162,7 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
             if let Err(error) = engine.seal_anew(&mut at, ANEW_LOT) {
                 tracing::error!(
                     event = "storage.reencryption_failed", %error,
-                    "what older keys have sealed cannot be sealed anew"
+                    "cannot start re-encrypting data that uses older keys"
                 );
                 return;
             }
@@ -172,13 +172,13 @@ fn seal_anew(engine: &Arc<SealedEngine>) {
         tracing::info!(
             event = "storage.reencrypted",
             values = at.sealed,
-            "nothing is sealed with older keys any more: they may be taken out of the configuration"
+            "no data is encrypted with older keys any more; they can be removed from the configuration"
         );
     };
     if let Err(error) = std::thread::Builder::new().name("seal-anew".to_owned()).spawn(work) {
         tracing::error!(
             event = "storage.reencryption_failed", %error,
-            "what older keys have sealed is not sealed anew"
+            "re-encryption of data that uses older keys failed"
         );
     }
 }

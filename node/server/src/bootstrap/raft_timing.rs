@@ -76,7 +76,7 @@ impl RaftTiming {
                 ?election_min,
                 ?election_max,
                 ?lease,
-                "the times of elections and leases fit the round trip to the farthest voter"
+                "election and lease timeouts tuned to the round-trip time to the farthest voter"
             );
         }
         Ok(Self { in_force, adapts: Some(MeasuredTiming { kept, configured, ms: known }) })
@@ -105,7 +105,7 @@ impl RaftTiming {
             Err(error) => {
                 warn!(
                     event = "timing.write_failed", %error,
-                    "the round trip to the farthest voter cannot be kept for the next start"
+                    "cannot store the round-trip time to the farthest voter for the next start"
                 );
             }
         }

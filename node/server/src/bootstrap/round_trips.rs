@@ -65,7 +65,8 @@ fn warn_of(fit: &RaftTiming, farthest: RoundTrip) -> bool {
     let (fit_ms, remedy) = (times.fit.as_millis(), times.remedy(apart_ms, "this node"));
     warn!(
         event = "timing.too_short", %from, %to, apart_ms, fit_ms,
-        "these voters are farther from each other than the times of elections and leases fit, which costs elections: {remedy}"
+        "the round-trip time between these voters is too long for the election and lease \
+         timeouts, which causes needless elections: {remedy}"
     );
     true
 }

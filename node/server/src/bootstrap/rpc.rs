@@ -73,7 +73,7 @@ pub(super) fn serve<C>(
             () = async { stop.cancelled().await; tokio::time::sleep(LAST_ANSWERS).await } => Ok(()),
         };
         if let Err(error) = ended {
-            error!(event = "rpc.server_failed", %error, "the server for other nodes has ended");
+            error!(event = "rpc.server_failed", %error, "the cluster RPC server stopped");
         }
     });
 }

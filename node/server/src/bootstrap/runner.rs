@@ -97,7 +97,7 @@ impl RunningNode {
         if tokio::time::timeout(LEAVE_WITHIN, self.hand_away(self.me)).await.is_err() {
             warn!(
                 event = "node.drain_timed_out",
-                "the slots could not be handed away in time; the others will take them over"
+                "drain timed out; the other nodes will take over the remaining slots"
             );
         }
         let Egress { ports, unanswered, .. } = &self.egress;
@@ -114,11 +114,11 @@ impl RunningNode {
         if self.progress.borrow().slots == 0 {
             return;
         }
-        info!(event = "node.draining", "handing the slots away before stopping");
+        info!(event = "node.draining", "draining slots before shutdown");
         let at = self.clock.now();
         let drain = Command::SetDraining(SetDraining { node: me, draining: true, at });
         if let Err(error) = self.raft.propose(&drain).await {
-            warn!(event = "node.drain_failed", %error, "the drain could not be announced");
+            warn!(event = "node.drain_failed", %error, "cannot commit the drain request");
             return;
         }
         let mut progress = self.progress.clone();

@@ -17,18 +17,18 @@ pub(super) fn start(engine: &Arc<dyn Engine>, group: GroupId, every: Duration) {
     let work = move || {
         while wait(&engine, every) {
             match pass(&engine, group) {
-                Ok(Some(bytes)) => debug!(bytes, "all that is stored was read"),
+                Ok(Some(bytes)) => debug!(bytes, "storage scrub completed"),
                 // The node ends.
                 Ok(None) => return,
                 Err(error) => {
-                    error!(event = "storage.unreadable", %error, "what is stored cannot be read");
+                    error!(event = "storage.unreadable", %error, "storage scrub found unreadable data");
                     return;
                 }
             }
         }
     };
     if let Err(error) = std::thread::Builder::new().name("scrub".to_owned()).spawn(work) {
-        error!(event = "storage.scrub_failed", %error, "what is stored is not checked");
+        error!(event = "storage.scrub_failed", %error, "cannot start the storage scrub");
     }
 }
 

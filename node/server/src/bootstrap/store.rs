@@ -99,7 +99,9 @@ fn set_aside(data_dir: &DataDir, config: &Config, what: &str) -> Result<(), Node
         event = "storage.quarantined",
         damage = what,
         aside = %aside.display(),
-        "the store is damaged and was set aside: this node comes back as a learner and gets everything from the others; check the disk, then remove the folder"
+        "the store is corrupt and was quarantined; this node rejoins as a learner and \
+         fetches the state from the other nodes: check the disk, then delete the quarantined \
+         directory"
     );
     Ok(())
 }
@@ -111,12 +113,12 @@ pub(super) fn teller(folder: &Path) -> OnDamage {
         error!(
             event = "storage.damaged",
             damage = what,
-            "the store is damaged: nothing is written any more, and this node will stop"
+            "the store is corrupt; writes have stopped and this node will exit"
         );
         if let Err(error) = note(&folder, what) {
             warn!(
                 event = "storage.damage_marker_failed", %error,
-                "the damage is not noted: it will be found again"
+                "cannot record the corruption; it will be detected again after a restart"
             );
         }
     })

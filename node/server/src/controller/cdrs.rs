@@ -79,7 +79,7 @@ impl CdrKeeper {
                 lot.more
             }
             Some(Err(error)) => {
-                error!(event = "cdr.index_failed", %error, "the index of CDRs cannot be written");
+                error!(event = "cdr.index_failed", %error, "cannot write the CDR index");
                 false
             }
             None => false,
@@ -108,7 +108,7 @@ impl CdrKeeper {
                 Ok(PurgedLot { records, .. }) if records < LOT => return,
                 Ok(_) => {}
                 Err(error) => {
-                    warn!(event = "cdr.purge_failed", %error, "old CDRs could not be purged; trying again");
+                    warn!(event = "cdr.purge_failed", %error, "cannot purge expired CDRs; retrying");
                     return;
                 }
             }
@@ -133,7 +133,7 @@ impl CdrKeeper {
     async fn compact_by(&self, compact: fn(&StateReader) -> Result<(), StateError>) {
         let state = self.state.clone();
         if let Ok(Err(error)) = aside(&self.tasks, move || compact(&state)).await {
-            error!(event = "cdr.compaction_failed", %error, "purged CDRs still take room");
+            error!(event = "cdr.compaction_failed", %error, "compaction failed, so purged CDRs still use disk space");
         }
     }
 }
@@ -197,7 +197,7 @@ pub(crate) async fn purge(
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
     let index = reply.entry().ok_or(PurgeError::Unknown)?.map_err(PurgeError::Rejected)?;
     holdline_metrics::cdrs_purged_total().increment(u64::from(records));
-    info!(event = "cdr.purged", records, %before, forced, "old CDRs are purged");
+    info!(event = "cdr.purged", records, %before, forced, "expired CDRs purged");
     wait_for_floor(state, before).await;
     Ok(PurgedLot { records: records as usize, index: Some(index) })
 }
@@ -249,7 +249,7 @@ const FLOOR_LOOKS: u32 = 100;
 
 /// Records in a lot.
 const LOT: usize = {
-    assert!(4_096 <= limits::PURGE_LIMIT, "a lot is what an entry may purge");
+    assert!(4_096 <= limits::PURGE_LIMIT, "a batch must fit into one purge entry");
     4_096
 };
 

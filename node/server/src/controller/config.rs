@@ -26,7 +26,7 @@ impl LeaderLoop {
             let version = newest.version;
             warn!(
                 event = "config.rolled_back",
-                version, "nobody has confirmed the configuration: the one before comes back"
+                version, "the configuration was not confirmed in time; rolling back"
             );
             let back = |it: &ConfigHistory| Ok(NewConfig::Version(it.last_confirmed()));
             self.set_config(version, back, format!("version {version} was not confirmed")).await;
@@ -54,7 +54,7 @@ impl LeaderLoop {
             }
             Ok(Err(cause)) => error!(
                 event = "config.set_failed", %cause,
-                "the configuration cannot be set: apply one by hand"
+                "cannot commit the configuration: apply one with `holdline config apply`"
             ),
             // Somebody was faster, or the node is stopping.
             Ok(Ok(_)) | Err(_) => {}

@@ -16,11 +16,11 @@ impl LeaderLoop {
         };
         match holdline_raft::offload(&self.tasks, garbage).await {
             Ok(Ok(Some(drop))) => {
-                self.propose(Command::Deck(Box::new(drop)), "drop old rates").await;
+                self.propose(Command::Deck(Box::new(drop)), "delete unused rate decks").await;
             }
             Ok(Err(error)) => warn!(
                 event = "deck.sweep_failed", %error,
-                "the leader could not look for old rates"
+                "cannot scan for unused rate decks"
             ),
             Ok(Ok(None)) | Err(_) => {}
         }

@@ -66,12 +66,12 @@ impl LeaderLoop {
         if let Err(error) = getrandom::fill(&mut key) {
             error!(
                 event = "key.generation_failed", %error,
-                "no randomness for the key of the tokens of calls; trying again"
+                "cannot generate the key for call identifiers; retrying"
             );
             return;
         }
         let set = SetTokenKey { key: TokenKey::new(key), at: self.clock.now() };
-        self.propose(Command::SetTokenKey(set), "set the key of tokens").await;
+        self.propose(Command::SetTokenKey(set), "set the key for call identifiers").await;
     }
 }
 

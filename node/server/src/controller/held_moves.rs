@@ -85,7 +85,7 @@ impl HeldMoves {
         let (since, look_at) = self.0.entry(home).or_insert_with(|| {
             info!(
                 event = "slots.move_deferred", %home,
-                "slots of this home move as soon as no call is being set up over a connection"
+                "failback of this node's slots is deferred until no call is being set up over a connection"
             );
             (now, now)
         });

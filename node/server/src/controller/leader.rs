@@ -213,7 +213,7 @@ impl LeaderLoop {
     async fn tick(&self) {
         if self.state.limits(|table| table.needs_tick()).unwrap_or(false) {
             let tick = LimitTick { node: self.me, at: self.clock.now() };
-            self.propose(Command::LimitTick(tick), "let time pass for the limits").await;
+            self.propose(Command::LimitTick(tick), "advance the clock of the rate limits").await;
         }
     }
 
@@ -228,7 +228,7 @@ impl LeaderLoop {
             Ok(_) => {}
             Err(error) => warn!(
                 event = "leader.task_failed", %error,
-                "the leader could not {what}; trying again"
+                "the leader could not {what}; retrying"
             ),
         }
         None

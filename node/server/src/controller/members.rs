@@ -30,12 +30,12 @@ impl LeaderLoop {
         let raft = self.raft.clone();
         info!(
             event = "leader.transferring", %node,
-            "another node is a better place to lead from: leadership goes there"
+            "transferring leadership to a better placed node"
         );
         self.tasks.spawn(async move {
             let change = MemberChange::Transfer { to: Some(node) };
             if let Err(error) = raft.change_members_now(change).await {
-                debug!(%node, %error, "leadership has stayed");
+                debug!(%node, %error, "leadership transfer failed");
             }
         });
     }
@@ -55,10 +55,10 @@ impl LeaderLoop {
         info!(
             event = "slots.rebalanced",
             slots = homes.len(),
-            "slots find other homes, so that every member has its share"
+            "rebalancing preferred owners so that every member has an equal share of slots"
         );
         let set = SetHomes { homes, at: self.clock.now() };
-        self.propose(Command::SetHomes(set), "spread the slots").await;
+        self.propose(Command::SetHomes(set), "rebalance the slots").await;
     }
 
     /// Gives a vote to a node that has joined and caught up. `waits`: who was last said to wait for one.
@@ -82,8 +82,9 @@ impl LeaderLoop {
             {
                 info!(
                     event = "member.promotion_deferred", %node,
-                    "beside a dead voter the node first fetches, indexes and counts call detail records; \
-                     `holdline member replace` gives it the dead one's vote now"
+                    "promotion deferred while a voter is down, until the node has fetched \
+                     and indexed the CDRs; `holdline member replace` promotes it in place of \
+                     that voter now"
                 );
             }
             return;
@@ -94,10 +95,10 @@ impl LeaderLoop {
             match raft.change_members_now(MemberChange::Promote { node }).await {
                 Ok(_) => info!(
                     event = "member.promoted", %node,
-                    "the node has caught up, and votes from now on"
+                    "the node has caught up and is now a voter"
                 ),
                 Err(ChangeError::Busy | ChangeError::IsVoter { .. }) => {}
-                Err(error) => debug!(%node, %error, "the node gets no vote yet"),
+                Err(error) => debug!(%node, %error, "the node cannot be promoted yet"),
             }
         });
     }

@@ -72,10 +72,10 @@ async fn port(facts: &ListenerFacts) -> Option<FindingView> {
     Some(FindingView::new(
         "ports",
         format!(
-            "SIP at {addr} ({}), held by node {holder}, does not answer: {error}",
+            "SIP address {addr} ({}), held by node {holder}, does not respond: {error}",
             transport.param()
         ),
-        "look at the route to that address, and let the nodes' hosts through the firewall",
+        "check the route to that address, and allow the nodes' hosts in the firewall",
     ))
 }
 
@@ -86,32 +86,32 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
     if addresses.len() > 1 && addresses.contains(&own) && !own.is_loopback() {
         say(
             format!(
-                "{own} is both a SIP address and the host's own (cluster.rpc): it dies with the host"
+                "{own} is both a SIP address and the host's own address (cluster.rpc), so it cannot fail over"
             ),
-            "give SIP an address of its own in sip.addresses",
+            "use a separate virtual IP in sip.addresses",
         );
     }
     match how {
         FloatingConfig::Bind => {
             for ip in addresses.iter().filter(|ip| UdpSocket::bind((**ip, 0)).is_err()) {
                 say(
-                    format!("{ip} cannot be bound here: its calls go unheard when its node dies"),
-                    "have addresses moved, by [sip.virtual_ip.netlink] or [sip.virtual_ip.command]",
+                    format!("this node cannot bind {ip}, so it cannot take over that address's calls"),
+                    "configure [sip.virtual_ip.netlink] or [sip.virtual_ip.command]",
                 );
             }
         }
         FloatingConfig::Netlink { interface, .. } => {
             if nix::net::if_::if_nametoindex(interface.as_str()).is_err() {
                 say(
-                    format!("there is no interface {interface} to put addresses on"),
-                    "name one of `ip link` in sip.virtual_ip.netlink.interface",
+                    format!("interface {interface}, configured for virtual IPs, does not exist"),
+                    "set sip.virtual_ip.netlink.interface to an interface listed by `ip link`",
                 );
             }
             let needed = CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;
             if capabilities(None).is_ok_and(|has| !has.effective.contains(needed)) {
                 say(
-                    "the process may not add and announce addresses".to_owned(),
-                    "give its unit AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW",
+                    "the process lacks the capabilities to add and announce virtual IPs".to_owned(),
+                    "set AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW in the systemd unit",
                 );
             }
         }
@@ -119,7 +119,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
             if let Err(error) = rustix::fs::access(Path::new(program), rustix::fs::Access::EXEC_OK)
             {
                 say(
-                    format!("{program}, which moves addresses, cannot be run: {error}"),
+                    format!("cannot execute the virtual IP command {program}: {error}"),
                     "install it, and make it executable for the node's user",
                 );
             }
@@ -136,7 +136,7 @@ fn trunk(facts: &TrunkFacts, transport: Transport) -> Option<FindingView> {
             "check the trunk's address, and dns.servers or /etc/resolv.conf of the host";
         return Some(FindingView::new(
             "dns",
-            format!("trunk {name} leads nowhere: {error}"),
+            format!("the host name of trunk {name} does not resolve: {error}"),
             next_step,
         ));
     }
@@ -151,14 +151,15 @@ fn way_to(trunk: &str, mtu: Option<u32>) -> Option<FindingView> {
         None => Some(FindingView::new(
             "ports",
             format!("the host has no route to trunk {trunk}"),
-            "add one (ip route): any node may have to take its calls over",
+            "add a route (ip route): any node may have to take over this trunk's calls",
         )),
         Some(mtu @ ..SIP_MTU) => Some(FindingView::new(
             "mtu",
             format!(
-                "the MTU to trunk {trunk} is {mtu} bytes: an INVITE over UDP is fragmented, and often dropped"
+                "the MTU to trunk {trunk} is {mtu} bytes, so an INVITE over UDP will be \
+                 fragmented and may be dropped"
             ),
-            &format!("raise it to {SIP_MTU} or more, or reach the trunk over TCP"),
+            &format!("increase it to at least {SIP_MTU}, or use TCP for this trunk"),
         )),
         Some(_) => None,
     }
@@ -213,13 +214,13 @@ mod tests {
         let first = |how, own| floating(&how, &[here, far].into(), own).remove(0).detail;
         assert_eq!(floating(&FloatingConfig::Bind, &[here].into(), here), []);
         assert!(first(FloatingConfig::Bind, here).starts_with("203.0.113.9 cannot be bound"));
-        assert!(first(FloatingConfig::Bind, far).contains("dies with the host"));
+        assert!(first(FloatingConfig::Bind, far).contains("cannot fail over"));
         let netlink = FloatingConfig::Netlink { interface: "none7".into(), prefix: None };
         assert!(first(netlink, here).contains("no interface none7"));
         let (program, args, timeout) = ("/none".into(), Vec::new(), Duration::ZERO);
         assert!(
             first(FloatingConfig::Command { program, args, timeout }, here)
-                .contains("cannot be run")
+                .contains("cannot execute")
         );
     }
 
@@ -235,6 +236,6 @@ mod tests {
             is_open_here: false,
             connections: None,
         };
-        assert!(port(&facts).await.unwrap().detail.ends_with("node 2, does not answer: timed out"));
+        assert!(port(&facts).await.unwrap().detail.ends_with("node 2, does not respond: timed out"));
     }
 }

@@ -65,7 +65,7 @@ impl Diagnostics {
         let node = self.node.get().and_then(|(api, metrics)| Some((api.upgrade()?, metrics)));
         let Some((api, metrics)) = node else {
             return json::<()>(&Err(DiagnosticsError::Silent(format!(
-                "node {me} starts or stops"
+                "node {me} is starting or stopping"
             ))));
         };
         match question {
@@ -113,7 +113,7 @@ async fn ask<T: DeserializeOwned>(
         return Err(DiagnosticsError::UnknownNode(node));
     };
     serde_json::from_slice(&answer)
-        .map_err(|error| silent(format!("node {node}'s answer: {error}")))?
+        .map_err(|error| silent(format!("invalid response from node {node}: {error}")))?
 }
 
 fn report(metrics: &PrometheusHandle) -> NodeReportView {

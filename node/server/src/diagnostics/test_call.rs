@@ -57,9 +57,9 @@ impl TestCalls {
         }
         let agent = place(api, call.clone())?;
         let call_id = agent.call_id.clone();
-        info!(event = "selftest.started", trace_id, call_id, "a test call is placed");
+        info!(event = "selftest.started", trace_id, call_id, "test call started");
         let begun =
-            TestCallView { call_id, detail: "under way".to_owned(), ..TestCallView::default() };
+            TestCallView { call_id, detail: "in progress".to_owned(), ..TestCallView::default() };
         let (tell, view) = watch::channel(begun.clone());
         all.push_front(NamedTest { name: name.to_owned(), call, began: Instant::now(), view });
         all.truncate(MAX_KEPT);
@@ -69,7 +69,7 @@ impl TestCalls {
             let TestCallView { call, call_id, passed, status, trunk, .. } = &view;
             info!(
                 event = "selftest.ended",
-                trace_id, call, call_id, passed, status, trunk, "a test call is over"
+                trace_id, call, call_id, passed, status, trunk, "test call ended"
             );
             tell.send_replace(view);
         });
@@ -115,17 +115,17 @@ async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
     let (heard, status) = (&agent.heard, agent.heard.status());
     let cdr = timeout(GRACE, record(api, heard.tag())).await.ok().flatten();
     let (passed, detail) = match (followed, status, &cdr) {
-        (Ok(Err(error)), ..) => (false, format!("the node's SIP address is gone: {error}")),
-        (_, None, _) => (false, "no final answer: has the node a majority?".to_owned()),
-        (Err(_), ..) => (false, "answered, but its BYE did not get through".to_owned()),
-        (_, Some(..300), None) => (false, "answered, but no record was written".to_owned()),
-        (_, Some(..300), Some(_)) => (true, "answered, hung up, recorded".to_owned()),
+        (Ok(Err(error)), ..) => (false, format!("the node's SIP address is unavailable: {error}")),
+        (_, None, _) => (false, "no final response: check that the cluster has a quorum".to_owned()),
+        (Err(_), ..) => (false, "answered, but the BYE got no response".to_owned()),
+        (_, Some(..300), None) => (false, "answered, but no CDR was written".to_owned()),
+        (_, Some(..300), Some(_)) => (true, "answered, hung up, CDR written".to_owned()),
         (_, Some(487), Some(_)) if heard.has_rung => {
-            (true, "rang, was cancelled, recorded".to_owned())
+            (true, "rang, cancelled, CDR written".to_owned())
         }
-        (_, Some(487), _) => (false, format!("nothing rang within {} s", PATIENCE.as_secs())),
+        (_, Some(487), _) => (false, format!("no ringing within {} s", PATIENCE.as_secs())),
         (_, Some(486 | 600), Some(cdr)) if cdr.trunk_out.is_some() => {
-            (true, "busy, recorded".to_owned())
+            (true, "busy, CDR written".to_owned())
         }
         (_, Some(status), Some(cdr)) => (false, format!("{status}: {}", cdr.cause.text)),
         (_, Some(status), None) => (false, format!("{status}: {}", reason_phrase(status))),

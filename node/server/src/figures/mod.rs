@@ -80,7 +80,7 @@ impl FigureKeeper {
                 Ok(pause) => pause,
                 Err(ClusterApiError::Stopping) => return,
                 Err(error) => {
-                    tracing::error!(event = "stats.update_failed", %error, "figures cannot be counted; trying again");
+                    tracing::error!(event = "stats.update_failed", %error, "cannot update the statistics; retrying");
                     self.breakaways.send_replace(None);
                     // No vote waits for figures that cannot be counted.
                     self.is_behind.store(false, Ordering::Relaxed);

@@ -126,7 +126,7 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
             let outcome = bans.remove(now, protection.me, block);
             let done = outcome.is_ok();
             if done {
-                tracing::info!(target: LOG_TARGET, %block, event = "ban.lifted", "a ban is lifted");
+                tracing::info!(target: LOG_TARGET, %block, event = "ban.lifted", "ban lifted");
             }
             let _told = reply.send(outcome);
             done

@@ -76,7 +76,7 @@ impl DiskGuard {
                     fill = now;
                 }
                 Ok(Err(error)) => {
-                    warn!(event = "disk.check_failed", %error, "the room on the disk is not known")
+                    warn!(event = "disk.check_failed", %error, "cannot determine the free disk space")
                 }
                 // Only while the node ends.
                 Err(_) => return,
@@ -101,7 +101,7 @@ impl DiskGuard {
                 if before < DiskFill::Warn {
                     warn!(
                         event = "disk.reserve_failed", %error, bytes = self.marks.reserve_bytes,
-                        "there is no room for a reserve on the disk"
+                        "not enough free disk space for the reserve file"
                     );
                 }
                 return Ok((now.max(DiskFill::Warn), room));
@@ -151,25 +151,27 @@ fn say(now: DiskFill, room: DiskRoom) {
     match now {
         DiskFill::Enough => info!(
             event = "disk.recovered",
-            used_percent, free_bytes, "there is room on the disk again"
+            used_percent, free_bytes, "disk usage is back to normal"
         ),
         DiskFill::Warn => warn!(
             event = "disk.space_low",
             used_percent,
             free_bytes,
-            "the data folder's disk is filling up: make room, or shorten holdline cdr retention"
+            "the data disk is filling up: free some space, or shorten the CDR retention"
         ),
         DiskFill::Protect => error!(
             event = "disk.nearly_full",
             used_percent,
             free_bytes,
-            "the data folder's disk is nearly full: other nodes take this one's calls; where none has room, new ones are answered 503; make room"
+            "the data disk is nearly full, so other nodes take this node's calls; if all \
+             disks are, new calls are rejected with 503: free some space"
         ),
         DiskFill::Last => error!(
             event = "disk.full",
             used_percent,
             free_bytes,
-            "the data folder's disk is full: the reserve is given to calls that are up; make room now, or this node will stop"
+            "the data disk is full and its reserve was released for active calls: free some \
+             space now, or this node will stop"
         ),
     }
 }

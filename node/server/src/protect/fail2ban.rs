@@ -98,7 +98,7 @@ fn the_filter_finds_the_source_in_both_formats_of_the_log() {
 #[test]
 fn the_filter_leaves_other_lines_alone() {
     for line in [
-        "2026-11-25T17:00:00.0Z  INFO holdline::ban: a ban is lifted block=198.51.100.7/32",
+        "2026-11-25T17:00:00.0Z  INFO holdline::ban: ban lifted block=198.51.100.7/32",
         "2026-11-25T17:00:00.0Z  WARN holdline::sip: banned source=198.51.100.7 reason=packets",
         r#"{"timestamp":"x","level":"INFO","message":"banned","source":"198.51.100.7","reason":"packets"}"#,
     ] {

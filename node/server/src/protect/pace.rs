@@ -87,12 +87,12 @@ fn apply(protection: &Protection, load: LeastDelays, before: OverloadState, afte
             dropped = load.dropped,
             lag_ms = load.lag_ns / 1_000_000,
             commit_ms = load.commit_ns / 1_000_000,
-            "this node is overloaded: it answers new calls 503 beyond this rate; calls up go on"
+            "node overloaded: new calls above this rate are rejected with 503; active calls are not affected"
         ),
         (OverloadState::Limited { .. }, OverloadState::Open) => {
             info!(
                 event = "overload.ended",
-                "this node is not overloaded any more: it lets all new calls in"
+                "overload ended: all new calls are accepted again"
             );
         }
         (OverloadState::Open, OverloadState::Open)

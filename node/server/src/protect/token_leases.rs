@@ -138,7 +138,7 @@ impl LeaseKeeper {
             }
             // It is asked for again.
             Err(refused) => {
-                debug!(class = %class.name, error = %refused, "a lease was not proposed")
+                debug!(class = %class.name, error = %refused, "cannot propose a token lease")
             }
         }
     }
@@ -167,11 +167,11 @@ impl LeaseKeeper {
             Ok(other) => {
                 warn!(
                     event = "limits.lease_failed", class = %name, ?other,
-                    "a lease of tokens was answered with something else"
+                    "unexpected reply to a token lease"
                 )
             }
             Err(undecided) => {
-                debug!(class = %name, error = %undecided, "a lease's outcome is unknown")
+                debug!(class = %name, error = %undecided, "the outcome of a token lease is unknown")
             }
         }
     }

@@ -42,7 +42,7 @@ impl Directory for StateDirectory {
 fn unreadable(error: &StateError) -> Unreadable {
     tracing::error!(
         event = "user.read_failed", %error,
-        "users and bindings cannot be read; requests of users are dropped"
+        "cannot read users and bindings; dropping requests from users"
     );
     Unreadable
 }

@@ -269,7 +269,7 @@ impl Dispatcher {
 
     /// The answer to a probe of ours; one of another node came too late, its address has moved here.
     fn probe_answered(&self, probe: ProbeId, hop: Hop, message: &Message) {
-        match message.status().filter(|_| probe.is_answered_by(message)) {
+        match message.status().filter(|_| probe.matches_response(message)) {
             Some(status) if probe.node == self.me => {
                 let (number, from) = (probe.number, hop.peer.ip());
                 self.tell_trunks.tell(ToTrunks::Answer { number, status, from });

@@ -72,12 +72,13 @@ pub(crate) async fn follow(
             match &outcome {
                 Ok(_) => info!(
                     event = "trunk.resolved", trunk = %name, %asked, addresses,
-                    "a trunk's name leads somewhere"
+                    "trunk host name resolved"
                 ),
                 Err(error) => warn!(
                     event = "trunk.unresolved",
                     trunk = %name, %error,
-                    "a trunk's name leads nowhere: it gets no calls; see: holdline trunk show {name}"
+                    "trunk host name does not resolve, so the trunk receives no calls; see \
+                     `holdline trunk show {name}`"
                 ),
             }
             told.insert(name.clone(), outcome);

@@ -151,7 +151,7 @@ impl SlotReconciler {
             if let Err(error) = raft.propose(&command).await {
                 warn!(
                     event = "node.announce_failed", %error,
-                    "this node could not announce itself; trying again"
+                    "cannot commit this node's status; retrying"
                 );
             }
         });
@@ -170,9 +170,9 @@ impl SlotReconciler {
         }
         match fault {
             Some(error) => {
-                error!(event = "node.unhealthy", %error, "this node leaves its slots to others")
+                error!(event = "node.unhealthy", %error, "this node is unhealthy and gives up its slots")
             }
-            None => info!(event = "interface.recovered", "the interface for SIP works again"),
+            None => info!(event = "interface.recovered", "the SIP interface is up again"),
         }
     }
 
@@ -185,7 +185,7 @@ impl SlotReconciler {
                 if could {
                     warn!(
                         event = "limits.read_failed", %error,
-                        "the limits cannot be read; the emergency numbers known so far go on, and it is tried again"
+                        "cannot read the limits; keeping the known emergency numbers and retrying"
                     );
                 }
                 false
@@ -263,7 +263,7 @@ impl SlotReconciler {
     }
 
     async fn lose(&self, slot: SlotId) {
-        info!(event = "slot.lost", %slot, "no longer acting for the slot");
+        info!(event = "slot.lost", %slot, "slot released");
         self.tell(slot, ToShard::Engine(holdline_call::Input::Lost { slot })).await;
     }
 
@@ -275,10 +275,10 @@ impl SlotReconciler {
         match read {
             Ok(Ok(calls)) => Some((slot, ToShard::Gained { slot, epoch, calls, seen })),
             Ok(Err(error)) => {
-                error!(event = "slot.read_failed", %slot, %error, "the slot's calls cannot be read");
+                error!(event = "slot.read_failed", %slot, %error, "cannot read the slot's calls");
                 // Full if it was told before; closed only when the node is stopping.
                 let _told = self.failed.try_send(format!(
-                    "the calls of slot {slot} cannot be read: {error}; stopping, so that another node takes over"
+                    "cannot read the calls of slot {slot}: {error}; stopping so that another node takes over"
                 ));
                 None
             }
@@ -304,7 +304,7 @@ impl SlotReconciler {
             warn!(
                 event = "virtual_ip.acquire_timed_out",
                 ?missing,
-                "addresses are not here yet; going on without them"
+                "virtual IPs are not acquired yet; continuing without them"
             );
         }
     }
@@ -386,7 +386,7 @@ impl AppliedConcerns {
 
 fn count_change(slot: SlotId, epoch: Epoch, reason: TransferReason) {
     holdline_metrics::slots_gained_total(reason.as_str()).increment(1);
-    info!(event = "slot.gained", %slot, %epoch, reason = reason.as_str(), "owner of the slot");
+    info!(event = "slot.gained", %slot, %epoch, reason = reason.as_str(), "slot acquired");
 }
 
 /// Makes the announcement of this run.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_call::{DropReason, Event};
 use holdline_model::{Epoch, Name, SlotId};
-use holdline_routing::{InviteOutcome, TrunkEvent, TrunkGate, TrunkStanding, TrunksView};
+use holdline_routing::{InviteOutcome, TrunkEvent, TrunkState, Reachability, TrunksView};
 use tracing::{debug, error, info, warn};
 
 use crate::protect::allowances;
@@ -32,7 +32,7 @@ pub(crate) fn event(event: &Event) {
         | Event::Ended { .. } => progress(event),
         Event::Throttled { class, operation, status } => {
             allowances::refused(*operation, *status);
-            debug!(%class, operation = operation.as_str(), status, "no tokens for a request");
+            debug!(%class, operation = operation.as_str(), status, "request rejected by a rate limit");
         }
         Event::Recovered { call, resent } => {
             holdline_metrics::calls_recovered_total().increment(1);
@@ -50,26 +50,26 @@ pub(crate) fn event(event: &Event) {
         Event::Unreadable { trunk, why } => {
             warn!(
                 event = "sip.malformed", %trunk, why,
-                "a message of a trunk cannot be read, and was refused or dropped"
+                "malformed message from a trunk was rejected or dropped"
             );
         }
         Event::Dropped { reason } => dropped(*reason),
         Event::Undecided { call } => {
             holdline_metrics::call_proposals_undecided_total().increment(1);
-            debug!(%call, "the outcome of a proposal is unknown; proposing it again");
+            debug!(%call, "the outcome of a proposal is unknown; retrying");
         }
         Event::Rejected { call, reason } => {
             holdline_metrics::call_proposals_rejected_total().increment(1);
             error!(
                 event = "proposal.rejected", %call, reason,
-                "a proposal was rejected that no correct owner makes"
+                "a proposal was rejected as invalid; this indicates a bug"
             );
         }
         Event::GaveUp { call, what } => {
             holdline_metrics::sip_timeouts_total(what.as_str()).increment(1);
             info!(
                 event = "call.peer_timed_out", %call, what = what.as_str(),
-                "the peer never confirmed; gave up"
+                "timed out waiting for the peer's acknowledgment"
             );
         }
         // The keeper of the trunks counts what it makes of them.
@@ -82,9 +82,9 @@ pub(crate) fn refused(trunk: Option<&Name>, from: IpAddr, method: &str, reason: 
     match trunk {
         Some(trunk) => info!(
             event = "sip.request_rejected", %trunk, %from, method, reason,
-            "a trunk's request was refused"
+            "request from a trunk rejected"
         ),
-        None => info!(event = "sip.request_rejected", %from, method, reason, "a request was refused"),
+        None => info!(event = "sip.request_rejected", %from, method, reason, "request rejected"),
     }
 }
 
@@ -98,15 +98,15 @@ fn progress(event: &Event) {
         Event::Limited { class, shortage, status } => {
             let (shortage, status) = (shortage.as_str(), status.to_string());
             holdline_metrics::limit_calls_rejected_total(shortage, status).increment(1);
-            debug!(%class, shortage, "a limit refused a call");
+            debug!(%class, shortage, "call rejected by a limit");
         }
         Event::Marked { call } => {
             holdline_metrics::limit_calls_marked_total().increment(1);
-            debug!(%call, "admitted over a limit, and marked");
+            debug!(%call, "call admitted over a limit and marked");
         }
         Event::Attempted { call, trunk } => {
             holdline_metrics::call_failovers_total().increment(1);
-            debug!(%call, %trunk, "trying the next target");
+            debug!(%call, %trunk, "failing over to the next target");
         }
         Event::Answered { call, setup_ms } => {
             holdline_metrics::calls_answered_total().increment(1);
@@ -124,7 +124,7 @@ fn progress(event: &Event) {
 /// Counts a slot's calls as recovered, and how long it took from seeing the change of owner.
 pub(crate) fn recovered(slot: SlotId, epoch: Epoch, calls: usize, took: Duration) {
     holdline_metrics::call_recovery_duration_seconds().record(took.as_secs_f64());
-    info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "acting for the slot");
+    info!(event = "slot.recovered", %slot, %epoch, calls, ?took, "slot recovered");
 }
 
 /// Of the messages that wait for something there were `before` in a shard, and are `now`.
@@ -143,18 +143,18 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
             let outcome = if *is_alive { "ok" } else { "failed" };
             holdline_metrics::trunk_probes_total(trunk.to_string(), outcome).increment(1);
         }
-        TrunkEvent::Stands { trunk, standing } => {
+        TrunkEvent::ReachabilityChanged { trunk, reachability } => {
             info!(
-                event = "trunk.reachability_changed", %trunk, %standing,
-                "probing has come to another verdict on a trunk"
+                event = "trunk.reachability_changed", %trunk, %reachability,
+                "trunk reachability changed"
             );
         }
-        TrunkEvent::Gated { trunk, gate } => gated(trunk, gate),
+        TrunkEvent::StateChanged { trunk, state } => gated(trunk, state),
         TrunkEvent::Failed { trunk, heard } => {
             let reason = match heard {
-                InviteOutcome::Silent => "timeout",
+                InviteOutcome::TimedOut => "timeout",
                 InviteOutcome::Unreachable => "unreachable",
-                InviteOutcome::OtherPlace => "address",
+                InviteOutcome::AddressFailed => "address",
                 InviteOutcome::Failed { .. }
                 | InviteOutcome::First { .. }
                 | InviteOutcome::Progress => "status",
@@ -164,22 +164,22 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
     }
 }
 
-fn gated(trunk: &str, gate: &TrunkGate) {
-    match gate {
-        TrunkGate::Shut { .. } => {
+fn gated(trunk: &str, state: &TrunkState) {
+    match state {
+        TrunkState::Down { .. } => {
             holdline_metrics::trunk_outages_total(trunk.to_owned()).increment(1);
             warn!(
                 event = "trunk.down",
-                trunk, "calls are kept from a trunk that fails; see: holdline trunk show {trunk}"
+                trunk, "trunk is down; see `holdline trunk show {trunk}`"
             );
         }
-        TrunkGate::Disabled => {
-            info!(event = "trunk.disabled", trunk, "a trunk is disabled by an administrator")
+        TrunkState::Disabled => {
+            info!(event = "trunk.disabled", trunk, "trunk disabled by an administrator")
         }
-        TrunkGate::Trial(_) => {
-            info!(event = "trunk.recovering", trunk, "a trunk gets calls on trial")
+        TrunkState::Recovering(_) => {
+            info!(event = "trunk.recovering", trunk, "trunk is recovering and receives trial calls")
         }
-        TrunkGate::Open => info!(event = "trunk.up", trunk, "a trunk gets calls again"),
+        TrunkState::Up => info!(event = "trunk.up", trunk, "trunk is up"),
     }
 }
 
@@ -187,16 +187,16 @@ fn gated(trunk: &str, gate: &TrunkGate) {
 pub(crate) fn trunks(view: &TrunksView) {
     for (trunk, health) in &view.trunks {
         for (state, is_current) in [
-            ("up", matches!(health.gate, TrunkGate::Open)),
-            ("recovering", matches!(health.gate, TrunkGate::Trial(_))),
-            ("down", matches!(health.gate, TrunkGate::Shut { .. })),
-            ("disabled", matches!(health.gate, TrunkGate::Disabled)),
+            ("up", matches!(health.state, TrunkState::Up)),
+            ("recovering", matches!(health.state, TrunkState::Recovering(_))),
+            ("down", matches!(health.state, TrunkState::Down { .. })),
+            ("disabled", matches!(health.state, TrunkState::Disabled)),
         ] {
             holdline_metrics::trunk_state(trunk.to_string(), state).set(u8::from(is_current));
         }
-        for it in [TrunkStanding::Active, TrunkStanding::Probing, TrunkStanding::Greylisted] {
+        for it in [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable] {
             holdline_metrics::trunk_reachability(trunk.to_string(), it.as_str())
-                .set(u8::from(it == health.standing));
+                .set(u8::from(it == health.reachability));
         }
         let calls = u32::try_from(health.calls).unwrap_or(u32::MAX);
         holdline_metrics::trunk_active_calls(trunk.to_string()).set(calls);
@@ -212,7 +212,7 @@ fn dropped(reason: DropReason) {
         holdline_metrics::calls_lost_total().increment(1);
         error!(
             event = "call.lost",
-            "a call's record could not be rebuilt: the call is lost; its tombstone and CDR remain"
+            "cannot rebuild a call from its record, so the call is lost; its tombstone and CDR remain"
         );
     }
 }

@@ -503,7 +503,7 @@ impl Shard {
                 self.proposed.insert(token, (proposed, self.parts.clock.monotonic()));
             }
             Err(refused) => {
-                tracing::debug!(?proposed, error = %refused, "a proposal was refused");
+                tracing::debug!(?proposed, error = %refused, "cannot submit a proposal");
                 self.parts.protection.pressure.unproposed();
                 self.parts.engine.handle(now, proposed.decided(Err(Undecided)));
             }

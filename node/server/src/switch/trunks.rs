@@ -15,7 +15,7 @@ use holdline_cluster::gossip::{ClusterView, Gossip};
 use holdline_model::{Name, NodeId};
 use holdline_raft::Lease;
 use holdline_routing::{
-    ClusterSays, Listeners, TrunkInput, TrunkNews, TrunkOutput, TrunkReport, Trunks, TrunksView,
+    ClusterReports, Listeners, TrunkInput, CallOutcome, TrunkOutput, TrunkReport, Trunks, TrunksView,
 };
 use holdline_storage::StateReader;
 use holdline_transport::dns::Locator;
@@ -31,7 +31,7 @@ use crate::clock::Clock;
 #[derive(Debug)]
 pub(crate) enum ToTrunks {
     /// A call found something out.
-    News(TrunkNews),
+    News(CallOutcome),
     /// An answer to a probe came.
     Answer {
         /// Which probe.
@@ -113,9 +113,9 @@ pub(crate) async fn run(mut keeper: TrunkKeeper, stop: CancellationToken) {
         }
         for told in batch.drain(..) {
             keeper.feed(match told {
-                ToTrunks::News(news) => TrunkInput::News(news),
+                ToTrunks::News(news) => TrunkInput::Outcome(news),
                 ToTrunks::Answer { number, status, from } => {
-                    TrunkInput::Answer { number, status, from }
+                    TrunkInput::ProbeResponse { number, status, from }
                 }
             });
         }
@@ -157,7 +157,7 @@ impl TrunkKeeper {
             Some((trunk, location.places().collect()))
         });
         let places = places.collect();
-        self.feed(TrunkInput::Places(places));
+        self.feed(TrunkInput::Resolved(places));
         let mut calls: BTreeMap<Name, u64> = BTreeMap::new();
         for shard in &self.calls {
             for (trunk, count) in &*shard.borrow() {
@@ -176,11 +176,11 @@ impl TrunkKeeper {
         addresses.filter(|address| self.egress.ports.is_bound(*address)).collect()
     }
 
-    fn cluster_says(&self) -> ClusterSays {
+    fn cluster_says(&self) -> ClusterReports {
         let table = self.egress.table.load();
         let owners: BTreeSet<NodeId> = table.iter().map(|(_, ownership)| ownership.owner).collect();
         let here = self.state.nodes().into_iter().filter(|record| record.pop == self.pop);
-        let neighbours: BTreeSet<NodeId> = here.map(|record| record.node).collect();
+        let pop_nodes: BTreeSet<NodeId> = here.map(|record| record.node).collect();
         let others = self.cluster.borrow();
         let others = others.live.iter().filter(|(node, _)| **node != self.me);
         let reports = others.map(|(node, member)| {
@@ -190,7 +190,7 @@ impl TrunkKeeper {
             (*node, reports.collect::<BTreeMap<Name, TrunkReport>>())
         });
         let reports = reports.collect();
-        ClusterSays { askers: &owners & &neighbours, reports, neighbours }
+        ClusterReports { probers: &owners & &pop_nodes, reports, pop_nodes }
     }
 
     fn feed(&mut self, input: TrunkInput) {
@@ -204,7 +204,7 @@ impl TrunkKeeper {
                     report::trunks(&view);
                     self.publish.send_replace(view);
                 }
-                TrunkOutput::Say(trunk, report) => {
+                TrunkOutput::Report(trunk, report) => {
                     self.gossip.set_trunk(&trunk, report.to_string());
                 }
                 TrunkOutput::Event(event) => report::trunk_event(&event),

@@ -76,7 +76,7 @@ async fn run(
                     warn_at = Instant::now() + WARN_EVERY;
                     warn!(
                         event = "hep.send_failed", collector = %to.name, %error,
-                        "messages for a collector are dropped; check it, and its [[trace.hep]]"
+                        "dropping messages for a HEP collector: check the collector and its [[trace.hep]] entry"
                     );
                 }
                 sleep(RETRY_AFTER).await;

@@ -72,7 +72,7 @@ fn run(mut writer: TraceWriter, jobs: &mpsc::Receiver<RingJob>, loss: &Unwritten
         if let Err(error) = done
             && !std::mem::replace(&mut has_warned, true)
         {
-            warn!(event = "trace.write_failed", %error, "traces are dropped; look at the data folder's disk");
+            warn!(event = "trace.write_failed", %error, "dropping traces: check the disk of the data directory");
         }
     }
 }
@@ -94,7 +94,7 @@ fn dropped(loss: &UnwrittenLoss, until: Millis, batch: &TraceBatch) {
 }
 
 fn unavailable(error: &io::Error) {
-    error!(event = "trace.start_failed", %error, "no traces are kept; check `traces` in the data folder, and restart");
+    error!(event = "trace.start_failed", %error, "tracing is disabled: check `traces` in the data directory, and restart the node");
 }
 
 /// About 32 MiB of batches.

@@ -88,7 +88,7 @@ fn write(FailedCall { call, from, ending, suppressed }: &FailedCall) {
         cause = &*ending.cause,
         phase = ending.phase.as_str(),
         suppressed = (*suppressed > 0).then_some(*suppressed),
-        "a call failed"
+        "call failed"
     );
 }
 

@@ -70,11 +70,11 @@ impl TraceTap {
                 self.unsent(
                     now,
                     message.top_via().branch,
-                    "no connection to the peer can be opened",
+                    "cannot connect to the peer",
                 );
             }
             Input::Unreachable { branch } => {
-                self.unsent(now, Some(branch), "ICMP says that nobody listens there");
+                self.unsent(now, Some(branch), "ICMP destination unreachable");
             }
             _ => {}
         }
@@ -117,10 +117,10 @@ impl TraceTap {
                 self.ended(now, call, trunk.as_ref(), ending);
             }
             Reply::Refused(LimitRefusal { class, .. }) => {
-                self.remark(now, call, format!("limit {class} has no room at the next trunk"));
+                self.remark(now, call, format!("limit {class} is reached on the next trunk"));
             }
             Reply::Rejected(why) => {
-                self.remark(now, call, format!("{change} took no effect: {why}"))
+                self.remark(now, call, format!("{change} was rejected: {why}"))
             }
             _ => self.note(
                 now,
@@ -174,14 +174,14 @@ impl TraceTap {
                 self.remark(
                     now,
                     *call,
-                    "no majority has confirmed the commit: trying again".to_owned(),
+                    "the commit did not reach a quorum; retrying".to_owned(),
                 );
             }
             Event::GaveUp { call, what } => {
                 self.remark(
                     now,
                     *call,
-                    format!("gave up: our {} was never confirmed", what.as_str()),
+                    format!("timed out: our {} was never acknowledged", what.as_str()),
                 );
             }
             _ => {}

@@ -82,7 +82,7 @@ impl NodeTls {
                 return Err(PeerRefusal::Silent);
             }
             Ok(Err(error)) => return Err(PeerRefusal::Handshake(error.to_string())),
-            Err(_) => return Err(failed("the handshake took too long")),
+            Err(_) => return Err(failed("the TLS handshake timed out")),
         };
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let peer = self.judge(shown.map(AsRef::as_ref))?;

@@ -51,19 +51,19 @@ pub struct IssuedCertificate {
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// There is one already.
-    #[error("{} holds an authority already: use it, or another folder", .0.display())]
+    #[error("{} already contains a certificate authority: use it, or choose another directory", .0.display())]
     Exists(PathBuf),
     /// There is none.
-    #[error("{} holds no authority: make one with holdline ca init --cluster NAME", .0.display())]
+    #[error("{} contains no certificate authority: create one with `holdline ca init --cluster NAME`", .0.display())]
     None(PathBuf),
     /// A file of it is not as it should be.
-    #[error("{} is not as holdline ca wrote it: {}", .0.display(), .1)]
+    #[error("{} is not a valid `holdline ca` file: {}", .0.display(), .1)]
     Malformed(PathBuf, String),
     /// The file system failed.
     #[error("{}: {}", .0.display(), .1)]
     Io(PathBuf, io::Error),
     /// A certificate could not be made.
-    #[error("the certificate cannot be made: {0}")]
+    #[error("cannot create the certificate: {0}")]
     Make(#[from] rcgen::Error),
 }
 
@@ -199,7 +199,7 @@ fn head(folder: &Path) -> AuthorityResult<(String, OffsetDateTime)> {
     let made = made.and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
     match made {
         Some(made) if !cluster.is_empty() => Ok((cluster, made)),
-        _ => Err(AuthorityError::Malformed(path, "its first lines".to_owned())),
+        _ => Err(AuthorityError::Malformed(path, "its header is invalid".to_owned())),
     }
 }
 

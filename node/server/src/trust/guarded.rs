@@ -32,7 +32,7 @@ impl<S> GuardedConnection<S> {
         let why = if self.book.is_removed(self.peer) {
             format!("node {} was removed from the cluster", self.peer)
         } else if self.book.age() != self.age {
-            "the cluster key was rotated".to_owned()
+                "the cluster key was rotated".to_owned()
         } else {
             return Ok(());
         };

@@ -23,7 +23,7 @@ pub(crate) struct ClusterKeyring {
 
 /// What is kept of the cluster's keys cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error("the cluster's keys: {0}; put a copy of another node's in its place")]
+#[error("cannot load the cluster keyring: {0}; replace it with a copy from another node")]
 pub struct ClusterKeyringError(String);
 
 struct KeyringShared {
@@ -45,7 +45,7 @@ impl ClusterKeyring {
         let kept = if path.exists() {
             let text = read_secret(&path).map_err(ClusterKeyringError)?;
             let no_keys =
-                || ClusterKeyringError(format!("{} holds no keys of a cluster", path.display()));
+                || ClusterKeyringError(format!("{} is not a cluster keyring", path.display()));
             Some(ClusterKeys::from_text(&text).ok_or_else(no_keys)?)
         } else {
             None
@@ -54,7 +54,9 @@ impl ClusterKeyring {
         if *ring.spoken() != configured && !ring.is_changing() {
             tracing::warn!(
                 event = "key.outdated",
-                "the cluster's key was exchanged, and this node's configuration has the old one: put a copy of {} in the place of cluster.key_file, for the day when the data folder is lost",
+                "the cluster key was rotated, but cluster.key_file still has the old key: \
+                 replace that file with a copy of {}, or this node cannot rejoin if it loses \
+                 its data directory",
                 path.display()
             );
         }
@@ -94,7 +96,7 @@ impl ClusterKeyring {
         files::replace(&self.shared.path, &ring.to_text(), 0o600)?;
         users.iter().for_each(|user| user(&ring));
         tell_count(&ring);
-        tracing::info!(event = "key.changed", keys = ?ring.said(), "the cluster's keys have changed");
+        tracing::info!(event = "key.changed", keys = ?ring.said(), "cluster keyring changed");
         self.shared.ring.send_replace(ring);
         Ok(())
     }

@@ -63,16 +63,16 @@ pub(crate) struct NodeTls {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum PeerRefusal {
     /// It shows no certificate of the cluster's: it has another key, or another authority's.
-    #[error("it does not prove that it belongs to the cluster: {0}")]
+    #[error("it could not authenticate as a cluster member: {0}")]
     Handshake(String),
     /// It went before it said anything, as somebody does who measures how far away we are.
-    #[error("it said nothing")]
+    #[error("it sent no data")]
     Silent,
     /// The certificate names no node of a cluster.
-    #[error("its certificate names no node")]
+    #[error("its certificate contains no node id")]
     Nameless,
     /// The certificate is of another cluster.
-    #[error("its certificate is of another cluster")]
+    #[error("its certificate belongs to another cluster")]
     OtherCluster,
     /// The node was removed.
     #[error("node {0} was removed from the cluster")]
@@ -119,7 +119,7 @@ impl NodeTls {
         }
         *told = Some(now);
         let peer = peer.map_or_else(|| "unknown".to_owned(), |peer| peer.to_string());
-        tracing::warn!(event = "peer.rejected", %peer, reason, "a stranger is refused: {stranger}");
+        tracing::warn!(event = "peer.rejected", %peer, reason, "unauthenticated peer rejected: {stranger}");
     }
 
     /// What the certificate of whoever is connected to must be for.

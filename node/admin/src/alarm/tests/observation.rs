@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::NodeId;
-use holdline_routing::{TrunkGate, TrunkHealth, TrunkStanding, TrunkTrials};
+use holdline_routing::{TrunkState, TrunkHealth, Reachability, TrunkTrials};
 
 use super::*;
 use crate::cluster_api::{ClusterFacts, LocalFacts, LostMessages, TrunkFacts};
@@ -79,13 +79,13 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
     let table = leader.state.table();
     let report = |state: &str| {
         let (word, pop) = state.split_once('@').unwrap_or((state, "fra"));
-        let gate = match word {
-            "shut" => TrunkGate::Shut { until: None },
-            "trial" => TrunkGate::Trial(TrunkTrials::new(1)),
-            "disabled" => TrunkGate::Disabled,
-            _ => TrunkGate::Open,
+        let state = match word {
+            "down" => TrunkState::Down { until: None },
+            "recovering" => TrunkState::Recovering(TrunkTrials::new(1)),
+            "disabled" => TrunkState::Disabled,
+            _ => TrunkState::Up,
         };
-        let (standing, latency_ms) = (TrunkStanding::Active, (word == "heard").then_some(5));
+        let (reachability, latency_ms) = (Reachability::Reachable, (word == "heard").then_some(5));
         let trunk = TrunkFacts {
             name: if word == "gone" { "b" } else { "a" }.into(),
             tenant: "t".into(),
@@ -93,8 +93,8 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
             leads_to: None,
             is_probed: false,
             health: Some(TrunkHealth {
-                gate,
-                standing,
+                state,
+                reachability,
                 prober: None,
                 latency_ms,
                 quality: None,

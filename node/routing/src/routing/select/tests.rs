@@ -4,7 +4,7 @@ use holdline_model::Transport;
 
 use super::*;
 use crate::routing::{GroupMember, Route, TrunkGroup};
-use crate::trunks::{TrunkHealth, TrunkStanding, TrunkTrials};
+use crate::trunks::{TrunkHealth, Reachability, TrunkTrials};
 
 fn trunk(name: &str, last: u8) -> Trunk {
     Trunk {
@@ -27,7 +27,7 @@ fn member(trunk: &str, weight: u16, priority: u16) -> GroupMember {
     }
 }
 
-/// Two trunks at first, one to fall back upon; emergency calls by the same trunks.
+/// Builds two primary trunks and one backup, used for both ordinary and emergency calls.
 fn routing(policy: Policy, when_down: WhenDown) -> Routing {
     let trunks = vec![trunk("a", 1), trunk("b", 2), trunk("spare", 3)];
     let members = vec![member("spare", 1, 2), member("a", 1, 1), member("b", 1, 1)];
@@ -41,26 +41,26 @@ fn routing(policy: Policy, when_down: WhenDown) -> Routing {
     Routing::with_groups(trunks, vec![group], vec![route("", false), route("112", true)]).unwrap()
 }
 
-fn view(gates: &[(&str, TrunkGate)]) -> Arc<TrunksView> {
-    let health = |gate: &TrunkGate| TrunkHealth {
-        gate: gate.clone(),
-        standing: TrunkStanding::Active,
+fn view(states: &[(&str, TrunkState)]) -> Arc<TrunksView> {
+    let health = |state: &TrunkState| TrunkHealth {
+        state: state.clone(),
+        reachability: Reachability::Reachable,
         prober: None,
         latency_ms: None,
         quality: None,
         calls: 0,
     };
-    let trunks = gates.iter().map(|(name, gate)| (Name::from(*name), health(gate)));
+    let trunks = states.iter().map(|(name, state)| (Name::from(*name), health(state)));
     Arc::new(TrunksView { trunks: trunks.collect(), ..TrunksView::default() })
 }
 
-fn selector(gates: &[(&str, TrunkGate)]) -> Selector {
+fn selector(states: &[(&str, TrunkState)]) -> Selector {
     let mut selector = Selector::new(0);
-    selector.set_view(view(gates));
+    selector.set_view(view(states));
     selector
 }
 
-fn ask(uri: &str) -> TrunkRequest<'_> {
+fn request(uri: &str) -> TrunkRequest<'_> {
     TrunkRequest {
         uri,
         call_id: "x",
@@ -72,8 +72,8 @@ fn ask(uri: &str) -> TrunkRequest<'_> {
     }
 }
 
-fn chosen(selector: &mut Selector, routing: &Routing, ask: &TrunkRequest<'_>) -> String {
-    match selector.choose(routing, &crate::NoNames, ask) {
+fn chosen(selector: &mut Selector, routing: &Routing, request: &TrunkRequest<'_>) -> String {
+    match selector.choose(routing, &crate::NoNames, request) {
         TrunkChoice::Targets(targets) => {
             targets.iter().map(|target| target.trunk.as_str()).collect::<Vec<_>>().join(" ")
         }
@@ -85,104 +85,104 @@ fn chosen(selector: &mut Selector, routing: &Routing, ask: &TrunkRequest<'_>) ->
     }
 }
 
-const SHUT: TrunkGate = TrunkGate::Shut { until: Some(Millis(900)) };
+const DOWN: TrunkState = TrunkState::Down { until: Some(Millis(900)) };
 
 #[test]
-fn priorities_come_in_order_whatever_the_order_of_writing() {
+fn priority_overrides_the_configured_order() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
-    assert_eq!(chosen(&mut selector(&[]), &routing, &ask("sip:1@h")), "a b spare");
+    assert_eq!(chosen(&mut selector(&[]), &routing, &request("sip:1@h")), "a b spare");
 }
 
 #[test]
-fn a_trunk_that_is_down_is_left_out_while_another_is_usable() {
+fn a_trunk_that_is_down_is_skipped_while_another_is_usable() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
     for (down, want) in [(&["a"][..], "b spare"), (&["a", "b"], "spare"), (&["spare"], "a b")] {
-        let gates: Vec<_> = down.iter().map(|name| (*name, SHUT)).collect();
-        assert_eq!(chosen(&mut selector(&gates), &routing, &ask("sip:1@h")), want);
+        let states: Vec<_> = down.iter().map(|name| (*name, DOWN)).collect();
+        assert_eq!(chosen(&mut selector(&states), &routing, &request("sip:1@h")), want);
     }
 }
 
 #[test]
-fn when_all_are_down_they_are_tried_or_the_call_is_refused() {
-    let gates = [("a", SHUT), ("b", TrunkGate::Shut { until: Some(Millis(700)) }), ("spare", SHUT)];
+fn when_all_trunks_are_down_they_are_tried_or_the_call_is_rejected() {
+    let states = [("a", DOWN), ("b", TrunkState::Down { until: Some(Millis(700)) }), ("spare", DOWN)];
     let try_all = routing(Policy::InOrder, WhenDown::Try);
-    assert_eq!(chosen(&mut selector(&gates), &try_all, &ask("sip:1@h")), "a b spare");
+    assert_eq!(chosen(&mut selector(&states), &try_all, &request("sip:1@h")), "a b spare");
     let refuse = routing(Policy::InOrder, WhenDown::Refuse);
     let down = "down until Some(700)";
-    assert_eq!(chosen(&mut selector(&gates), &refuse, &ask("sip:1@h")), down);
+    assert_eq!(chosen(&mut selector(&states), &refuse, &request("sip:1@h")), down);
 }
 
 #[test]
 fn an_emergency_call_tries_trunks_that_are_down_after_the_others() {
     let routing = routing(Policy::InOrder, WhenDown::Refuse);
-    let mut all_down = selector(&[("a", SHUT), ("b", SHUT), ("spare", SHUT)]);
-    assert_eq!(chosen(&mut all_down, &routing, &ask("sip:112@h")), "a b spare");
-    let flagged = TrunkRequest { is_emergency: true, ..ask("sip:1@h") };
-    assert_eq!(chosen(&mut selector(&[("a", SHUT)]), &routing, &flagged), "b spare a");
+    let mut all_down = selector(&[("a", DOWN), ("b", DOWN), ("spare", DOWN)]);
+    assert_eq!(chosen(&mut all_down, &routing, &request("sip:112@h")), "a b spare");
+    let flagged = TrunkRequest { is_emergency: true, ..request("sip:1@h") };
+    assert_eq!(chosen(&mut selector(&[("a", DOWN)]), &routing, &flagged), "b spare a");
 }
 
 #[test]
-fn nobody_calls_a_disabled_trunk() {
+fn a_disabled_trunk_is_never_selected() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
-    let off = TrunkGate::Disabled;
+    let off = TrunkState::Disabled;
     let mut some = selector(&[("a", off.clone())]);
-    assert_eq!(chosen(&mut some, &routing, &ask("sip:112@h")), "b spare");
+    assert_eq!(chosen(&mut some, &routing, &request("sip:112@h")), "b spare");
     let mut none = selector(&[("a", off.clone()), ("b", off.clone()), ("spare", off)]);
-    assert_eq!(chosen(&mut none, &routing, &ask("sip:112@h")), "down until None");
+    assert_eq!(chosen(&mut none, &routing, &request("sip:112@h")), "down until None");
 }
 
 #[test]
-fn a_trial_is_made_once_and_only_by_a_call_that_tries_the_trunk_first() {
+fn a_trial_is_consumed_only_by_a_call_that_tries_the_trunk_first() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
     let trials = TrunkTrials::new(1);
-    let mut first = selector(&[("a", TrunkGate::Trial(trials.clone()))]);
-    assert_eq!(chosen(&mut first, &routing, &ask("sip:1@h")), "a b spare");
-    assert_eq!(chosen(&mut first, &routing, &ask("sip:1@h")), "b spare", "the trial is taken");
+    let mut first = selector(&[("a", TrunkState::Recovering(trials.clone()))]);
+    assert_eq!(chosen(&mut first, &routing, &request("sip:1@h")), "a b spare");
+    assert_eq!(chosen(&mut first, &routing, &request("sip:1@h")), "b spare", "the trial call was consumed");
     assert!(!trials.has_any());
     let trials = TrunkTrials::new(1);
-    let mut second = selector(&[("b", TrunkGate::Trial(trials.clone()))]);
-    assert_eq!(chosen(&mut second, &routing, &ask("sip:1@h")), "a spare");
-    assert!(trials.has_any(), "b would not have been tried for certain");
+    let mut second = selector(&[("b", TrunkState::Recovering(trials.clone()))]);
+    assert_eq!(chosen(&mut second, &routing, &request("sip:1@h")), "a spare");
+    assert!(trials.has_any(), "b was not in first position");
 }
 
 #[test]
-fn calls_given_since_they_were_counted_count() {
+fn least_calls_includes_calls_assigned_since_the_last_view() {
     let routing = routing(Policy::LeastCalls, WhenDown::Try);
     let mut selector = Selector::new(0);
-    let mut counted = view(&[("a", TrunkGate::Open), ("b", TrunkGate::Open)]);
+    let mut counted = view(&[("a", TrunkState::Up), ("b", TrunkState::Up)]);
     Arc::make_mut(&mut counted).trunks.get_mut(&Name::from("a")).unwrap().calls = 3;
     selector.set_view(counted.clone());
-    let mut first = || chosen(&mut selector, &routing, &ask("sip:1@h"))[..1].to_owned();
+    let mut first = || chosen(&mut selector, &routing, &request("sip:1@h"))[..1].to_owned();
     assert_eq!([first(), first(), first()], ["b", "b", "b"]);
     let fourth = [first(), first()];
     assert!(fourth.contains(&"a".to_owned()) && fourth.contains(&"b".to_owned()));
     selector.set_view(counted);
-    assert_eq!(chosen(&mut selector, &routing, &ask("sip:1@h")), "b a spare");
+    assert_eq!(chosen(&mut selector, &routing, &request("sip:1@h")), "b a spare");
 }
 
 #[test]
-fn a_hash_leads_the_same_to_the_same() {
+fn the_same_hash_key_selects_the_same_trunk() {
     for (over, other) in [
-        (HashOver::CallId, TrunkRequest { call_id: "y", ..ask("sip:1@h") }),
-        (HashOver::Source, TrunkRequest { source: [192, 0, 2, 9].into(), ..ask("sip:1@h") }),
-        (HashOver::User, ask("sip:2@h")),
+        (HashOver::CallId, TrunkRequest { call_id: "y", ..request("sip:1@h") }),
+        (HashOver::Source, TrunkRequest { source: [192, 0, 2, 9].into(), ..request("sip:1@h") }),
+        (HashOver::User, request("sip:2@h")),
     ] {
         let routing = routing(Policy::Hash(over), WhenDown::Try);
         let mut selector = selector(&[]);
-        let first = chosen(&mut selector, &routing, &ask("sip:1@h"));
-        assert_eq!(chosen(&mut selector, &routing, &ask("sip:1@h")), first);
+        let first = chosen(&mut selector, &routing, &request("sip:1@h"));
+        assert_eq!(chosen(&mut selector, &routing, &request("sip:1@h")), first);
         assert_eq!(chosen(&mut selector, &routing, &other).len(), first.len());
     }
 }
 
 #[test]
-fn what_no_route_leads_to_has_no_trunk() {
+fn an_unroutable_uri_has_no_trunk() {
     let routing = routing(Policy::InOrder, WhenDown::Refuse);
-    assert_eq!(chosen(&mut selector(&[]), &routing, &ask("urn:service:counseling")), "no route");
+    assert_eq!(chosen(&mut selector(&[]), &routing, &request("urn:service:counseling")), "no route");
 }
 
 #[test]
-fn calls_from_a_trunk_leave_by_trunks_of_its_tenant_and_of_those_that_are_named() {
+fn calls_from_a_trunk_use_only_its_own_and_its_transit_tenants() {
     let routing = routing(Policy::InOrder, WhenDown::Try);
     let from = |tenant: &str, transit: &[&str]| {
         let mut trunk = Trunk { tenant: tenant.into(), ..trunk("from", 9) };
@@ -190,19 +190,19 @@ fn calls_from_a_trunk_leave_by_trunks_of_its_tenant_and_of_those_that_are_named(
         trunk
     };
     let chosen = |from: &Trunk, uri: &str| {
-        chosen(&mut selector(&[]), &routing, &TrunkRequest { from: Some(from), ..ask(uri) })
+        chosen(&mut selector(&[]), &routing, &TrunkRequest { from: Some(from), ..request(uri) })
     };
     assert_eq!(chosen(&from("acme", &[]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &["third"]), "sip:1@h"), "no transit");
     assert_eq!(chosen(&from("other", &["third", "acme"]), "sip:1@h"), "a b spare");
     assert_eq!(chosen(&from("other", &["*"]), "sip:1@h"), "a b spare");
-    assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "an emergency");
-    assert_eq!(chosen(&from("other", &[]), "sip:1122@h"), "a b spare", "a slip of the finger");
+    assert_eq!(chosen(&from("other", &[]), "sip:112@h"), "a b spare", "emergency call");
+    assert_eq!(chosen(&from("other", &[]), "sip:1122@h"), "a b spare", "emergency call with a mistyped digit");
     assert_eq!(chosen(&from("other", &[]), "sip:112123456789@h"), "no transit");
 }
 
 #[test]
-fn rate_decks_order_the_trunks_and_leave_some_out() {
+fn rate_decks_order_and_exclude_trunks() {
     let decks = [
         (
             "a",
@@ -226,19 +226,19 @@ fn rate_decks_order_the_trunks_and_leave_some_out() {
         ("sip:+331@h", "", 0, "b a spare"),
         ("sip:+12052010123@h", "+13125550100", 0, "b a"),
         ("sip:+12052010123@h", "+12515550100", 0, "a b"),
-        ("sip:+49900@h", "", 0, "a rate deck has this number blocked"),
+        ("sip:+49900@h", "", 0, "the number is blocked by a rate deck"),
         ("sip:+81@h", "", 0, "no trunk of the route has a rate for this number"),
         ("sip:112@h", "", 0, "a b spare"),
         ("sip:112123456789@h", "", 0, "a"),
     ] {
         let origin = CallOrigin { caller, now: Millis(now), ..CallOrigin::default() };
-        let ask = TrunkRequest { origin, ..ask(uri) };
-        assert_eq!(chosen(&mut selector(&[]), &routing, &ask), want, "{uri}");
+        let request = TrunkRequest { origin, ..request(uri) };
+        assert_eq!(chosen(&mut selector(&[]), &routing, &request), want, "{uri}");
     }
 }
 
 #[test]
-fn a_number_with_more_digits_is_another_number() {
+fn exact_numbers_do_not_match_longer_numbers() {
     let callees = Some(["100", "200*"].into_iter().collect());
     let barring = crate::Barring { callees, status: 403, ..Default::default() };
     let routing = routing(Policy::InOrder, WhenDown::Try).with_barrings(vec![barring]);
@@ -249,7 +249,7 @@ fn a_number_with_more_digits_is_another_number() {
             asserted: &[],
             dialled_by: None,
         };
-        routing.screen(&call, &|uri| uri == "tel:1120000000", &mut crate::Steps::kept())
+        routing.screen(&call, &|uri| uri == "tel:1120000000", &mut crate::Steps::recording())
     };
     let barred = ["tel:100", "tel:1001", "tel:2001"].map(|uri| screen(uri).refusal.is_some());
     assert_eq!(barred, [true, false, true]);
@@ -258,7 +258,7 @@ fn a_number_with_more_digits_is_another_number() {
 }
 
 #[test]
-fn a_trunks_rules_leave_112_and_911_alone_though_nobody_has_configured_them() {
+fn trunk_rules_do_not_change_112_or_911_even_if_unconfigured() {
     let mut carrier = trunk("a", 1);
     let edit = crate::NumberEdit::Splice { strip: 1, prepend: "77".into() };
     carrier.policy.outbound.callee = vec![crate::NumberRule { prefix: String::new(), edit }];
@@ -267,9 +267,9 @@ fn a_trunks_rules_leave_112_and_911_alone_though_nobody_has_configured_them() {
     for (uri, want) in
         [("tel:112", "112"), ("tel:911", "911"), ("urn:service:sos", "112"), ("tel:113", "7713")]
     {
-        let choice = selector(&[]).choose(&routing, &crate::NoNames, &ask(uri));
+        let choice = selector(&[]).choose(&routing, &crate::NoNames, &request(uri));
         let TrunkChoice::Targets(targets) = choice else { panic!("{uri}: {choice:?}") };
-        let redirected = routing.redirected_to(targets[0].clone(), &ask(uri)).unwrap();
+        let redirected = routing.redirected_to(targets[0].clone(), &request(uri)).unwrap();
         assert_eq!([&targets[0], &redirected].map(|it| Routing::number(&it.uri)), [want; 2]);
     }
 }
