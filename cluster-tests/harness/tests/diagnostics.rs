@@ -72,7 +72,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     assert_eq!(run(&cluster, "trunk add c address=sip.ursula.invalid").0, 0);
     cluster.kill(3).unwrap();
     let found =
-        ["dns, seen at node 1, 2", "trunk c leads nowhere", "node 3 is down", "2 of 3 nodes"];
+        ["dns, seen at node 1, 2", "trunk c does not resolve", "node 3 is down", "2 of 3 nodes"];
     println!("{}", says(&cluster, "doctor", &found).await);
     says(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
 

@@ -63,7 +63,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     says(
         &cluster,
         "route test +33123",
-        &["is for other source trunks", "asked: none", ", trunk b\n"],
+        &["applies to other source trunks", "asked: none", ", trunk b\n"],
     )
     .await;
 

@@ -4,8 +4,8 @@
 use std::net::IpAddr;
 
 use holdline_guard::{
-    AdmissionGate, Ban, BanReason, BanScope, Bans, HashSeed, HeavyHitters, LeasedTokens, Shield,
-    ShieldOptions, SpendOutcome, TokenLeaser, TokenLeaserOptions, TopOptions, Traffic,
+    AdmissionGate, Ban, BanReason, BanScope, Bans, HashSeed, HeavyHitters, LeasedTokens, SourceLimiter,
+    SourceLimitOptions, SpendOutcome, TokenLeaser, TokenLeaserOptions, TopOptions, Traffic,
 };
 use holdline_model::limit::Tokens;
 use holdline_model::{Millis, NodeId};
@@ -26,7 +26,7 @@ pub(crate) fn run(meter: &mut dyn StepMeter) {
     repeat(meter, &GROUP, "lease_take", || {
         let taken = leased_tokens.take(now_ns, Tokens::ONE);
         if taken != SpendOutcome::Taken {
-            let _asked = leaser.ask(now_ns, &leased_tokens);
+            let _asked = leaser.next_request(now_ns, &leased_tokens);
             leaser.replied(
                 &leased_tokens,
                 (now_ns, now_ns),
@@ -48,7 +48,7 @@ pub(crate) fn run(meter: &mut dyn StepMeter) {
 }
 
 fn sources(meter: &mut dyn StepMeter) {
-    let mut shield = Shield::new(ShieldOptions::default(), HashSeed::new(1));
+    let mut shield = SourceLimiter::new(SourceLimitOptions::default(), HashSeed::new(1));
     let (mut now_ns, mut n) = (0_u64, 0_u32);
     let mut next = move |sources: u32| {
         now_ns += 1_000;

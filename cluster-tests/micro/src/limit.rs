@@ -51,7 +51,7 @@ fn leased(meter: &mut dyn StepMeter, table: &LimitTable) {
             let is_taken = leased_tokens.take(now_ns, Tokens::ONE) == SpendOutcome::Taken;
             if !is_taken {
                 let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
-                let _asked = leaser.ask(now_ns, leased_tokens);
+                let _asked = leaser.next_request(now_ns, leased_tokens);
                 leaser.replied(
                     leased_tokens,
                     (now_ns, now_ns),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdline_guard::{MeterRate, OverloadOptions, ShieldOptions};
+use holdline_guard::{MeterRate, OverloadOptions, SourceLimitOptions};
 use holdline_model::Cidr;
 use serde::Deserialize;
 use toml::Spanned;
@@ -14,7 +14,7 @@ use super::locate::ConfigChecker;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtectionConfig {
     /// Limits per source address; `None`: off.
-    pub shield: Option<ShieldOptions>,
+    pub shield: Option<SourceLimitOptions>,
     /// How long a source is banned that goes on beyond its limits.
     pub ban_for: Duration,
     /// Sources that are neither limited nor banned, besides those of the trunks ([`crate::SharedConfig::sources`]).
@@ -74,7 +74,7 @@ impl RawProtection {
         }
     }
 
-    fn shield_options(&self, check: &mut ConfigChecker<'_>) -> ShieldOptions {
+    fn shield_options(&self, check: &mut ConfigChecker<'_>) -> SourceLimitOptions {
         let packets =
             number(check, "packets_per_second", self.packets_per_second.as_ref(), 2_000, RATE);
         let packets_burst =
@@ -101,7 +101,7 @@ impl RawProtection {
         let ban_after = number(check, "ban_after", given, 500, 0..RATE.end);
         let sources =
             number(check, "max_sources", self.max_sources.as_ref(), 65_536, 64..1_048_577);
-        ShieldOptions {
+        SourceLimitOptions {
             packets: Some(rate(packets, packets_burst)),
             transactions: Some(rate(transactions, transactions_burst)),
             auth_failures: Some(MeterRate::per_minute(small(failures), small(failures_burst))),
@@ -109,7 +109,7 @@ impl RawProtection {
             untracked: Some(rate(packets, packets_burst)),
             ban_after: (ban_after > 0).then(|| small(ban_after)),
             sources: usize::try_from(sources).unwrap_or(usize::MAX),
-            ..ShieldOptions::default()
+            ..SourceLimitOptions::default()
         }
     }
 

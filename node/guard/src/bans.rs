@@ -1,13 +1,13 @@
-//! Bans: blocks of addresses that are turned away until a time.
+//! Bans: CIDR prefixes whose traffic is dropped until an expiry time.
 //!
-//! Every node keeps all bans and tells them to all others, so a node that restarts gets them back,
-//! and what one node found out protects all. The rule of merging needs no order of messages: for
-//! each block the entry with the later `at` counts, then the one with the higher node. A ban that is lifted
-//! stays as such until it would have ended, so that nobody brings it back.
+//! Every node stores all bans and gossips them, so a restarted node gets them back, and a ban made
+//! by one node protects all. Merging is independent of message order: for each prefix, the entry
+//! with the later `at` wins, then the one with the higher node id. A lifted ban remains as a
+//! tombstone until its original expiry, so that stale gossip cannot restore it.
 //!
-//! An address is looked up once for each length of prefix that is in use, of which there are few.
+//! A lookup costs one hash probe for each prefix length in use.
 //!
-//! Invariant: a ban never covers an address of the allow-list, whoever made it and how large it is.
+//! Invariant: a ban never applies to an address on the allow list, whatever its origin or size.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -16,111 +16,101 @@ use std::str::FromStr;
 
 use holdline_model::{Cidr, Millis, NodeId};
 
-use crate::{Blocks, ShieldCause};
+use crate::{CidrSet, SourceLimitCause};
 
-/// Why a block is banned.
+/// The origin of a ban.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BanReason {
-    /// By an operator.
+    /// Created by an operator.
     Operator,
-    /// By a shield.
-    Shield(ShieldCause),
+    /// Created automatically by the per-source rate limiter.
+    RateLimit(SourceLimitCause),
 }
 
-/// What a ban turns away.
+/// The traffic that a ban drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum BanScope {
-    /// Everything but calls that are up, and emergency calls.
+    /// Everything except active calls and emergency calls.
     New,
     /// Everything.
     All,
 }
 
-/// One ban.
+/// A ban on one CIDR prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ban {
-    /// Who is banned.
     pub block: Cidr,
-    /// Until when; the same for all nodes.
+    /// Expiry, in cluster time.
     pub until: Millis,
-    /// When it was made or lifted.
+    /// Time at which the ban was created or lifted.
     pub at: Millis,
-    /// By which node.
+    /// The node that created or lifted it.
     pub by: NodeId,
-    /// Why.
     pub reason: BanReason,
-    /// What is turned away.
     pub scope: BanScope,
-    /// It was lifted before its time.
+    /// Whether the ban was lifted before its expiry.
     pub lifted: bool,
 }
 
-/// A ban cannot be made.
+/// The reason why a ban cannot be added or lifted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BanError {
-    /// It would turn away a peer that the configuration trusts.
-    #[error("{block} overlaps {allowed}, which protection.allow or a trunk's sources protect")]
+    /// The prefix overlaps the allow list.
+    #[error("cannot ban {block}: it overlaps {allowed}, which is in protection.allow or a trunk's sources")]
     Allowed {
-        /// As asked for.
         block: Cidr,
-        /// What it overlaps.
         allowed: Cidr,
     },
-    /// There are too many.
-    #[error("there are {limit} bans, which is the limit")]
+    #[error("the limit of {limit} bans is reached: lift a ban first")]
     Full {
-        /// How many there may be.
         limit: usize,
     },
-    /// It would have ended already.
-    #[error("a ban until {until} would be over at {now}")]
+    /// The expiry is in the past.
+    #[error("the ban would expire at {until}, which is before the current time {now}")]
     Over {
-        /// As asked for.
         until: Millis,
-        /// The time.
         now: Millis,
     },
-    /// There is none.
     #[error("{block} is not banned")]
     Unknown {
-        /// As asked for.
         block: Cidr,
     },
 }
 
-/// All bans that a node knows of.
+/// The bans known to one node.
 #[derive(Clone, Debug)]
 pub struct Bans {
-    /// Never banned.
-    allow: Blocks,
+    /// Prefixes that are never banned.
+    allow: CidrSet,
     limit: usize,
     bans: BTreeMap<Cidr, Ban>,
-    /// For looking up: those in force, and their lengths of prefix, the longest first.
-    in_force: HashMap<Cidr, (Millis, BanScope), foldhash::quality::FixedState>,
+    /// Lookup index of the bans that are not lifted. `lengths` lists their prefix lengths, longest
+    /// first.
+    active: HashMap<Cidr, (Millis, BanScope), foldhash::quality::FixedState>,
     lengths: Vec<u8>,
 }
 
 impl Bans {
-    /// None yet. `allow` is never banned; more than `limit` are refused.
+    /// Creates an empty set that holds at most `limit` bans and never bans `allow`.
     #[must_use]
-    pub fn new(allow: Blocks, limit: usize) -> Self {
+    pub fn new(allow: CidrSet, limit: usize) -> Self {
         let bans = BTreeMap::new();
-        Self { allow, limit, bans, in_force: HashMap::default(), lengths: Vec::new() }
+        Self { allow, limit, bans, active: HashMap::default(), lengths: Vec::new() }
     }
 
-    /// Others are never banned from now on; what of them is banned has no effect.
-    pub fn allow(&mut self, allow: Blocks) {
+    /// Replaces the allow list. Existing bans no longer apply to addresses on it.
+    pub fn allow(&mut self, allow: CidrSet) {
         self.allow = allow;
     }
 
-    /// Whether an address is banned now, and from what.
+    /// Returns the scope of the ban on `address`, if it is banned at `now`.
     #[must_use]
     pub fn find(&self, now: Millis, address: IpAddr) -> Option<BanScope> {
-        if self.in_force.is_empty() {
+        if self.active.is_empty() {
             return None;
         }
         let found = |length: &u8| {
-            let (until, scope) = self.in_force.get(&Cidr::around(address, *length))?;
+            let (until, scope) = self.active.get(&Cidr::around(address, *length))?;
             (*until > now).then_some(*scope)
         };
         let scope =
@@ -128,16 +118,16 @@ impl Bans {
         (!self.is_allowed(address)).then_some(scope)
     }
 
-    /// Whether an address is of a peer that is never banned.
+    /// Returns true if `address` is on the allow list.
     #[must_use]
     pub fn is_allowed(&self, address: IpAddr) -> bool {
         self.allow.contains(address)
     }
 
-    /// Bans a block from now on.
+    /// Adds or replaces the ban on a prefix.
     ///
     /// # Errors
-    /// [`BanError::Allowed`], [`BanError::Full`], [`BanError::Over`]; nothing has changed then.
+    /// [`BanError::Allowed`], [`BanError::Full`] or [`BanError::Over`]. No ban is added or evicted.
     pub fn add(&mut self, now: Millis, ban: Ban) -> Result<(), BanError> {
         self.expire(now);
         let block = ban.block;
@@ -148,7 +138,7 @@ impl Bans {
             return Err(BanError::Over { until: ban.until, now });
         }
         if self.bans.len() >= self.limit && !self.bans.contains_key(&block) {
-            // An operator knows better than a shield, which goes on without the ban.
+            // An operator's ban evicts an automatic one, whose source remains rate limited anyway.
             let soonest = self.bans.values().filter(|other| other.reason != BanReason::Operator);
             let soonest = soonest.min_by_key(|other| other.until).map(|other| other.block);
             match soonest.filter(|_| ban.reason == BanReason::Operator) {
@@ -163,7 +153,7 @@ impl Bans {
     /// Lifts a ban.
     ///
     /// # Errors
-    /// [`BanError::Unknown`].
+    /// [`BanError::Unknown`] if the prefix is not banned.
     pub fn remove(&mut self, now: Millis, by: NodeId, block: Cidr) -> Result<(), BanError> {
         self.expire(now);
         match self.bans.get(&block) {
@@ -175,9 +165,9 @@ impl Bans {
         }
     }
 
-    /// Takes what another node says; whether it was news. What this node cannot keep, because it
-    /// is over, allowed here, or one too many, is no news.
-    pub fn hear(&mut self, now: Millis, ban: Ban) -> bool {
+    /// Merges a ban gossiped by another node. Returns false if it is stale, expired, on this node's
+    /// allow list or over the limit.
+    pub fn merge(&mut self, now: Millis, ban: Ban) -> bool {
         let known = self.bans.get(&ban.block);
         let is_older = known.is_some_and(|known| (known.at, known.by) >= (ban.at, ban.by));
         let is_allowed = self.allow.overlapping(&ban.block).is_some();
@@ -189,7 +179,7 @@ impl Bans {
         true
     }
 
-    /// Forgets what is over; whether anything was.
+    /// Removes expired bans. Returns true if there were any.
     pub fn expire(&mut self, now: Millis) -> bool {
         let before = self.bans.len();
         self.bans.retain(|_, ban| ban.until > now);
@@ -200,18 +190,18 @@ impl Bans {
         changed
     }
 
-    /// When the next one is over.
+    /// Returns the earliest expiry.
     #[must_use]
     pub fn next_expiry(&self) -> Option<Millis> {
         self.bans.values().map(|ban| ban.until).min()
     }
 
-    /// All that are in force, by block.
-    pub fn in_force(&self, now: Millis) -> impl Iterator<Item = &Ban> {
+    /// Returns the active bans, ordered by prefix.
+    pub fn active(&self, now: Millis) -> impl Iterator<Item = &Ban> {
         self.bans.values().filter(move |ban| !ban.lifted && ban.until > now)
     }
 
-    /// All, lifted ones included: what other nodes are told.
+    /// Returns all bans for gossip, including lifted ones.
     pub fn all(&self) -> impl Iterator<Item = &Ban> {
         self.bans.values()
     }
@@ -222,19 +212,19 @@ impl Bans {
     }
 
     fn index(&mut self) {
-        self.in_force.clear();
+        self.active.clear();
         let mut lengths = BTreeSet::new();
         for (block, ban) in self.bans.iter().filter(|(_, ban)| !ban.lifted) {
-            self.in_force.insert(*block, (ban.until, ban.scope));
+            self.active.insert(*block, (ban.until, ban.scope));
             lengths.insert(block.prefix());
         }
         self.lengths = lengths.into_iter().rev().collect();
     }
 }
 
-/// As nodes tell each other: `until at by reason scope lifted`; the block is the key.
+/// The gossip encoding is `until at by reason scope lifted`. The prefix is the gossip key.
 impl Ban {
-    /// The text that other nodes read.
+    /// Encodes the ban for gossip.
     #[must_use]
     pub fn to_text(&self) -> String {
         let scope = match self.scope {
@@ -245,7 +235,7 @@ impl Ban {
         format!("{} {} {} {} {scope} {state}", self.until.0, self.at.0, self.by.0, self.reason)
     }
 
-    /// Reads what another node wrote; `None` if it is of another version.
+    /// Decodes a gossiped ban. Returns `None` if the text is malformed.
     #[must_use]
     pub fn from_text(block: Cidr, text: &str) -> Option<Self> {
         let mut words = text.split(' ');
@@ -270,14 +260,14 @@ impl fmt::Display for BanReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Operator => "operator",
-            Self::Shield(cause) => cause.as_str(),
+            Self::RateLimit(cause) => cause.as_str(),
         })
     }
 }
 
-/// The word is none of [`BanReason`]'s.
+/// The text is not the name of a [`BanReason`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no reason for a ban is called so")]
+#[error("unknown ban reason")]
 pub struct UnknownReason;
 
 impl FromStr for BanReason {
@@ -285,11 +275,11 @@ impl FromStr for BanReason {
 
     fn from_str(word: &str) -> Result<Self, UnknownReason> {
         let causes = [
-            ShieldCause::Packets,
-            ShieldCause::Transactions,
-            ShieldCause::AuthFailures,
-            ShieldCause::Exempt,
-            ShieldCause::Strangers,
+            SourceLimitCause::Packets,
+            SourceLimitCause::Transactions,
+            SourceLimitCause::AuthFailures,
+            SourceLimitCause::Exempt,
+            SourceLimitCause::Untracked,
         ];
         if word == "operator" {
             return Ok(Self::Operator);
@@ -297,7 +287,7 @@ impl FromStr for BanReason {
         causes
             .into_iter()
             .find(|cause| cause.as_str() == word)
-            .map(Self::Shield)
+            .map(Self::RateLimit)
             .ok_or(UnknownReason)
     }
 }
@@ -335,69 +325,69 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_banned_until_its_time() {
+    fn a_prefix_is_banned_until_the_ban_expires() {
         let mut bans = bans();
         bans.add(NOW, ban("10.1.0.0/16", 60)).unwrap();
         bans.add(NOW, Ban { scope: BanScope::All, ..ban("10.1.2.3", 30) }).unwrap();
         assert_eq!(find(&bans, "10.1.9.9"), Some(BanScope::New));
         assert_eq!(find(&bans, "10.1.2.3"), Some(BanScope::All));
-        assert_eq!(find(&bans, "::ffff:10.1.2.3"), Some(BanScope::All), "the same address");
+        assert_eq!(find(&bans, "::ffff:10.1.2.3"), Some(BanScope::All), "IPv4-mapped address");
         assert_eq!(find(&bans, "10.2.0.0"), None);
         assert_eq!(find(&bans, "::1"), None);
         let later = NOW.plus_ms(30_000);
         assert_eq!(bans.find(later, "10.1.2.3".parse().unwrap()), Some(BanScope::New));
         assert!(bans.expire(later));
-        assert_eq!(bans.in_force(later).count(), 1);
+        assert_eq!(bans.active(later).count(), 1);
         assert_eq!(bans.next_expiry(), Some(NOW.plus_ms(60_000)));
     }
 
     #[test]
-    fn a_trusted_peer_is_never_banned_by_accident() {
+    fn an_allowed_peer_is_never_banned() {
         let mut bans = bans();
         for block in ["192.0.2.7", "192.0.0.0/16", "0.0.0.0/0", "2001:db8:1::/48", "::/0"] {
-            let refused = bans.add(NOW, ban(block, 60)).unwrap_err();
-            assert!(matches!(refused, BanError::Allowed { .. }), "{block}: {refused}");
-            assert!(!bans.hear(NOW, ban(block, 60)), "{block}: nor by another node's word");
+            let rejected = bans.add(NOW, ban(block, 60)).unwrap_err();
+            assert!(matches!(rejected, BanError::Allowed { .. }), "{block}: {rejected}");
+            assert!(!bans.merge(NOW, ban(block, 60)), "{block}: accepted from gossip");
         }
         let text = bans.add(NOW, ban("192.0.2.7", 60)).unwrap_err().to_string();
-        assert!(text.starts_with("192.0.2.7/32 overlaps 192.0.2.0/24"), "{text}");
+        assert!(text.contains("192.0.2.7/32: it overlaps 192.0.2.0/24"), "{text}");
         assert!(bans.is_allowed("192.0.2.9".parse().unwrap()));
         assert_eq!(find(&bans, "192.0.2.7"), None);
     }
 
     #[test]
-    fn a_lifted_ban_does_not_come_back_by_an_old_word() {
+    fn stale_gossip_does_not_restore_a_lifted_ban() {
         let mut bans = bans();
         bans.add(NOW, ban("10.1.2.3", 60)).unwrap();
         let later = NOW.plus_ms(1);
         bans.remove(later, NodeId(2), cidr("10.1.2.3")).unwrap();
         assert_eq!(find(&bans, "10.1.2.3"), None);
-        assert!(!bans.hear(later, ban("10.1.2.3", 60)));
+        assert!(!bans.merge(later, ban("10.1.2.3", 60)));
         assert_eq!(find(&bans, "10.1.2.3"), None);
         let unknown = bans.remove(later, NodeId(2), cidr("10.1.2.3")).unwrap_err();
         assert_eq!(unknown.to_string(), "10.1.2.3/32 is not banned");
-        assert!(bans.hear(later, Ban { at: later.plus_ms(1), ..ban("10.1.2.3", 60) }));
-        assert_eq!(find(&bans, "10.1.2.3"), Some(BanScope::New), "banned anew");
+        assert!(bans.merge(later, Ban { at: later.plus_ms(1), ..ban("10.1.2.3", 60) }));
+        assert_eq!(find(&bans, "10.1.2.3"), Some(BanScope::New), "a newer ban applies");
     }
 
     #[test]
-    fn there_are_no_more_than_the_limit() {
+    fn the_number_of_bans_is_limited() {
         let mut bans = bans();
         for n in 0..8 {
             bans.add(NOW, ban(&format!("10.0.0.{n}"), 60)).unwrap();
         }
         assert_eq!(bans.add(NOW, ban("10.0.0.8", 60)), Err(BanError::Full { limit: 8 }));
-        assert!(!bans.hear(NOW, ban("10.0.0.8", 60)));
+        assert!(!bans.merge(NOW, ban("10.0.0.8", 60)));
         bans.add(NOW, ban("10.0.0.7", 90)).unwrap();
-        let shields =
-            Ban { reason: BanReason::Shield(ShieldCause::Packets), ..ban("10.0.0.7", 90) };
-        bans.add(NOW, shields).unwrap();
+        let automatic =
+            Ban { reason: BanReason::RateLimit(SourceLimitCause::Packets), ..ban("10.0.0.7", 90) };
+        bans.add(NOW, automatic).unwrap();
         assert_eq!(
-            bans.add(NOW, Ban { block: cidr("10.0.0.9"), ..shields }),
+            bans.add(NOW, Ban { block: cidr("10.0.0.9"), ..automatic }),
             Err(BanError::Full { limit: 8 })
         );
         bans.add(NOW, ban("10.0.0.10", 90)).unwrap();
-        assert_eq!(find(&bans, "10.0.0.7"), None, "an operator's ban takes a shield's place");
+        assert_eq!(find(&bans, "10.0.0.7"), None, "an operator's ban evicts an automatic one");
         let later = NOW.plus_ms(60_000);
         bans.add(later, Ban { until: later.plus_ms(1), ..ban("10.0.0.8", 0) }).unwrap();
         let over = bans.add(later, ban("10.0.0.9", 60)).unwrap_err();
@@ -405,9 +395,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_can_be_read() {
+    fn bans_round_trip_through_gossip() {
         for reason in
-            ["operator", "packets", "transactions", "auth_failures", "exempt", "strangers"]
+            ["operator", "packets", "transactions", "auth_failures", "exempt", "untracked"]
         {
             for (scope, lifted) in [(BanScope::New, false), (BanScope::All, true)] {
                 let reason = reason.parse().unwrap();
@@ -425,16 +415,16 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the order in which nodes hear of each other's changes, they end up alike.
+        /// Nodes converge regardless of the order in which they receive changes.
         #[test]
-        fn nodes_agree_in_the_end(
+        fn nodes_converge(
             changes in prop::collection::vec((0_u8..4, 0_u64..50, 1_u64..4, any::<bool>()), 1..30),
             order in any::<prop::sample::Index>(),
         ) {
             let change = |(host, at, by, lifted): &(u8, u64, u64, bool)| Ban {
                 at: NOW.plus_ms(*at),
                 by: NodeId(*by),
-                // The same change never says two things.
+                // Changes with the same timestamp and node are deduplicated below.
                 lifted: *lifted && at % 2 == 0,
                 until: NOW.plus_ms(60_000 + at),
                 ..ban(&format!("10.0.0.{host}"), 60)
@@ -444,16 +434,16 @@ mod tests {
             for ban in &changes {
                 unique.entry((ban.block, ban.at, ban.by)).or_insert(*ban);
             }
-            let mut told: Vec<Ban> = unique.into_values().collect();
+            let mut changes: Vec<Ban> = unique.into_values().collect();
             let (mut one, mut other) = (bans(), bans());
-            for ban in &told {
-                one.hear(NOW, *ban);
+            for ban in &changes {
+                one.merge(NOW, *ban);
             }
-            let turn = order.index(told.len());
-            told.rotate_left(turn);
-            told.reverse();
-            for ban in &told {
-                other.hear(NOW, *ban);
+            let turn = order.index(changes.len());
+            changes.rotate_left(turn);
+            changes.reverse();
+            for ban in &changes {
+                other.merge(NOW, *ban);
             }
             let all = |bans: &Bans| bans.all().copied().collect::<Vec<_>>();
             prop_assert_eq!(all(&one), all(&other));

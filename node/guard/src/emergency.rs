@@ -1,20 +1,20 @@
-//! Which dialled numbers are emergency calls.
+//! Recognizes emergency numbers.
 
-/// Numbers that nothing limits: each a number, or with `*` at the end all that begin so. Service
-/// URNs (RFC 5031) `urn:service:sos` and below are always among them.
+/// The configured emergency numbers. Each is an exact number, or a prefix with a trailing `*`.
+/// `urn:service:sos` and its sub-services (RFC 5031) are always included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EmergencyNumbers {
     patterns: Vec<String>,
 }
 
 impl EmergencyNumbers {
-    /// From patterns such as `112`, `911` or `urn:service:sos*`.
+    /// Takes patterns such as `112`, `911` or `0118*`.
     #[must_use]
     pub fn new(patterns: Vec<String>) -> Self {
         Self { patterns }
     }
 
-    /// Whether a Request-URI is one of them.
+    /// Returns true if the Request-URI is an emergency number.
     #[must_use]
     pub fn matches(&self, request_uri: &str) -> bool {
         if starts_with_ignoring_case(request_uri, SOS) {
@@ -31,7 +31,7 @@ impl EmergencyNumbers {
     }
 }
 
-/// The user part without visual separators, or the whole URI in lower case if it has none.
+/// Returns the user part without visual separators or, if there is none, the URI in lower case.
 fn called(uri: &str) -> String {
     let (scheme, rest) = uri.split_once(':').unwrap_or(("", uri));
     let is_sip = scheme.eq_ignore_ascii_case("sip") || scheme.eq_ignore_ascii_case("sips");
@@ -40,7 +40,7 @@ fn called(uri: &str) -> String {
         _ if scheme.eq_ignore_ascii_case("tel") => rest,
         _ => return uri.to_ascii_lowercase(),
     };
-    // What follows are parameters of a number, or a password.
+    // Drop user parameters and a password.
     let number = user.split([';', ':']).next().unwrap_or_default();
     number.chars().filter(|c| !matches!(c, '-' | '.' | '(' | ')')).take(MAX_NUMBER).collect()
 }
@@ -54,7 +54,7 @@ fn starts_with_ignoring_case(text: &str, prefix: &str) -> bool {
 
 const SOS: &str = "urn:service:sos";
 
-/// Longer ones are no emergency number.
+/// Longer numbers are truncated before matching.
 const MAX_NUMBER: usize = 64;
 
 #[cfg(test)]
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_prefixes_and_service_urns_are_found() {
+    fn numbers_prefixes_and_service_urns_are_matched() {
         let numbers = EmergencyNumbers::new(vec!["112".to_owned(), "0118*".to_owned()]);
         for (uri, is_emergency) in [
             ("sip:112@example.com", true),

@@ -1,54 +1,53 @@
-//! The gate: how many new calls per second are let in, shared by all shards of a node.
+//! The admission gate limits the CPS that a node accepts. All shards of the node share it.
 //!
-//! Open, it only counts. When [`crate::OverloadController`] sets a pace, whoever is ahead of it is refused
-//! with a time to wait. Emergency calls pass and count.
+//! While open, it only counts. When [`crate::OverloadController`] sets a rate, calls above that
+//! rate are rejected with a Retry-After value. Emergency calls always pass, and count towards the
+//! rate.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
-/// See the module's page. All methods take a few nanoseconds and never wait.
+/// A lock-free rate limiter for new calls.
 #[derive(Debug)]
 pub struct AdmissionGate {
-    /// Between two calls; 0: open.
+    /// Interval between calls at the current rate. 0 means unlimited.
     period_ns: AtomicU64,
-    /// When the next call would be on time.
+    /// Theoretical arrival time of the next call (GCRA).
     due_ns: AtomicU64,
     admitted: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
     emergencies: AtomicU64,
-    /// Nobody but emergency calls is let in.
+    /// If set, only emergency calls are admitted.
     closed: AtomicBool,
     retry_after_s: AtomicU32,
     retry_spread_s: AtomicU32,
 }
 
-/// A call was refused.
+/// The gate rejected a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GateClosed {
-    /// What Retry-After is to say; spread, so that those who were refused together do not come back
-    /// together.
+    /// The Retry-After value. It varies between calls, so that callers do not all retry at once.
     pub retry_after_s: u32,
 }
 
-/// How many came since the start.
+/// Counters since the process started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GateCounts {
-    /// New calls that were let in, emergency calls included.
+    /// Admitted calls, including emergency calls.
     pub admitted: u64,
-    /// New calls that were refused.
-    pub refused: u64,
-    /// Emergency calls.
+    pub rejected: u64,
     pub emergencies: u64,
 }
 
 impl AdmissionGate {
-    /// An open gate. Retry-After will be `retry_after_s` to `retry_after_s + retry_spread_s`.
+    /// Creates an open gate. Retry-After ranges from `retry_after_s` to `retry_after_s +
+    /// retry_spread_s`.
     #[must_use]
     pub const fn new(retry_after_s: u32, retry_spread_s: u32) -> Self {
         Self {
             period_ns: AtomicU64::new(0),
             due_ns: AtomicU64::new(0),
             admitted: AtomicU64::new(0),
-            refused: AtomicU64::new(0),
+            rejected: AtomicU64::new(0),
             emergencies: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             retry_after_s: AtomicU32::new(retry_after_s),
@@ -56,27 +55,27 @@ impl AdmissionGate {
         }
     }
 
-    /// What Retry-After says from now on, as for [`AdmissionGate::new`].
+    /// Changes the Retry-After range. See [`AdmissionGate::new`].
     pub fn set_retry_after(&self, retry_after_s: u32, retry_spread_s: u32) {
         self.retry_after_s.store(retry_after_s, Ordering::Relaxed);
         self.retry_spread_s.store(retry_spread_s, Ordering::Relaxed);
     }
 
-    /// Lets in so many per second from now on; `None`: all.
+    /// Sets the admitted CPS. `None` removes the limit.
     pub fn set(&self, per_second: Option<u64>) {
         let period_ns = per_second.map_or(0, |rate| (SECOND_NS / rate.max(1)).max(1));
         self.period_ns.store(period_ns, Ordering::Relaxed);
     }
 
-    /// Lets in nobody but emergency calls, whatever the pace, or no longer so.
+    /// Closes the gate to all but emergency calls regardless of the rate, or reopens it.
     pub fn close(&self, closed: bool) {
         self.closed.store(closed, Ordering::Relaxed);
     }
 
-    /// A new call asks to be let in.
+    /// Admits a new call.
     ///
     /// # Errors
-    /// [`GateClosed`] if it is ahead of the pace; `emergency` calls never are.
+    /// [`GateClosed`] if the gate is closed or the rate is exceeded. Emergency calls never fail.
     pub fn enter(&self, now_ns: u64, emergency: bool) -> Result<(), GateClosed> {
         if emergency {
             self.emergencies.fetch_add(1, Ordering::Relaxed);
@@ -93,18 +92,18 @@ impl AdmissionGate {
             self.admitted.fetch_add(1, Ordering::Relaxed);
             return Ok(());
         }
-        let nth = self.refused.fetch_add(1, Ordering::Relaxed);
+        let nth = self.rejected.fetch_add(1, Ordering::Relaxed);
         let spread = nth % (u64::from(self.retry_spread_s.load(seen)) + 1);
         let spread = u32::try_from(spread).unwrap_or(0);
         Err(GateClosed { retry_after_s: self.retry_after_s.load(seen).saturating_add(spread) })
     }
 
-    /// How many came since the start.
+    /// Returns the counters.
     #[must_use]
     pub fn counts(&self) -> GateCounts {
         GateCounts {
             admitted: self.admitted.load(Ordering::Relaxed),
-            refused: self.refused.load(Ordering::Relaxed),
+            rejected: self.rejected.load(Ordering::Relaxed),
             emergencies: self.emergencies.load(Ordering::Relaxed),
         }
     }
@@ -112,7 +111,7 @@ impl AdmissionGate {
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// How far ahead of an even pace calls may come: about as unevenly as a busy machine delivers them.
+/// Burst tolerance, chosen to absorb the scheduling jitter of a busy host.
 const AHEAD_NS: u64 = 50_000_000;
 
 #[cfg(test)]
@@ -120,14 +119,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_open_gate_lets_all_in() {
+    fn an_open_gate_admits_every_call() {
         let gate = AdmissionGate::new(2, 3);
         assert!((0..10_000).all(|_| gate.enter(0, false).is_ok()));
         assert_eq!(gate.counts().admitted, 10_000);
     }
 
     #[test]
-    fn a_closed_gate_lets_only_emergencies_in() {
+    fn a_closed_gate_admits_only_emergency_calls() {
         let gate = AdmissionGate::new(2, 0);
         gate.close(true);
         assert_eq!(gate.enter(0, false), Err(GateClosed { retry_after_s: 2 }));
@@ -137,16 +136,16 @@ mod tests {
     }
 
     #[test]
-    fn a_paced_gate_refuses_the_rest_but_no_emergency() {
+    fn a_limited_gate_rejects_excess_calls_but_no_emergency_call() {
         let gate = AdmissionGate::new(2, 3);
         gate.set(Some(100));
-        let mut let_in = 0;
+        let mut admitted = 0;
         for ms in 0..1_000 {
-            let_in += u32::from(gate.enter(ms * 1_000_000, false).is_ok());
+            admitted += u32::from(gate.enter(ms * 1_000_000, false).is_ok());
         }
-        assert!((100..=106).contains(&let_in), "{let_in}");
+        assert!((100..=106).contains(&admitted), "{admitted}");
         let waits: Vec<_> = (0..5)
-            .map(|_| gate.enter(1_000_000_000, false).map_err(|shut| shut.retry_after_s))
+            .map(|_| gate.enter(1_000_000_000, false).map_err(|closed| closed.retry_after_s))
             .collect();
         assert!(waits.iter().skip(1).all(Result::is_err), "{waits:?}");
         let spread: std::collections::BTreeSet<_> =
@@ -154,7 +153,7 @@ mod tests {
         assert!(spread.len() > 2 && spread.iter().all(|wait| (2..=5).contains(wait)), "{waits:?}");
         assert!((0..50).all(|_| gate.enter(1_000_000_000, true).is_ok()));
         assert_eq!(gate.counts().emergencies, 50);
-        assert!(gate.enter(1_100_000_000, false).is_err(), "emergencies use up the pace");
+        assert!(gate.enter(1_100_000_000, false).is_err(), "emergency calls count towards the rate");
         gate.set(None);
         assert!(gate.enter(1_100_000_000, false).is_ok());
     }

@@ -1,22 +1,21 @@
-//! Hashing with a seed that peers do not know, so that nobody can choose addresses or numbers that
-//! fall together.
+//! Hashing with a secret seed, so that a peer cannot choose addresses or numbers that collide.
 
 use std::hash::{BuildHasher, Hash};
 
 use foldhash::quality::FixedState;
 
-/// A secret for hashing; each node and each run has another one. Its debug form hides it.
+/// A hash seed that differs for each node and run. Its `Debug` output is redacted.
 #[derive(Clone, Copy)]
 pub struct HashSeed(u64);
 
 impl HashSeed {
-    /// From random bits.
+    /// Takes 64 random bits.
     #[must_use]
     pub const fn new(bits: u64) -> Self {
         Self(bits)
     }
 
-    /// The hash of a value.
+    /// Hashes `value` with this seed.
     #[must_use]
     pub fn hash<T: Hash + ?Sized>(&self, value: &T) -> u64 {
         FixedState::with_seed(self.0).hash_one(value)

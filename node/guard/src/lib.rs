@@ -1,19 +1,18 @@
-//! What a node does by itself, before and beside consensus, so that neither a noisy neighbour nor
-//! its own success takes it down.
+//! Local protection of a node against abusive peers and overload. None of it waits for consensus.
 //!
-//! | part | what |
+//! | type | purpose |
 //! |---|---|
-//! | [`HeavyHitters`] | heavy hitters: a count-min sketch with a bounded set of candidates |
-//! | [`Shield`] | limits per source address, before any state is made |
-//! | [`Bans`] | blocks of addresses that are turned away, with expiry, merged between nodes |
-//! | [`OverloadController`], [`AdmissionGate`] | how many new calls per second a saturated node lets in |
-//! | [`LeasedTokens`], [`TokenLeaser`] | tokens leased from the cluster, spent here in nanoseconds |
+//! | [`HeavyHitters`] | finds the busiest keys, with a count-min sketch and a bounded candidate set |
+//! | [`SourceLimiter`] | limits the rate per source address, before any state is created |
+//! | [`Bans`] | drops traffic from CIDR prefixes until an expiry; merged between nodes |
+//! | [`OverloadController`], [`AdmissionGate`] | limit the CPS that a saturated node accepts |
+//! | [`LeasedTokens`], [`TokenLeaser`] | spend tokens leased from a replicated bucket, without a commit |
 //!
-//! PURE: no clock, no randomness, no IO; time and seeds are arguments. Times are nanoseconds of the
-//! node's monotonic clock (`now_ns`), or, where nodes must agree, [`holdline_model::Millis`]. Nothing here is
-//! replicated state: what the whole cluster must agree on is evaluated in apply.
+//! This crate is pure: time and seeds are arguments. `now_ns` is the node's monotonic clock in
+//! nanoseconds; times on which nodes must agree are [`holdline_model::Millis`]. No state here is
+//! replicated. Cluster-wide limits are decided in apply.
 //!
-//! Invariant: every table is bounded when it is made, and never grows.
+//! Invariant: every table has a fixed bound from its creation.
 
 #![warn(
     clippy::wildcard_enum_match_arm,
@@ -22,29 +21,29 @@
 )]
 
 mod bans;
-mod blocks;
+mod cidr_set;
 mod emergency;
 mod gate;
 mod hash;
 mod meter;
 mod overload;
-mod shield;
+mod source_limit;
 mod sketch;
 mod token_lease;
 mod top;
 mod top_list;
 
 pub use bans::{Ban, BanError, BanReason, BanScope, Bans};
-pub use blocks::Blocks;
+pub use cidr_set::CidrSet;
 pub use emergency::EmergencyNumbers;
 pub use gate::{AdmissionGate, GateClosed, GateCounts};
 pub use hash::HashSeed;
 pub use meter::{Meter, MeterRate};
-pub use overload::{LeastDelays, OverloadController, OverloadOptions, OverloadState};
-pub use shield::{Shield, ShieldCause, ShieldOptions, ShieldVerdict, Traffic};
+pub use overload::{MinDelays, OverloadController, OverloadOptions, OverloadState};
+pub use source_limit::{SourceLimiter, SourceLimitCause, SourceLimitOptions, SourceVerdict, Traffic};
 pub use sketch::CountMin;
 pub use token_lease::{
-    LeaseFacts, LeasedTokenCounts, LeasedTokens, SpendOutcome, TokenLeaseRequest, TokenLeaser,
+    LeaseStatus, LeasedTokenCounts, LeasedTokens, SpendOutcome, TokenLeaseRequest, TokenLeaser,
     TokenLeaserOptions,
 };
 pub use top::{HeavyHitter, HeavyHitters, TopOptions, merge};

@@ -1,17 +1,17 @@
-//! How often something may happen: the generic cell rate algorithm (ITU-T I.371), one number per
-//! key. No division and no float on the way.
+//! The generic cell rate algorithm (GCRA, ITU-T I.371): a rate limiter with one integer of state
+//! per key, and no division or floating point on the hot path.
 
-/// So many per second, and so many at once.
+/// A rate and a burst size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MeterRate {
-    /// The time that one takes up.
+    /// Interval between two events at the sustained rate.
     period_ns: u64,
-    /// How far ahead of an even pace one may be.
+    /// Burst tolerance: how far events may run ahead of the sustained rate.
     ahead_ns: u64,
 }
 
 impl MeterRate {
-    /// `per_second` on average, `burst` at once. Both count as at least 1.
+    /// Creates a rate per second. A `per_second` or `burst` of 0 is treated as 1.
     #[must_use]
     pub const fn new(per_second: u32, burst: u32) -> Self {
         let per_second = if per_second == 0 { 1 } else { per_second };
@@ -19,7 +19,7 @@ impl MeterRate {
         Self::every(SECOND_NS / per_second as u64, burst)
     }
 
-    /// `per_minute` on average, `burst` at once. Both count as at least 1.
+    /// Creates a rate per minute. A `per_minute` or `burst` of 0 is treated as 1.
     #[must_use]
     pub const fn per_minute(per_minute: u32, burst: u32) -> Self {
         let per_minute = if per_minute == 0 { 1 } else { per_minute };
@@ -33,14 +33,14 @@ impl MeterRate {
     }
 }
 
-/// When the next one would be on time. A new meter is idle.
+/// The theoretical arrival time of the next event. The default value is idle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Meter {
     due_ns: u64,
 }
 
 impl Meter {
-    /// Takes one, if the rate allows it now.
+    /// Admits one event if the rate allows it at `now_ns`.
     pub const fn take(&mut self, now_ns: u64, rate: MeterRate) -> bool {
         let due_ns = if self.due_ns > now_ns { self.due_ns } else { now_ns };
         if due_ns - now_ns > rate.ahead_ns {
@@ -50,7 +50,7 @@ impl Meter {
         true
     }
 
-    /// Whether the past no longer counts: it is as a new one would be.
+    /// Returns true if the full burst is available, as in a new meter.
     #[must_use]
     pub const fn is_idle(&self, now_ns: u64) -> bool {
         self.due_ns <= now_ns
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_then_an_even_pace() {
+    fn allows_a_burst_and_then_the_sustained_rate() {
         let rate = MeterRate::new(10, 3);
         let mut meter = Meter::default();
         let taken: Vec<bool> = (0..5).map(|_| meter.take(SECOND_NS, rate)).collect();
@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_window_sees_more_than_rate_and_burst(
+        fn no_window_exceeds_rate_plus_burst(
             per_second in 1_u32..2_000,
             burst in 1_u32..50,
             steps in prop::collection::vec(0_u64..20_000_000, 1..400),

@@ -1,40 +1,41 @@
-//! Overload control: how many new calls a saturated node lets in (RFC 6357 in spirit: local
-//! control, by the receiver, with a loss that the sender can see).
+//! Overload control: computes the CPS that a saturated node accepts. This is local control by the
+//! receiver, with explicit rejection, in the terms of RFC 6357.
 //!
-//! What is measured is delay, not utilisation: as in `CoDel` (RFC 8289), the *least* delay within
-//! an interval, because a queue that is empty once per interval only evens out bursts, and one that never is, is
-//! standing. The delays are those of the shards' and the dispatcher's queues, of commits, and the lateness of a
-//! timer, and of the kernel's queue; what a queue has no room for counts, too. A commit takes its time also when
-//! nothing waits, and how long depends on where the voters are: there, what counts is how much longer it takes
-//! than at its best. What is controlled is the rate of new calls, not their share: when offered load doubles
-//! again, the rate stays right. It begins with what is really decided, not with what is let in. It falls by a
-//! factor, no more often than its effect can be seen, and rises by a step while calls are refused (AIMD);
-//! when none have been for a while, the gate opens.
+//! **Signal.** The controller measures delay rather than utilization. As in `CoDel` (RFC 8289), it
+//! uses the *minimum* delay in each interval: a queue that drains once per interval only absorbs
+//! bursts, while one that never drains is a standing queue. It observes the shard, dispatcher and
+//! kernel queues, dropped messages, timer lag and commit latency. Commit latency depends on the
+//! distance between voters, so only its excess over the best observed value counts.
 //!
-//! Calls up are not touched: their messages are never refused, and what they cost is why fewer new
-//! calls are let in.
+//! **Control.** The output is an absolute rate rather than a fraction of the offered load, so it
+//! stays correct when the load grows further. It starts from the rate at which admissions actually
+//! commit. It decreases multiplicatively, no more often than the effect can be observed, and
+//! increases in small steps while calls are being rejected. After a period without rejections the
+//! limit is removed.
+//!
+//! Messages of active calls are never rejected. Their cost only lowers the rate of new calls.
 
 use crate::GateCounts;
 
-/// Targets and steps of an [`OverloadController`].
+/// Thresholds and step sizes of an [`OverloadController`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OverloadOptions {
-    /// A queue that is never shorter than this within an interval is standing.
+    /// A minimum queue delay above this value indicates a standing queue.
     pub queue_target_ns: u64,
-    /// A timer that is always this late means that the processors do not keep up.
+    /// A minimum timer lag above this value indicates CPU saturation.
     pub lag_target_ns: u64,
-    /// Commits that all take so much longer than they do at their best mean that the cluster or its disks do
-    /// not keep up.
+    /// A minimum commit latency that exceeds the baseline by more than this value indicates that
+    /// the cluster or its disks are saturated.
     pub commit_target_ns: u64,
-    /// How much of the rate is left after a decrease, in thousandths, if little waits.
+    /// Fraction of the rate kept after a decrease when the backlog is small, in thousandths.
     pub decrease_permille: u64,
-    /// By how much the rate rises in an interval, in thousandths of itself.
+    /// Relative increase of the rate per interval, in thousandths.
     pub increase_permille: u64,
-    /// The rate never falls below this.
+    /// Lower bound of the rate, in CPS.
     pub floor_per_second: u64,
-    /// So long after a decrease, and after what waited then is served, its effect can be seen.
+    /// Time after a decrease, and after the backlog has drained, until its effect is observable.
     pub settle_ns: u64,
-    /// So long without a refusal, and the gate opens.
+    /// Time without rejections after which the limit is removed.
     pub calm_ns: u64,
 }
 
@@ -53,23 +54,24 @@ impl Default for OverloadOptions {
     }
 }
 
-/// The least delays seen within an interval; 0 where nothing was.
+/// The minimum delays observed in one interval. A delay without samples is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LeastDelays {
-    /// Of a message in this node's queues, the kernel's among them; the highest of all queues.
+pub struct MinDelays {
+    /// Queue delay: the largest of the minimums of all queues, including the kernel's.
     pub queue_ns: u64,
-    /// Messages for which a queue had no room.
+    /// Messages dropped because a queue was full.
     pub dropped: u64,
-    /// Of a timer.
+    /// Timer lag.
     pub lag_ns: u64,
-    /// From proposing to the reply.
+    /// Time from a proposal to its reply.
     pub commit_ns: u64,
-    /// New calls that were decided about within the interval.
+    /// Admissions that were decided in the interval.
     pub decided: u64,
 }
 
-impl LeastDelays {
-    /// The less of each delay of two intervals; one without a commit says nothing about them.
+impl MinDelays {
+    /// Returns the minimum of each value over two intervals, ignoring a commit latency without
+    /// samples.
     fn least(self, other: Self) -> Self {
         let commit_ns = match self.commit_ns.min(other.commit_ns) {
             0 => self.commit_ns.max(other.commit_ns),
@@ -85,52 +87,52 @@ impl LeastDelays {
     }
 }
 
-/// What the gate is to do.
+/// The controller's output, to be applied to the admission gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OverloadState {
-    /// All new calls are let in.
+    /// All new calls are admitted.
     Open,
-    /// So many per second are.
+    /// New calls are limited to this rate.
     Limited {
-        /// The rate.
         per_second: u64,
     },
 }
 
-/// The controller. Told once an interval; does not act by itself.
+/// The overload controller. The caller feeds it one sample per interval and applies the result.
 #[derive(Clone, Debug)]
 pub struct OverloadController {
     options: OverloadOptions,
     state: OverloadState,
-    /// Calls decided about per second in the last intervals, in thousandths. A short stop says nothing about
-    /// how many can be: the most counts.
+    /// Decided admissions per second in recent intervals, in thousandths. The maximum estimates
+    /// capacity, because a brief stall is no evidence of lower capacity.
     decided: [u64; MEMORY],
-    /// How long a commit takes at its best.
+    /// Baseline commit latency: the best recently observed.
     base_ns: u64,
-    /// How long it takes whatever is let in, if that turned out.
+    /// Commit latency that was found to be independent of the admitted rate, or 0.
     usual_ns: u64,
-    /// The rate that turned out to be too much last.
-    too_much: u64,
-    /// Whether the rate has risen since it fell last.
+    /// The rate that last caused overload.
+    overload_rate: u64,
+    /// Whether the rate has increased since the last decrease.
     has_risen: bool,
-    /// How long what came then had to wait.
+    /// The delay observed at the last decrease.
     waited_ns: u64,
-    /// The least delays since the last decrease, and the most that a commit took in any interval.
-    since: Option<(LeastDelays, u64)>,
-    /// How long commits took before the last decrease.
+    /// The minimum delays since the last decrease, and the highest commit latency of those
+    /// intervals.
+    since: Option<(MinDelays, u64)>,
+    /// Commit latency before the last decrease.
     commit_before_ns: u64,
-    /// Decreases in a row that have changed nothing.
-    in_vain: u32,
+    /// Consecutive decreases that had no effect.
+    ineffective: u32,
     last: Option<(u64, GateCounts)>,
-    /// Intervals in a row with delays above their targets.
+    /// Consecutive intervals with a delay above its target.
     over: u32,
-    /// When the effect of the last decrease can be seen.
+    /// Time at which the effect of the last decrease becomes observable.
     settled_at_ns: u64,
-    refused_at_ns: u64,
+    rejected_at_ns: u64,
 }
 
 impl OverloadController {
-    /// A controller that has seen nothing yet.
+    /// Creates a controller in the open state.
     #[must_use]
     pub const fn new(options: OverloadOptions) -> Self {
         let state = OverloadState::Open;
@@ -140,45 +142,45 @@ impl OverloadController {
             decided: [0; MEMORY],
             base_ns: 0,
             usual_ns: 0,
-            too_much: 0,
+            overload_rate: 0,
             has_risen: true,
             waited_ns: 0,
             since: None,
             commit_before_ns: 0,
-            in_vain: 0,
+            ineffective: 0,
             last: None,
             over: 0,
             settled_at_ns: 0,
-            refused_at_ns: 0,
+            rejected_at_ns: 0,
         }
     }
 
-    /// What the gate is to do.
+    /// Returns the current output.
     #[must_use]
     pub const fn state(&self) -> OverloadState {
         self.state
     }
 
-    /// Whether delays are above their targets.
+    /// Returns true if a delay is above its target or messages were dropped.
     #[must_use]
-    pub fn is_over(&self, load: LeastDelays) -> bool {
+    pub fn is_over(&self, load: MinDelays) -> bool {
         load.dropped > 0
             || load.queue_ns > self.options.queue_target_ns
             || load.lag_ns > self.options.lag_target_ns
             || self.excess_ns(load) > self.options.commit_target_ns
     }
 
-    /// How much longer commits take than they have to.
-    fn excess_ns(&self, load: LeastDelays) -> u64 {
+    /// Returns the commit latency above the baseline.
+    fn excess_ns(&self, load: MinDelays) -> u64 {
         load.commit_ns.saturating_sub(self.base_ns.max(self.usual_ns))
     }
 
-    /// An interval has passed, with this load; `counts` are the gate's. Intervals of 50 to 200 ms
-    /// suit the default options.
+    /// Processes the sample of one interval, with the gate's `counts`, and returns the new output.
+    /// The default options assume intervals of 50 to 200 ms.
     pub fn interval(
         &mut self,
         now_ns: u64,
-        load: LeastDelays,
+        load: MinDelays,
         counts: GateCounts,
     ) -> OverloadState {
         let Some((before_ns, before)) = self.last.replace((now_ns, counts)) else {
@@ -188,9 +190,9 @@ impl OverloadController {
         self.decided.rotate_right(1);
         self.decided[0] = per_second_milli(load.decided, span_ns);
         self.learn(load.commit_ns);
-        let refused = counts.refused > before.refused;
-        if refused {
-            self.refused_at_ns = now_ns;
+        let rejected = counts.rejected > before.rejected;
+        if rejected {
+            self.rejected_at_ns = now_ns;
         }
         self.over = if self.is_over(load) { self.over.saturating_add(1) } else { 0 };
         self.since = match self.since {
@@ -201,12 +203,13 @@ impl OverloadController {
         self.state = if self.over > 0 {
             self.decreased(now_ns, load)
         } else {
-            self.relaxed(now_ns, refused)
+            self.relaxed(now_ns, rejected)
         };
         self.state
     }
 
-    /// How long commits take at their best; slowly forgotten, because a leader moves, and so may a disk.
+    /// Tracks the baseline commit latency. It decays slowly, because a new leader or disk changes
+    /// it.
     fn learn(&mut self, commit_ns: u64) {
         if commit_ns == 0 {
             return;
@@ -217,14 +220,14 @@ impl OverloadController {
         self.base_ns = if self.base_ns == 0 || commit_ns < older { commit_ns } else { older };
     }
 
-    fn decreased(&mut self, now_ns: u64, load: LeastDelays) -> OverloadState {
+    fn decreased(&mut self, now_ns: u64, load: MinDelays) -> OverloadState {
         let decided = self.decided_per_s();
         let (from, most_permille) = match self.state {
-            // One slow interval may be somebody else's doing.
-            OverloadState::Open if self.over < PATIENCE => return self.state,
-            // Of the calls that were let in, nothing is seen of what they will need later.
+            // A few slow intervals may be caused by another process.
+            OverloadState::Open if self.over < ONSET_INTERVALS => return self.state,
+            // Cut deeply at first: admitted calls cause further commits that are not yet visible.
             OverloadState::Open => (decided, FIRST_PERMILLE),
-            // What waited already when the rate fell is served first: until then nothing can be seen.
+            // The backlog from before the last decrease must drain before its effect can be seen.
             OverloadState::Limited { .. } if now_ns < self.settled_at_ns => return self.state,
             OverloadState::Limited { per_second } => {
                 (per_second.min(decided.max(1)), self.options.decrease_permille)
@@ -232,65 +235,66 @@ impl OverloadController {
         };
         let waits_ns = load.queue_ns.max(self.excess_ns(load)).max(load.lag_ns);
         let waited_ns = std::mem::replace(&mut self.waited_ns, waits_ns);
-        self.refused_at_ns = now_ns;
+        self.rejected_at_ns = now_ns;
         if !self.has_risen && waits_ns < waited_ns / 10 * 9 && load.dropped == 0 {
-            // It is being worked off.
+            // The backlog is shrinking, so the last decrease was sufficient.
             self.settled_at_ns = now_ns.saturating_add(self.options.settle_ns);
             return self.state;
         }
         self.settled_at_ns = now_ns.saturating_add(self.options.settle_ns).saturating_add(waits_ns);
         if let Some((least, most_ns)) = self.since.take()
-            && self.is_in_vain(least)
+            && self.is_ineffective(least)
         {
             self.usual_ns = most_ns;
             self.has_risen = true;
-            let before = std::mem::replace(&mut self.too_much, u64::MAX);
+            let before = std::mem::replace(&mut self.overload_rate, u64::MAX);
             return OverloadState::Limited { per_second: before.max(from) };
         }
         if self.has_risen {
-            // Further decreases would say how much waits, not how much is too much.
-            self.too_much = from;
+            // Record only the first decrease. Later ones reflect the backlog, not the capacity.
+            self.overload_rate = from;
         }
         self.has_risen = false;
-        // What waits must be worked off, too.
+        // Decrease further in proportion to the backlog, so that it drains.
         let drain = 1000_u64.saturating_sub(waits_ns / (DRAIN_NS / 1000));
         let permille = drain.clamp(LEAST_PERMILLE, most_permille);
         let left = from.saturating_mul(permille) / 1000;
         OverloadState::Limited { per_second: left.max(self.options.floor_per_second) }
     }
 
-    /// The most calls per second that were decided about in any of the last intervals.
+    /// Returns the highest rate of decided admissions in the recent intervals.
     fn decided_per_s(&self) -> u64 {
         self.decided.iter().copied().max().unwrap_or(0) / 1000
     }
 
-    /// Whether commits take as long as before the last decreases, each of which could be seen by then: it is
-    /// not these calls that make them slow. Looked at are the least delays in between: one commit may take two
-    /// syncs where the next takes one, and one interval may be somebody else's doing.
-    fn is_in_vain(&mut self, least: LeastDelays) -> bool {
+    /// Returns true if several decreases have left commit latency unchanged, which means that calls
+    /// are not its cause. Minimum delays are compared, because a single commit may need two syncs
+    /// instead of one and a single interval may be disturbed by another process.
+    fn is_ineffective(&mut self, least: MinDelays) -> bool {
         let before_ns = std::mem::replace(&mut self.commit_before_ns, least.commit_ns);
         let only_commits = least.queue_ns <= self.options.queue_target_ns
             && least.lag_ns <= self.options.lag_target_ns
             && least.dropped == 0;
         let is_same =
             least.commit_ns.abs_diff(before_ns) < before_ns.saturating_sub(self.base_ns) / 4;
-        self.in_vain = if only_commits && is_same { self.in_vain.saturating_add(1) } else { 0 };
-        self.in_vain >= IN_VAIN
+        self.ineffective = if only_commits && is_same { self.ineffective.saturating_add(1) } else { 0 };
+        self.ineffective >= MAX_INEFFECTIVE
     }
 
-    fn relaxed(&mut self, now_ns: u64, refused: bool) -> OverloadState {
+    fn relaxed(&mut self, now_ns: u64, rejected: bool) -> OverloadState {
         let OverloadState::Limited { per_second } = self.state else { return self.state };
-        if now_ns.saturating_sub(self.refused_at_ns) >= self.options.calm_ns {
+        if now_ns.saturating_sub(self.rejected_at_ns) >= self.options.calm_ns {
             self.has_risen = true;
             return OverloadState::Open;
         }
-        // A pace that is not made use of says nothing about a higher one.
-        if !refused || per_second > self.decided_per_s().saturating_mul(2) {
+        // Raise the limit only while it is reached; an unused limit is no evidence for a higher
+        // one.
+        if !rejected || per_second > self.decided_per_s().saturating_mul(2) {
             return self.state;
         }
         self.has_risen = true;
-        let permille = match per_second < self.too_much / 10 * 9 {
-            // Far from where it became too much, there is time to lose by being careful.
+        let permille = match per_second < self.overload_rate / 10 * 9 {
+            // Recover quickly while far below the rate that caused overload.
             true => self.options.increase_permille.saturating_mul(FAST),
             false => self.options.increase_permille,
         };
@@ -304,29 +308,29 @@ fn per_second_milli(count: u64, span_ns: u64) -> u64 {
     u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
-/// In each interval the best time of a commit grows by this part of itself.
+/// The baseline commit latency grows by 1/`FORGET` of itself per interval.
 const FORGET: u64 = 1_000;
 
-/// How much faster the rate rises while it is far below what was too much.
+/// Multiplier for the increase while the rate is far below the last overload rate.
 const FAST: u64 = 10;
 
-/// Intervals that are remembered.
+/// Number of intervals used to estimate capacity.
 const MEMORY: usize = 10;
 
-/// In about so long what waits is worked off.
+/// Target time to drain the backlog.
 const DRAIN_NS: u64 = 2_000_000_000;
 
-/// How much of the rate is left at most when the gate is used first, in thousandths.
+/// Maximum fraction of the rate kept by the first decrease, in thousandths.
 const FIRST_PERMILLE: u64 = 600;
 
-/// So much of the rate is left at least after a decrease, in thousandths.
+/// Minimum fraction of the rate kept by any decrease, in thousandths.
 const LEAST_PERMILLE: u64 = 500;
 
-/// So many decreases in a row that change nothing are in vain.
-const IN_VAIN: u32 = 4;
+/// Consecutive decreases without effect after which the latency is accepted as normal.
+const MAX_INEFFECTIVE: u32 = 4;
 
-/// Intervals in a row before the gate is used.
-const PATIENCE: u32 = 4;
+/// Consecutive overloaded intervals before limiting starts.
+const ONSET_INTERVALS: u32 = 4;
 
 #[cfg(test)]
 mod tests;

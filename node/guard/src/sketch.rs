@@ -5,10 +5,10 @@
 //! Invariant: with `width` w and N observations, an estimate exceeds the true count by more than
 //! e·N/w with a probability of at most e^-[`DEPTH`] (1.8 %); conservative update only lowers it.
 
-/// Rows, each with a hash of its own.
+/// Number of rows. Each uses a different hash.
 pub(crate) const DEPTH: usize = 4;
 
-/// Counts of keys, by their hash, in bounded room.
+/// Approximate counts of hashed keys in fixed memory.
 #[derive(Clone, Debug)]
 pub struct CountMin {
     mask: usize,
@@ -17,7 +17,7 @@ pub struct CountMin {
 }
 
 impl CountMin {
-    /// A sketch with `width` counters per row, rounded up to a power of two.
+    /// Creates a sketch with `width` counters per row, rounded up to a power of two.
     #[must_use]
     pub fn new(width: usize) -> Self {
         let width = width.clamp(2, MAX_WIDTH).next_power_of_two();
@@ -25,32 +25,33 @@ impl CountMin {
         Self { mask: width - 1, rows, total: 0 }
     }
 
-    /// Counts one observation of a key; its new estimate.
+    /// Counts one observation of a key, and returns its new estimate.
     pub fn observe(&mut self, hash: u64) -> u32 {
         self.total = self.total.saturating_add(1);
-        let places = self.places(hash);
-        let raised = self.lowest(&places).saturating_add(1);
-        for (row, place) in self.rows.iter_mut().zip(places) {
-            if let Some(counter) = row.get_mut(place) {
+        let indexes = self.indexes(hash);
+        let raised = self.lowest(&indexes).saturating_add(1);
+        for (row, index) in self.rows.iter_mut().zip(indexes) {
+            if let Some(counter) = row.get_mut(index) {
                 *counter = raised.max(*counter);
             }
         }
         raised
     }
 
-    /// How often a key was observed, or a little more.
+    /// Returns an upper bound for the key's count.
     #[must_use]
     pub fn estimate(&self, hash: u64) -> u32 {
-        self.lowest(&self.places(hash))
+        self.lowest(&self.indexes(hash))
     }
 
-    /// How many observations were counted.
+    /// Returns the total number of observations.
     #[must_use]
     pub const fn total(&self) -> u64 {
         self.total
     }
 
-    /// By how much an estimate may be too high, but for one in fifty: e·N/w, rounded up.
+    /// Returns e·N/w, rounded up. About 98 % of estimates exceed the true count by no more than
+    /// this.
     #[must_use]
     pub fn error(&self) -> u64 {
         let width = u64::try_from(self.mask).unwrap_or(u64::MAX).saturating_add(1);
@@ -58,31 +59,31 @@ impl CountMin {
         self.total.saturating_mul(27_183).div_ceil(width.saturating_mul(10_000))
     }
 
-    /// Forgets everything; keeps its room.
+    /// Resets all counters without reallocating.
     pub fn clear(&mut self) {
         self.rows.iter_mut().for_each(|row| row.fill(0));
         self.total = 0;
     }
 
-    fn lowest(&self, places: &[usize; DEPTH]) -> u32 {
-        let counters = self.rows.iter().zip(places).filter_map(|(row, place)| row.get(*place));
+    fn lowest(&self, indexes: &[usize; DEPTH]) -> u32 {
+        let counters = self.rows.iter().zip(indexes).filter_map(|(row, index)| row.get(*index));
         counters.copied().min().unwrap_or(0)
     }
 
-    /// Double hashing: row i looks at the first half of the hash plus i times the second.
-    #[expect(clippy::cast_possible_truncation, reason = "the halves of a hash are wanted")]
-    fn places(&self, hash: u64) -> [usize; DEPTH] {
+    /// Double hashing: the index in row i is the low half of the hash plus i times the high half.
+    #[expect(clippy::cast_possible_truncation, reason = "splits the hash into halves")]
+    fn indexes(&self, hash: u64) -> [usize; DEPTH] {
         let (first, step) = (hash as u32, (hash >> 32) as u32 | 1);
-        let mut place = first;
+        let mut index = first;
         std::array::from_fn(|_| {
-            let found = place as usize & self.mask;
-            place = place.wrapping_add(step);
+            let found = index as usize & self.mask;
+            index = index.wrapping_add(step);
             found
         })
     }
 }
 
-/// 4 rows of so many counters are 16 MiB.
+/// Limits the four rows to 16 MiB.
 const MAX_WIDTH: usize = 1 << 20;
 
 #[cfg(test)]
@@ -96,7 +97,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn estimates_are_never_too_low_and_seldom_too_high(
+        fn estimates_are_never_too_low_and_rarely_too_high(
             seed in any::<u64>(),
             keys in prop::collection::vec(0_u32..2_000, 1..4_000),
         ) {
@@ -114,7 +115,7 @@ mod tests {
                 prop_assert!(estimate >= *count, "{} counted as {}", count, estimate);
                 beyond += usize::from(estimate > count + sketch.error());
             }
-            // 1.8 % are expected at most; five times that would be a fault of the hashing.
+            // At most 1.8 % are expected. Five times as many would indicate poor hashing.
             prop_assert!(beyond * 11 <= exact.len() + 44, "{} of {}", beyond, exact.len());
         }
     }

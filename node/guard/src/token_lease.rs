@@ -1,17 +1,17 @@
-//! Leased tokens: a slice of a bucket that the cluster keeps is taken by this node at once, through
-//! consensus, and spent here one by one without asking anybody.
+//! Leased tokens. A node takes a batch of tokens from a replicated bucket in one commit, and then
+//! spends them locally.
 //!
-//! [`LeasedTokens`] is what is spent from, by any thread, in nanoseconds. [`TokenLeaser`] is the other side of
-//! it: one task per class asks it what to propose next, and tells it the reply. Amounts are billionths
-//! of a token, as in the model.
+//! Any thread spends from [`LeasedTokens`] without locking. One task per limit class drives a
+//! [`TokenLeaser`], which decides what to propose next. Amounts are in billionths of a token.
 //!
-//! The bucket was charged when the slice was leased, and leased tokens keep their room in it until
-//! this node has said that they are spent or gives them back. So nothing is spent twice, a burst is
-//! never larger than the bucket's, and a node that dies has spent its slice. What it holds may be
-//! spent for a short time only, counted from when the request was *sent*; then it is given back.
+//! The bucket is charged when the batch is leased, and leased tokens count against its capacity
+//! until the node reports them as spent or returns them. No token is therefore spent twice, and no
+//! burst exceeds the bucket's size. The tokens of a dead node count as spent. A lease is valid for
+//! a short time, measured from when the request was *sent*; unspent tokens are then returned.
 //!
-//! Invariant: never more is taken than was granted.
-//! Invariant: a request that may have been decided is made again as it was, until its reply is known.
+//! Invariant: a node never spends more than it was granted.
+//!
+//! Invariant: a request with an unknown outcome is repeated unchanged until its reply is known.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -19,69 +19,69 @@ use holdline_model::Name;
 
 use holdline_model::limit::Tokens;
 
-/// Where leased tokens are. Taking does not wait, but for those who take at the same moment.
+/// This node's lock-free balance of leased tokens for one class.
 #[derive(Debug, Default)]
 pub struct LeasedTokens {
     left: AtomicU64,
-    /// Until when they may be spent.
+    /// End of the lease.
     valid_until_ns: AtomicU64,
-    /// Until when the bucket is known to be empty.
+    /// Time until which the cluster's bucket is known to be empty.
     empty_until_ns: AtomicU64,
     taken: AtomicU64,
-    /// Of what was taken, what the cluster was not told.
+    /// Spent tokens that have not been reported to the cluster yet.
     unreported: AtomicU64,
     granted: AtomicU64,
     returned: AtomicU64,
-    refused: AtomicU64,
+    rejected: AtomicU64,
 }
 
-/// What became of a request for tokens.
+/// The result of an attempt to spend tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SpendOutcome {
-    /// They are spent.
+    /// The tokens were spent.
     Taken,
-    /// The bucket is empty: ask again in so many milliseconds.
+    /// The bucket is empty.
     Empty {
-        /// At least 1.
+        /// Time until tokens are expected, at least 1 ms.
         retry_after_ms: u64,
     },
-    /// Nothing is leased yet, but may be in a moment: whoever repeats his request by himself need
-    /// not be answered now.
+    /// No tokens are leased yet, but a lease may arrive shortly. A request that its sender
+    /// retransmits can be left without a response.
     NotYet,
 }
 
-/// How many tokens so far.
+/// Cumulative token counts, and the current balance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeasedTokenCounts {
-    /// Leased.
+    /// Leased from the cluster.
     pub granted: Tokens,
     /// Spent.
     pub taken: Tokens,
-    /// Given back, because they were not needed in time: the under-use.
+    /// Returned unspent.
     pub returned: Tokens,
-    /// Asked for when there were none.
-    pub refused: Tokens,
-    /// Left.
+    /// Requested when the balance was too low.
+    pub rejected: Tokens,
+    /// The current balance.
     pub left: Tokens,
 }
 
 impl LeasedTokens {
-    /// without tokens.
+    /// Creates an empty balance.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Takes an amount, if it is there.
+    /// Spends `cost` if it is available. Otherwise records it as unmet demand.
     pub fn take(&self, now_ns: u64, cost: Tokens) -> SpendOutcome {
         let take = self.take_again(now_ns, cost);
         if take != SpendOutcome::Taken {
-            self.refused.fetch_add(cost.0, Ordering::Relaxed);
+            self.rejected.fetch_add(cost.0, Ordering::Relaxed);
         }
         take
     }
 
-    /// The same for somebody who has found too little and waits: that counts as one demand.
+    /// Like [`Self::take`] for a retry, whose demand has already been recorded.
     pub fn take_again(&self, now_ns: u64, cost: Tokens) -> SpendOutcome {
         let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
         let spend = |left: u64| left.checked_sub(cost.0);
@@ -97,8 +97,8 @@ impl LeasedTokens {
         SpendOutcome::Empty { retry_after_ms: empty_for_ns.div_ceil(MS) }
     }
 
-    /// Undoes a [`LeasedTokens::take`] of something that was not done after all, unless the cluster was told
-    /// meanwhile that it is spent, and fills its room again: then it is.
+    /// Reverts a [`LeasedTokens::take`] for work that was not done. Tokens that were already
+    /// reported as spent stay spent, because the cluster has refilled their capacity.
     pub fn put_back(&self, cost: Tokens) {
         let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
         let undo = |unreported: u64| unreported.checked_sub(cost.0);
@@ -108,13 +108,13 @@ impl LeasedTokens {
         }
     }
 
-    /// Whether what is left may be spent.
+    /// Returns true if the lease has not expired.
     #[must_use]
     pub fn is_valid(&self, now_ns: u64) -> bool {
         now_ns < self.valid_until_ns.load(Ordering::Relaxed)
     }
 
-    /// How many so far.
+    /// Returns the counters.
     #[must_use]
     pub fn counts(&self) -> LeasedTokenCounts {
         let read = |counter: &AtomicU64| Tokens(counter.load(Ordering::Relaxed));
@@ -122,7 +122,7 @@ impl LeasedTokens {
             granted: read(&self.granted),
             taken: read(&self.taken),
             returned: read(&self.returned),
-            refused: read(&self.refused),
+            rejected: read(&self.rejected),
             left: read(&self.left),
         }
     }
@@ -133,7 +133,7 @@ impl LeasedTokens {
         self.valid_until_ns.store(valid_until_ns, Ordering::Relaxed);
     }
 
-    /// Takes out up to `most`, to be given back.
+    /// Removes up to `most` tokens from the balance, to return them to the cluster.
     fn draw(&self, most: Tokens) -> Tokens {
         let (done, seen) = (Ordering::Relaxed, Ordering::Relaxed);
         let part = |left: u64| Some(left - left.min(most.0));
@@ -144,18 +144,19 @@ impl LeasedTokens {
     }
 }
 
-/// How a [`TokenLeaser`] follows the demand.
+/// Controls how a [`TokenLeaser`] adapts to demand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenLeaserOptions {
-    /// For how long a slice is to last.
+    /// A batch is sized to last this long at the current demand.
     pub horizon_ns: u64,
-    /// At least so much, so that the first ones need not wait.
+    /// Minimum batch, so that the first requests after a pause need not wait.
     pub least: Tokens,
-    /// At most so much.
+    /// Maximum batch.
     pub most: Tokens,
-    /// What was spent is told after this, because its room in the bucket fills up only then.
+    /// Interval for reporting spent tokens. The bucket refills their capacity only after the
+    /// report.
     pub report_ns: u64,
-    /// Without demand for so long, everything is given back.
+    /// Time without demand after which all tokens are returned.
     pub idle_ns: u64,
 }
 
@@ -171,42 +172,42 @@ impl Default for TokenLeaserOptions {
     }
 }
 
-/// What to propose: the fields of `LeaseTokens` that change.
+/// The variable fields of a `LeaseTokens` proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TokenLeaseRequest {
-    /// The request's number.
+    /// Sequence number, which makes a retry idempotent.
     pub request: u64,
-    /// Spent since the request before.
+    /// Tokens spent since the previous request.
     pub spent: Tokens,
-    /// Given back.
+    /// Tokens returned unspent.
     pub returned: Tokens,
-    /// Wanted.
+    /// Tokens requested.
     pub want: Tokens,
 }
 
-/// Decides what to ask the cluster for, for one class.
+/// Decides when and how many tokens to lease for one class.
 #[derive(Clone, Debug)]
 pub struct TokenLeaser {
     options: TokenLeaserOptions,
     request: u64,
     pending: Option<TokenLeaseRequest>,
-    /// Asked for per second lately.
+    /// Recent demand per second.
     rate: Tokens,
     seen: Option<(u64, u64)>,
     demanded_at_ns: Option<u64>,
-    asked_at_ns: u64,
+    requested_at_ns: u64,
     retry_at_ns: u64,
 }
 
 impl TokenLeaser {
-    /// Nothing was asked for yet.
+    /// Creates a leaser whose first request has number 1.
     #[must_use]
     pub const fn new(options: TokenLeaserOptions) -> Self {
         Self::after(options, 0)
     }
 
-    /// Nothing was asked for yet by this one, but an earlier one of the same run of the process may have
-    /// made the request with this number.
+    /// Creates a leaser that continues after `request`, the last number that an earlier leaser of
+    /// this process may have used.
     #[must_use]
     pub const fn after(options: TokenLeaserOptions, request: u64) -> Self {
         Self {
@@ -216,14 +217,14 @@ impl TokenLeaser {
             rate: Tokens(0),
             seen: None,
             demanded_at_ns: None,
-            asked_at_ns: 0,
+            requested_at_ns: 0,
             retry_at_ns: 0,
         }
     }
 
-    /// What to propose now, if anything. To be asked several times within the horizon; while the
-    /// reply to the last one is not known, that one again.
-    pub fn ask(&mut self, now_ns: u64, leased_tokens: &LeasedTokens) -> Option<TokenLeaseRequest> {
+    /// Returns the request to propose now, if any. Call this several times per horizon. The same
+    /// request is returned until [`Self::replied`] is called.
+    pub fn next_request(&mut self, now_ns: u64, leased_tokens: &LeasedTokens) -> Option<TokenLeaseRequest> {
         if self.pending.is_some() {
             return self.pending;
         }
@@ -243,21 +244,21 @@ impl TokenLeaser {
         };
         let left = Tokens(counts.left.0.saturating_sub(surplus.0));
         let is_short = !is_idle && left.0 <= need.0 / 2 && now_ns >= self.retry_at_ns;
-        let is_due = now_ns.saturating_sub(self.asked_at_ns) >= self.options.report_ns;
+        let is_due = now_ns.saturating_sub(self.requested_at_ns) >= self.options.report_ns;
         if !is_short && surplus.0 == 0 && !(is_due && unreported > 0) {
             return None;
         }
         self.request += 1;
-        self.asked_at_ns = now_ns;
+        self.requested_at_ns = now_ns;
         let want = if is_idle { Tokens(0) } else { Tokens(need.0.saturating_sub(left.0)) };
         let returned = leased_tokens.draw(surplus);
         let spent = Tokens(leased_tokens.unreported.swap(0, Ordering::Relaxed));
-        let ask = TokenLeaseRequest { request: self.request, spent, returned, want };
-        self.pending = Some(ask);
-        Some(ask)
+        let request = TokenLeaseRequest { request: self.request, spent, returned, want };
+        self.pending = Some(request);
+        Some(request)
     }
 
-    /// The reply to the last request, which was sent at `sent_ns`.
+    /// Applies the reply to the pending request, which was sent at `sent_ns`.
     pub fn replied(
         &mut self,
         leased_tokens: &LeasedTokens,
@@ -266,9 +267,9 @@ impl TokenLeaser {
         valid_ms: u64,
         retry_after_ms: u64,
     ) {
-        let Some(ask) = self.pending.take() else { return };
+        let Some(request) = self.pending.take() else { return };
         leased_tokens.grant(granted, sent_ns.saturating_add(valid_ms.saturating_mul(MS)));
-        if granted < ask.want {
+        if granted < request.want {
             let retry_ns = retry_after_ms.max(1).saturating_mul(MS);
             self.retry_at_ns = now_ns.saturating_add(retry_ns.min(self.options.report_ns));
             leased_tokens.empty_until_ns.store(now_ns.saturating_add(retry_ns), Ordering::Relaxed);
@@ -278,13 +279,13 @@ impl TokenLeaser {
         }
     }
 
-    /// The cluster knows no such class (any more): whatever is held is worth nothing. Should the class
-    /// come back, the request that came too late is made again, and accounts for it.
+    /// Invalidates the balance because the class no longer exists. The pending request is kept, so
+    /// that its tokens are accounted for if the class is created again.
     pub fn unknown(&self, leased_tokens: &LeasedTokens) {
         leased_tokens.valid_until_ns.store(0, Ordering::Relaxed);
     }
 
-    /// The number of the last request.
+    /// Returns the sequence number of the last request.
     #[must_use]
     pub const fn request(&self) -> u64 {
         self.request
@@ -297,38 +298,37 @@ impl TokenLeaser {
     }
 
     fn follow(&mut self, now_ns: u64, counts: LeasedTokenCounts) {
-        let asked = counts.taken.0.saturating_add(counts.refused.0);
+        let demand = counts.taken.0.saturating_add(counts.rejected.0);
         let (before_ns, before) = self.seen.unwrap_or((now_ns, 0));
-        if asked > before {
+        if demand > before {
             self.demanded_at_ns = Some(now_ns);
         }
         let span_ns = now_ns.saturating_sub(before_ns);
         if span_ns >= SAMPLE_NS {
-            let new = u128::from(asked.saturating_sub(before)) * 1_000_000_000;
+            let new = u128::from(demand.saturating_sub(before)) * 1_000_000_000;
             let rate = u64::try_from(new / u128::from(span_ns)).unwrap_or(u64::MAX);
-            // Follows a rise at once and a fall slowly.
+            // Follow an increase at once, and a decrease slowly.
             let slow = self.rate.0 / 8 * 7 + rate / 8;
             self.rate = Tokens(rate.max(slow));
-            self.seen = Some((now_ns, asked));
+            self.seen = Some((now_ns, demand));
         } else if self.seen.is_none() {
-            self.seen = Some((now_ns, asked));
+            self.seen = Some((now_ns, demand));
         }
     }
 }
 
 const MS: u64 = 1_000_000;
 
-/// The demand is measured over at least so long.
+/// Minimum period over which demand is measured.
 const SAMPLE_NS: u64 = 50 * MS;
 
-/// What is leased of a class, as it is shown.
+/// The lease status of one class, for the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LeaseFacts {
-    /// The class.
+pub struct LeaseStatus {
     pub class: Name,
-    /// Since the start of this process.
+    /// Counted since this process started.
     pub counts: LeasedTokenCounts,
-    /// Whether what is left may be spent.
+    /// Whether the lease has not expired.
     pub is_valid: bool,
 }
 

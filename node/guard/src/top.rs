@@ -1,12 +1,11 @@
-//! Heavy hitters: which keys came most often lately.
+//! Heavy hitters: the keys that were seen most often recently.
 //!
-//! A sketch counts every key; a bounded set of candidates remembers the texts of those with the
-//! highest estimates. The set is so small that a scan of its hashes is faster than a heap with an
-//! index would be. Time is cut into panes: what is reported covers the pane before and the current
-//! one, so between one and two panes.
+//! A sketch counts every key, and a bounded candidate set stores the keys with the highest
+//! estimates. The set is small enough that a linear scan of its hashes beats an indexed heap. Time
+//! is divided into panes; a report covers the current pane and the previous one.
 //!
-//! Invariant: a key that came more often than [`HeavyHitters::error`] plus the least of the candidates'
-//! counts within the current pane is among the candidates.
+//! Invariant: a key is a candidate if its count in the current pane exceeds the smallest candidate
+//! count by more than [`HeavyHitters::error`].
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -14,34 +13,33 @@ use std::hash::Hash;
 
 use crate::{CountMin, HashSeed};
 
-/// How large the table is, and how far it looks back.
+/// The size and time window of a [`HeavyHitters`] table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopOptions {
     /// Counters per row of the sketch.
     pub width: usize,
-    /// Keys that are remembered.
+    /// Maximum number of stored keys.
     pub candidates: usize,
-    /// How long a pane is.
+    /// Length of a pane.
     pub pane_ns: u64,
 }
 
 impl Default for TopOptions {
-    /// 64 KiB a pane; half a minute to a minute.
+    /// Uses 64 KiB per pane, and covers the last 30 to 60 seconds.
     fn default() -> Self {
         Self { width: 4096, candidates: 64, pane_ns: 30_000_000_000 }
     }
 }
 
-/// One key and how often it came.
+/// A key and its count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeavyHitter<K> {
-    /// The key.
     pub key: K,
-    /// How often, at most.
+    /// Upper bound of the true count.
     pub count: u64,
 }
 
-/// The heavy hitters among keys of one kind.
+/// Tracks the most frequent keys.
 #[derive(Clone, Debug)]
 pub struct HeavyHitters<K> {
     options: TopOptions,
@@ -54,23 +52,23 @@ pub struct HeavyHitters<K> {
 #[derive(Clone, Debug)]
 struct CountingWindow<K> {
     sketch: CountMin,
-    /// Of the candidates; parallel to `counts` and `keys`.
+    /// Hashes of the candidates, parallel to `counts` and `keys`.
     hashes: Vec<u64>,
     counts: Vec<u32>,
     keys: Vec<K>,
-    /// Where the smallest count stands once there is no room.
+    /// Index of the smallest count, which is evicted next.
     least: usize,
 }
 
 impl<K: Clone + Eq + Hash + Ord> HeavyHitters<K> {
-    /// An empty table.
+    /// Allocates the table.
     #[must_use]
     pub fn new(options: TopOptions, seed: HashSeed) -> Self {
         let pane = CountingWindow::new(options);
         Self { options, seed, before: pane.clone(), now: pane, pane: 0 }
     }
 
-    /// Counts one observation. `own` makes the key that is remembered, which is seldom needed.
+    /// Counts one observation. `own` creates the owned key, and runs only for a new candidate.
     pub fn observe<Q>(&mut self, now_ns: u64, key: &Q, own: impl FnOnce(&Q) -> K)
     where
         K: Borrow<Q>,
@@ -82,7 +80,8 @@ impl<K: Clone + Eq + Hash + Ord> HeavyHitters<K> {
         self.now.remember(self.options.candidates, hash, count, || own(key));
     }
 
-    /// The `limit` keys that came most often, the first most; and over how long they were counted.
+    /// Returns the `limit` most frequent keys in descending order, and the period covered in
+    /// nanoseconds.
     pub fn heaviest(&mut self, now_ns: u64, limit: usize) -> (Vec<HeavyHitter<K>>, u64) {
         self.turn(now_ns);
         let mut counts = BTreeMap::new();
@@ -95,18 +94,18 @@ impl<K: Clone + Eq + Hash + Ord> HeavyHitters<K> {
         }
         let list = counts.into_iter().map(|(key, count)| HeavyHitter { key: key.clone(), count });
         let pane_ns = self.options.pane_ns.max(1);
-        // The first pane has none before it.
+        // The first pane has no predecessor.
         let panes_before = u64::from(self.before.sketch.total() > 0);
         (first(list.collect(), limit), now_ns % pane_ns + panes_before * pane_ns)
     }
 
-    /// How many observations are in what [`HeavyHitters::heaviest`] reports.
+    /// Returns the number of observations in the period that [`HeavyHitters::heaviest`] covers.
     #[must_use]
     pub const fn total(&self) -> u64 {
         self.now.sketch.total().saturating_add(self.before.sketch.total())
     }
 
-    /// By how much a count may be too high, but for one in fifty.
+    /// Returns the error bound of the counts, which holds for about 98 % of them.
     #[must_use]
     pub fn error(&self) -> u64 {
         self.now.sketch.error().saturating_add(self.before.sketch.error())
@@ -138,7 +137,7 @@ impl<K> CountingWindow<K> {
         }
     }
 
-    fn remember(&mut self, room: usize, hash: u64, count: u32, own: impl FnOnce() -> K) {
+    fn remember(&mut self, capacity: usize, hash: u64, count: u32, own: impl FnOnce() -> K) {
         if let Some(at) = self.hashes.iter().position(|known| *known == hash) {
             if let Some(known) = self.counts.get_mut(at) {
                 *known = count;
@@ -146,7 +145,7 @@ impl<K> CountingWindow<K> {
             if at == self.least {
                 self.find_least();
             }
-        } else if self.hashes.len() < room {
+        } else if self.hashes.len() < capacity {
             self.hashes.push(hash);
             self.counts.push(count);
             self.keys.push(own());
@@ -176,7 +175,8 @@ impl<K> CountingWindow<K> {
     }
 }
 
-/// Adds up what several nodes counted; the `limit` heaviest, the first most.
+/// Sums the counts of several nodes, and returns the `limit` most frequent keys in descending
+/// order.
 #[must_use]
 pub fn merge<K: Ord>(
     lists: impl IntoIterator<Item = HeavyHitter<K>>,
@@ -190,7 +190,7 @@ pub fn merge<K: Ord>(
     first(counts.into_iter().map(|(key, count)| HeavyHitter { key, count }).collect(), limit)
 }
 
-/// Ties go by key, so that a list shown twice looks the same.
+/// Sorts by count and truncates. Ties are ordered by key, so that the output is stable.
 fn first<K: Ord>(mut list: Vec<HeavyHitter<K>>, limit: usize) -> Vec<HeavyHitter<K>> {
     list.sort_by(|a, b| b.count.cmp(&a.count).then_with(|| a.key.cmp(&b.key)));
     list.truncate(limit);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn the_heaviest_come_first_among_many_light_ones() {
+    fn the_most_frequent_keys_are_found_among_many_rare_ones() {
         let mut top = top();
         for n in 0..5_000_u64 {
             top.observe(n, format!("light-{n}").as_str(), str::to_owned);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_two_panes_old_is_forgotten() {
+    fn observations_expire_after_two_panes() {
         let mut top = top();
         top.observe(SECOND, "old", str::to_owned);
         top.observe(11 * SECOND, "new", str::to_owned);
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_several_nodes_add_up() {
+    fn counts_of_several_nodes_are_summed() {
         let heavy = |key: &str, count| HeavyHitter { key: key.to_owned(), count };
         let merged = merge([heavy("a", 3), heavy("b", 5), heavy("a", 4), heavy("c", 5)], 2);
         assert_eq!(names(&merged), [("a", 7), ("b", 5)]);
@@ -256,7 +256,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whoever_has_more_than_the_bound_is_found(
+        fn every_key_above_the_bound_is_listed(
             seed in any::<u64>(),
             order in prop::collection::vec(0_u8..200, 500..3_000),
         ) {
@@ -264,7 +264,7 @@ mod tests {
             let mut top = HeavyHitters::<u8>::new(options, HashSeed::new(seed));
             let mut exact = [0_u64; 200];
             for (n, key) in order.iter().enumerate() {
-                // Skewed: a few keys get most.
+                // Skew the distribution, so that a few keys dominate.
                 let key = key % (1 + key % 13).pow(2).clamp(1, 199);
                 top.observe(n as u64, &key, |key| *key);
                 exact[usize::from(key)] += 1;
@@ -275,7 +275,7 @@ mod tests {
                 let is_listed = list.iter().any(|heavy| heavy.key == key);
                 prop_assert!(
                     is_listed || count <= least + top.error(),
-                    "{} came {} times, the least listed {}", key, count, least
+                    "key {} has count {}, and the smallest listed count is {}", key, count, least
                 );
             }
         }

@@ -1,25 +1,24 @@
-//! The heaviest of one kind, as nodes tell each other and people.
+//! Top lists, as gossiped between nodes and shown to operators.
 
 use crate::HeavyHitter;
 
-/// What is counted.
+/// The kind of key that a top list counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopDimension {
-    /// Addresses that datagrams come from.
+    /// Source addresses of datagrams.
     Sources,
-    /// Whose new calls.
+    /// Tenants of new calls.
     Tenants,
-    /// Numbers that new calls come from.
+    /// Calling numbers of new calls.
     Callers,
-    /// Numbers that new calls go to.
+    /// Called numbers of new calls.
     Destinations,
 }
 
 impl TopDimension {
-    /// All of them.
     pub const ALL: [Self; 4] = [Self::Sources, Self::Tenants, Self::Callers, Self::Destinations];
 
-    /// The word used in the API, the command line and metrics.
+    /// Returns the name used in the API, the CLI and metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -30,13 +29,13 @@ impl TopDimension {
         }
     }
 
-    /// The one that a word means.
+    /// Parses a name returned by [`Self::as_str`].
     #[must_use]
     pub fn from_word(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|dimension| dimension.as_str() == word)
     }
 
-    /// Under which other nodes are told.
+    /// Returns the gossip topic for this dimension.
     #[must_use]
     pub const fn topic(self) -> &'static str {
         match self {
@@ -48,32 +47,33 @@ impl TopDimension {
     }
 }
 
-/// The heaviest of one dimension.
+/// The most frequent keys of one dimension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopList {
-    /// The heaviest first.
+    /// In descending order of count.
     pub items: Vec<HeavyHitter<String>>,
-    /// Over how long they were counted, in milliseconds: the shortest of all nodes' times.
+    /// The period covered, in milliseconds. For a merged list, the shortest of all nodes.
     pub over_ms: u64,
-    /// How many observations there were, of all keys.
+    /// Number of observations of all keys.
     pub total: u64,
-    /// By how much a count may be too high, but for one in fifty.
+    /// Error bound of the counts, which holds for about 98 % of them.
     pub error: u64,
-    /// How many nodes' counts are in it.
+    /// Number of nodes whose counts are included.
     pub nodes: usize,
 }
 
 impl TopList {
-    /// Keys that other nodes are told.
-    pub const TOLD: usize = 20;
+    /// Maximum number of keys that a node gossips.
+    pub const MAX_GOSSIPED: usize = 20;
 
-    /// Nothing was counted.
+    /// Returns a list without observations.
     #[must_use]
     pub const fn empty() -> Self {
         Self { items: Vec::new(), over_ms: 0, total: 0, error: 0, nodes: 1 }
     }
 
-    /// A line about the whole, and one for each key: `count key`. Empty if nothing was counted.
+    /// Encodes the list for gossip: a summary line, then one `count key` line per key. An empty
+    /// list is encoded as an empty string.
     #[must_use]
     pub fn to_text(&self) -> String {
         if self.items.is_empty() {
@@ -86,7 +86,7 @@ impl TopList {
         text
     }
 
-    /// `None` if another version wrote it.
+    /// Decodes a gossiped list. Returns `None` if the text is malformed.
     #[must_use]
     pub fn from_text(text: &str) -> Option<Self> {
         let mut lines = text.lines();
@@ -97,7 +97,7 @@ impl TopList {
             let (count, key) = line.split_once(' ')?;
             Some(HeavyHitter { key: key.to_owned(), count: count.parse().ok()? })
         };
-        let items = lines.take(Self::TOLD).map(item).collect::<Option<_>>()?;
+        let items = lines.take(Self::MAX_GOSSIPED).map(item).collect::<Option<_>>()?;
         Some(Self { items, over_ms, total, error, nodes: 1 })
     }
 }
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_another_version_says_is_not_heard() {
+    fn malformed_lists_are_ignored() {
         for text in ["", "x", "1 2", "1 2 3\nmany key", "1 2 3\n7"] {
             assert_eq!(TopList::from_text(text), None, "{text:?}");
         }

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use async_trait::async_trait;
 use holdline_call::Allowed;
-use holdline_guard::LeaseFacts;
-use holdline_guard::{Ban, BanScope, GateCounts, LeastDelays, OverloadState};
+use holdline_guard::LeaseStatus;
+use holdline_guard::{Ban, BanScope, GateCounts, MinDelays, OverloadState};
 use holdline_guard::{TopDimension, TopList};
 use holdline_model::{Cidr, Millis, NodeId};
 
@@ -55,7 +55,7 @@ pub struct ProtectionFacts {
     /// What its gate does.
     pub overload: OverloadState,
     /// The delays by which that was decided.
-    pub load: LeastDelays,
+    pub load: MinDelays,
     /// New calls so far.
     pub calls: GateCounts,
     /// Sources that the shield remembers.
@@ -65,5 +65,5 @@ pub struct ProtectionFacts {
     /// Bans in force.
     pub bans: usize,
     /// Tokens that it has leased, by class.
-    pub leases: Vec<LeaseFacts>,
+    pub leases: Vec<LeaseStatus>,
 }

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use async_trait::async_trait;
 use holdline_call::Allowed;
-use holdline_guard::LeaseFacts;
+use holdline_guard::LeaseStatus;
 use holdline_guard::{
-    Ban, BanError, BanReason, BanScope, GateCounts, HeavyHitter, LeasedTokenCounts, LeastDelays,
+    Ban, BanError, BanReason, BanScope, GateCounts, HeavyHitter, LeasedTokenCounts, MinDelays,
     OverloadState,
 };
 use holdline_guard::{TopDimension, TopList};
@@ -39,7 +39,7 @@ impl ProtectionApi for Fake {
             node: NodeId(1),
             now: START,
             overload: OverloadState::Limited { per_second: 450 },
-            load: LeastDelays {
+            load: MinDelays {
                 queue_ns: 21_000_000,
                 dropped: 0,
                 decided: 45,
@@ -50,7 +50,7 @@ impl ProtectionApi for Fake {
             sources: 12,
             max_sources: 65_536,
             bans: self.banned.lock().unwrap().len(),
-            leases: vec![LeaseFacts { class: "phones".into(), counts: counts(), is_valid: true }],
+            leases: vec![LeaseStatus { class: "phones".into(), counts: counts(), is_valid: true }],
         }
     }
 

@@ -1,6 +1,6 @@
 //! Bans, heavy hitters and overload.
 
-use holdline_guard::LeaseFacts;
+use holdline_guard::LeaseStatus;
 use holdline_guard::{Ban, BanScope, OverloadState};
 use holdline_guard::{TopDimension, TopList};
 use holdline_model::limit::Tokens;
@@ -174,8 +174,8 @@ impl From<&ProtectionFacts> for ProtectionView {
     }
 }
 
-impl From<&LeaseFacts> for TokenLeaseView {
-    fn from(facts: &LeaseFacts) -> Self {
+impl From<&LeaseStatus> for TokenLeaseView {
+    fn from(facts: &LeaseStatus) -> Self {
         let text = |tokens: Tokens| tokens.to_string();
         Self {
             class: facts.class.to_string(),

@@ -1,6 +1,6 @@
 //! Closed sets of words, for the document: what the types that are shown call their own values.
 
-use holdline_guard::{BanReason, ShieldCause, TopDimension};
+use holdline_guard::{BanReason, SourceLimitCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::alarm::Severity;
 use holdline_model::limit::Dimension;
@@ -34,11 +34,11 @@ words! {
     TokenRole = AccessRole::ALL.map(AccessRole::as_str);
     BanCause = [
         BanReason::Operator,
-        BanReason::Shield(ShieldCause::Packets),
-        BanReason::Shield(ShieldCause::Transactions),
-        BanReason::Shield(ShieldCause::AuthFailures),
-        BanReason::Shield(ShieldCause::Exempt),
-        BanReason::Shield(ShieldCause::Strangers),
+        BanReason::RateLimit(SourceLimitCause::Packets),
+        BanReason::RateLimit(SourceLimitCause::Transactions),
+        BanReason::RateLimit(SourceLimitCause::AuthFailures),
+        BanReason::RateLimit(SourceLimitCause::Exempt),
+        BanReason::RateLimit(SourceLimitCause::Untracked),
     ].map(|reason| reason.to_string());
     BanExtent = ["new", "all"];
     CallPhase = [Phase::Inviting, Phase::Answered, Phase::Confirmed, Phase::Finished]

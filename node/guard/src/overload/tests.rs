@@ -6,16 +6,16 @@ use crate::AdmissionGate;
 const MS: u64 = 1_000_000;
 const SECOND: u64 = 1_000 * MS;
 
-/// A server with one queue, on virtual time: an admitted call costs 1/capacity, a refusal a
-/// twentieth of that, and a call that waited longer than half a second is no good any more.
+/// A single-queue server on virtual time. An admitted call costs 1/capacity seconds and a rejection
+/// one twentieth of that. A call that waited more than 500 ms does not count as goodput.
 struct Server {
     gate: AdmissionGate,
     control: OverloadController,
     capacity: u64,
-    /// When each came, and whether it is an emergency.
+    /// Arrival time of each call, and whether it is an emergency call.
     queue: VecDeque<(u64, bool)>,
     free_at: u64,
-    /// The least wait within the interval.
+    /// Minimum queue delay in the current interval.
     least: Option<u64>,
     decided: u64,
     good: u64,
@@ -39,7 +39,7 @@ impl Server {
         }
     }
 
-    /// Offers calls evenly for so long; one in `emergency_every` is one.
+    /// Offers calls at a constant rate. Every `emergency_every`th call is an emergency call.
     fn offer(&mut self, from: u64, to: u64, per_second: u64, emergency_every: u64) {
         (self.good, self.emergencies, self.worst) = (0, 0, 0);
         let mut next_interval = from;
@@ -57,7 +57,7 @@ impl Server {
         self.serve(to);
     }
 
-    /// Does what can be begun by then.
+    /// Serves every call that can start by `until`.
     fn serve(&mut self, until: u64) {
         while self.free_at <= until
             && let Some((came, emergency)) = self.queue.pop_front()
@@ -80,10 +80,10 @@ impl Server {
 
     fn interval(&mut self, now: u64) {
         let decided = std::mem::take(&mut self.decided);
-        let load = LeastDelays {
+        let load = MinDelays {
             queue_ns: self.least.take().unwrap_or(0),
             decided,
-            ..LeastDelays::default()
+            ..MinDelays::default()
         };
         match self.control.interval(now, load, self.gate.counts()) {
             OverloadState::Open => self.gate.set(None),
@@ -93,7 +93,7 @@ impl Server {
 }
 
 #[test]
-fn goodput_at_twice_the_capacity_stays_above_nine_tenths_of_the_peak() {
+fn goodput_at_twice_the_capacity_stays_above_90_percent_of_the_peak() {
     for capacity in [50, 500, 5_000] {
         let mut server = Server::new(capacity);
         server.offer(0, 10 * SECOND, capacity * 95 / 100, 0);
@@ -107,53 +107,53 @@ fn goodput_at_twice_the_capacity_stays_above_nine_tenths_of_the_peak() {
 }
 
 #[test]
-fn without_the_gate_nothing_would_be_good() {
+fn goodput_collapses_without_overload_control() {
     let mut server = Server::new(500);
     server.control = OverloadController::new(OverloadOptions {
         queue_target_ns: u64::MAX,
         ..OverloadOptions::default()
     });
     server.offer(0, 20 * SECOND, 1_000, 0);
-    assert!(server.good < 20 * 500 / 10, "{} were: the test would not notice", server.good);
+    assert!(server.good < 20 * 500 / 10, "{} good calls: the model does not collapse", server.good);
 }
 
 #[test]
-fn five_times_the_capacity_is_borne_too_and_the_rise_is_sudden() {
+fn a_sudden_fivefold_overload_is_controlled() {
     let mut server = Server::new(500);
     server.offer(0, 5 * SECOND, 400, 0);
     server.offer(5 * SECOND, 7 * SECOND, 2_500, 0);
     assert!(server.worst <= 1_100 * MS, "{} ms", server.worst / MS);
     server.offer(7 * SECOND, 27 * SECOND, 2_500, 0);
-    // Refusing 2,000 calls a second costs a fifth of the capacity in this model.
+    // Rejecting 2,000 CPS costs one fifth of the capacity in this model.
     assert!(server.good / 20 >= 500 * 4 / 5 * 9 / 10, "{} a second", server.good / 20);
 }
 
 #[test]
-fn emergencies_pass_at_twice_the_capacity() {
+fn emergency_calls_pass_at_twice_the_capacity() {
     let mut server = Server::new(500);
     server.offer(0, 10 * SECOND, 1_000, 50);
     server.offer(10 * SECOND, 20 * SECOND, 1_000, 50);
-    assert_eq!(server.emergencies, 200, "every one of them, in time");
+    assert_eq!(server.emergencies, 200, "every emergency call is served in time");
 }
 
 #[test]
-fn no_call_is_refused_below_the_capacity_and_the_gate_opens_after_the_rush() {
+fn no_call_is_rejected_below_capacity_and_the_gate_reopens_after_overload() {
     let mut server = Server::new(500);
     server.offer(0, 20 * SECOND, 490, 0);
-    assert_eq!(server.gate.counts().refused, 0);
+    assert_eq!(server.gate.counts().rejected, 0);
     server.offer(20 * SECOND, 25 * SECOND, 1_000, 0);
-    assert!(server.gate.counts().refused > 1_000);
+    assert!(server.gate.counts().rejected > 1_000);
     server.offer(25 * SECOND, 35 * SECOND, 300, 0);
     assert_eq!(server.control.state(), OverloadState::Open);
-    let before = server.gate.counts().refused;
+    let before = server.gate.counts().rejected;
     server.offer(35 * SECOND, 40 * SECOND, 490, 0);
-    assert_eq!(server.gate.counts().refused, before);
+    assert_eq!(server.gate.counts().rejected, before);
 }
 
 #[test]
-fn each_of_the_three_delays_counts_and_so_does_what_was_dropped() {
+fn each_delay_and_dropped_messages_signal_overload() {
     let control = OverloadController::new(OverloadOptions::default());
-    let most = LeastDelays {
+    let most = MinDelays {
         queue_ns: 20 * MS,
         dropped: 0,
         lag_ns: 50 * MS,
@@ -161,41 +161,41 @@ fn each_of_the_three_delays_counts_and_so_does_what_was_dropped() {
         decided: 0,
     };
     assert!(!control.is_over(most));
-    assert!(control.is_over(LeastDelays { dropped: 1, ..LeastDelays::default() }));
-    assert!(control.is_over(LeastDelays { queue_ns: 21 * MS, ..LeastDelays::default() }));
-    assert!(control.is_over(LeastDelays { lag_ns: 51 * MS, ..LeastDelays::default() }));
-    assert!(control.is_over(LeastDelays { commit_ns: 61 * MS, ..LeastDelays::default() }));
+    assert!(control.is_over(MinDelays { dropped: 1, ..MinDelays::default() }));
+    assert!(control.is_over(MinDelays { queue_ns: 21 * MS, ..MinDelays::default() }));
+    assert!(control.is_over(MinDelays { lag_ns: 51 * MS, ..MinDelays::default() }));
+    assert!(control.is_over(MinDelays { commit_ns: 61 * MS, ..MinDelays::default() }));
 }
 
-/// After an outage everybody says everything at once.
+/// After an outage, all peers retransmit at once.
 #[test]
-fn what_is_worked_off_within_a_third_of_a_second_refuses_nobody() {
+fn a_burst_that_drains_within_300_ms_rejects_no_call() {
     let mut control = OverloadController::new(OverloadOptions::default());
     for interval in 0..40 {
         let busy = interval % 10 < 3;
-        let load = LeastDelays {
+        let load = MinDelays {
             queue_ns: if busy { 28 * MS } else { 0 },
             commit_ns: if busy { 90 * MS } else { 4 * MS },
             decided: 5,
-            ..LeastDelays::default()
+            ..MinDelays::default()
         };
         let state = control.interval(interval * 100 * MS, load, GateCounts::default());
         assert_eq!(state, OverloadState::Open, "interval {interval}");
     }
 }
 
-/// A second of intervals in which commits take so long and all calls are decided about.
+/// Feeds one second of intervals with the given commit latency.
 fn second(control: &mut OverloadController, counts: &mut GateCounts, from: u64, commit_ms: u64) {
     for interval in 0..10 {
         counts.admitted += 50;
-        counts.refused += u64::from(control.state() != OverloadState::Open);
-        let load = LeastDelays { commit_ns: commit_ms * MS, decided: 50, ..LeastDelays::default() };
+        counts.rejected += u64::from(control.state() != OverloadState::Open);
+        let load = MinDelays { commit_ns: commit_ms * MS, decided: 50, ..MinDelays::default() };
         control.interval(from + interval * 100 * MS, load, *counts);
     }
 }
 
 #[test]
-fn commits_over_a_long_way_are_not_slow_but_those_that_wait_are() {
+fn commit_latency_counts_only_above_the_baseline() {
     for base_ms in [2, 120, 400] {
         let mut control = OverloadController::new(OverloadOptions::default());
         let mut counts = GateCounts::default();
@@ -208,11 +208,11 @@ fn commits_over_a_long_way_are_not_slow_but_those_that_wait_are() {
 }
 
 #[test]
-fn commits_that_are_slow_whatever_is_let_in_do_not_keep_calls_out() {
+fn latency_that_is_independent_of_load_does_not_keep_the_rate_low() {
     let mut control = OverloadController::new(OverloadOptions::default());
     let mut counts = GateCounts::default();
     second(&mut control, &mut counts, 0, 2);
-    // The leader is far away now.
+    // Leadership moves to a distant node.
     let mut least = u64::MAX;
     for n in 1..60 {
         second(&mut control, &mut counts, n * SECOND, 150);
@@ -220,27 +220,27 @@ fn commits_that_are_slow_whatever_is_let_in_do_not_keep_calls_out() {
             least = least.min(per_second);
         }
     }
-    assert!(least < 500 && least > 50, "{least} of 500 a second at worst");
+    assert!(least < 500 && least > 50, "the lowest limit was {least} of 500 CPS");
     let OverloadState::Limited { per_second } = control.state() else { return };
-    assert!(per_second > 500, "{per_second}: it has to rise again");
+    assert!(per_second > 500, "the limit stayed at {per_second} CPS");
 }
 
-/// A cluster that decides in order: a call costs one decision when it comes and two when it ends, a second
-/// later; so too many are let in for a second before it is seen.
+/// A cluster that commits in order. A call costs one commit on arrival and two when it ends one
+/// second later, so overload becomes visible with a delay of one second.
 struct SimulatedDecider {
     gate: AdmissionGate,
     control: OverloadController,
-    /// When each was proposed, and whether it is a call that comes.
+    /// Proposal time of each queued commit, and whether it is an admission.
     waiting: VecDeque<(u64, bool)>,
-    /// When those that are up end.
+    /// End times of the active calls.
     up: VecDeque<u64>,
     free_at: u64,
 }
 
 impl SimulatedDecider {
-    /// Offers calls for so long to one that decides about so much per second. Returns how many began in
-    /// the second half, and how long one waited at most then, in milliseconds.
-    /// Now and then, and for so many milliseconds, it decides about nothing.
+    /// Offers calls for `seconds` to a cluster that handles `capacity` commits per second and
+    /// stalls for `stop_ms` every five seconds. Returns the admitted CPS and the longest wait in
+    /// milliseconds, both over the second half.
     fn offer(capacity: u64, per_second: u64, seconds: u64, stop_ms: u64) -> (u64, u64) {
         let control = OverloadController::new(OverloadOptions::default());
         let (waiting, up) = (VecDeque::new(), VecDeque::new());
@@ -279,7 +279,7 @@ impl SimulatedDecider {
                 }
             }
             let load =
-                LeastDelays { commit_ns: least.unwrap_or(0), decided, ..LeastDelays::default() };
+                MinDelays { commit_ns: least.unwrap_or(0), decided, ..MinDelays::default() };
             match this.control.interval(until, load, this.gate.counts()) {
                 OverloadState::Open => this.gate.set(None),
                 OverloadState::Limited { per_second } => this.gate.set(Some(per_second)),
@@ -290,7 +290,7 @@ impl SimulatedDecider {
 }
 
 #[test]
-fn a_cluster_that_decides_late_about_what_it_let_in_finds_its_pace() {
+fn the_rate_converges_when_the_cost_of_a_call_is_delayed() {
     for capacity in [300, 3_000, 15_000] {
         let most = capacity / 3;
         for (times, share) in [(2, 90), (4, 90)] {
@@ -302,7 +302,7 @@ fn a_cluster_that_decides_late_about_what_it_let_in_finds_its_pace() {
 }
 
 #[test]
-fn a_cluster_that_stops_now_and_then_goes_on_where_it_was() {
+fn the_rate_recovers_after_periodic_stalls() {
     for (times, share) in [(8, 90), (20, 80)] {
         let (begun, _) = SimulatedDecider::offer(3_000, 100 * times, 60, 300);
         let most = 100 * times.min(10);
@@ -311,7 +311,7 @@ fn a_cluster_that_stops_now_and_then_goes_on_where_it_was() {
 }
 
 #[test]
-fn the_pace_begins_with_what_is_decided_about_not_with_what_is_let_in() {
+fn the_first_limit_derives_from_committed_admissions() {
     let mut control = OverloadController::new(OverloadOptions::default());
     let mut counts = GateCounts::default();
     let mut now = 0;
@@ -319,12 +319,12 @@ fn the_pace_begins_with_what_is_decided_about_not_with_what_is_let_in() {
         now += 100 * MS;
         counts.admitted += 1_000;
         let load =
-            LeastDelays { commit_ns: now.min(SECOND), decided: 300, ..LeastDelays::default() };
+            MinDelays { commit_ns: now.min(SECOND), decided: 300, ..MinDelays::default() };
         control.interval(now, load, counts);
-        assert!(now < SECOND, "it is never overloaded");
+        assert!(now < SECOND, "overload was not detected");
     }
     let OverloadState::Limited { per_second } = control.state() else { return };
-    assert!((1_500..3_000).contains(&per_second), "{per_second} of 3,000 that were decided");
+    assert!((1_500..3_000).contains(&per_second), "limit {per_second}, with 3,000 admissions decided per second");
 }
 
 #[test]
@@ -335,15 +335,15 @@ fn the_rate_never_falls_below_the_floor() {
         now += 100 * MS;
         control.interval(
             now,
-            LeastDelays { queue_ns: SECOND, ..LeastDelays::default() },
+            MinDelays { queue_ns: SECOND, ..MinDelays::default() },
             GateCounts::default(),
         );
     }
     assert_eq!(control.state(), OverloadState::Limited { per_second: 10 });
 }
 
-/// A cluster whose disks became slow: a commit takes one sync or nearly two, depending on when it comes, and now
-/// and then something else takes the processors. Returns how many of the last second's calls were refused, in percent.
+/// Simulates disks that become slow: a commit takes between one and two syncs, and another process
+/// sometimes takes the CPU. Returns the percentage of calls rejected in the last second.
 fn slow_disks(sync_ms: u64, target_ms: u64, per_second: u64, mut seed: u64) -> u64 {
     let mut random = |below: u64| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -352,29 +352,29 @@ fn slow_disks(sync_ms: u64, target_ms: u64, per_second: u64, mut seed: u64) -> u
     let options =
         OverloadOptions { commit_target_ns: target_ms * MS, ..OverloadOptions::default() };
     let (gate, mut control) = (AdmissionGate::new(2, 3), OverloadController::new(options));
-    let mut refused = [0; 90];
-    for (interval, refused) in refused.iter_mut().enumerate() {
+    let mut rejected = [0; 90];
+    for (interval, rejected) in rejected.iter_mut().enumerate() {
         let from = interval as u64 * 100 * MS;
         let mut decided = 0;
         for n in 0..per_second / 10 {
             let entered = gate.enter(from + n * SECOND / per_second, false).is_ok();
-            (decided, *refused) = (decided + u64::from(entered), *refused + u64::from(!entered));
+            (decided, *rejected) = (decided + u64::from(entered), *rejected + u64::from(!entered));
         }
         let sync = if interval < 10 { 2 } else { sync_ms };
         let commit_ns = (0..3).map(|_| sync * MS + random(sync * MS)).min().unwrap();
         let queue_ns = if random(8) == 0 { 30 * MS } else { 0 };
-        let load = LeastDelays { queue_ns, commit_ns, decided, ..LeastDelays::default() };
+        let load = MinDelays { queue_ns, commit_ns, decided, ..MinDelays::default() };
         match control.interval(from + 100 * MS, load, gate.counts()) {
             OverloadState::Open => gate.set(None),
             OverloadState::Limited { per_second } => gate.set(Some(per_second)),
         }
     }
-    assert!(refused.iter().sum::<u64>() > per_second / 5, "it is noticed");
-    refused[80..].iter().sum::<u64>() * 100 / per_second
+    assert!(rejected.iter().sum::<u64>() > per_second / 5, "the slowdown was not detected");
+    rejected[80..].iter().sum::<u64>() * 100 / per_second
 }
 
 #[test]
-fn disks_that_are_slow_whatever_is_let_in_keep_calls_out_for_seconds_only() {
+fn slow_disks_cause_rejections_for_a_few_seconds_only() {
     for (sync_ms, target_ms, per_second) in
         [(40, 10, 50), (80, 60, 50), (80, 60, 1_000), (200, 60, 300)]
     {

@@ -1,4 +1,4 @@
-//! Leased tokens and their leasers against a bucket on virtual time.
+//! Tests of token leasing against a model bucket on virtual time.
 
 use proptest::prelude::*;
 
@@ -11,7 +11,7 @@ fn tokens(count: u64) -> Tokens {
     Tokens::whole(count)
 }
 
-/// Leased tokens: so many for two seconds.
+/// Returns a balance of `count` tokens that is valid for two seconds.
 fn holding(count: u64) -> LeasedTokens {
     let leased_tokens = LeasedTokens::new();
     leased_tokens.grant(tokens(count), VALID_MS * MS);
@@ -19,21 +19,21 @@ fn holding(count: u64) -> LeasedTokens {
 }
 
 #[test]
-fn what_was_granted_is_spent_once_and_in_time() {
+fn granted_tokens_are_spent_once_and_only_before_expiry() {
     let leased_tokens = holding(3);
     assert_eq!(leased_tokens.take(MS, tokens(2)), SpendOutcome::Taken);
-    assert_eq!(leased_tokens.take(MS, tokens(2)), SpendOutcome::NotYet, "one is left");
+    assert_eq!(leased_tokens.take(MS, tokens(2)), SpendOutcome::NotYet, "only one token is left");
     leased_tokens.put_back(tokens(2));
     assert_eq!(leased_tokens.take(MS, tokens(3)), SpendOutcome::Taken);
-    // What was told to be spent is spent, even if it was not needed in the end.
+    // Tokens that were reported as spent cannot be put back.
     let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
-    assert_eq!(leaser.ask(2 * MS, &leased_tokens).map(|ask| ask.spent), Some(tokens(3)));
+    assert_eq!(leaser.next_request(2 * MS, &leased_tokens).map(|request| request.spent), Some(tokens(3)));
     leased_tokens.put_back(tokens(3));
     assert_eq!(leased_tokens.take(3 * MS, tokens(1)), SpendOutcome::NotYet);
     let leased_tokens = holding(3);
-    assert_eq!(leased_tokens.take(VALID_MS * MS, tokens(1)), SpendOutcome::NotYet, "it is over");
+    assert_eq!(leased_tokens.take(VALID_MS * MS, tokens(1)), SpendOutcome::NotYet, "the lease has expired");
     let counts = leased_tokens.counts();
-    assert_eq!((counts.left, counts.taken, counts.refused), (tokens(3), tokens(0), tokens(1)));
+    assert_eq!((counts.left, counts.taken, counts.rejected), (tokens(3), tokens(0), tokens(1)));
 }
 
 #[test]
@@ -46,17 +46,17 @@ fn threads_never_spend_more_than_was_granted() {
         threads.into_iter().map(|thread| thread.join().unwrap()).sum()
     });
     assert_eq!(taken, 10_000);
-    assert_eq!(leased_tokens.counts().refused, tokens(10_000));
+    assert_eq!(leased_tokens.counts().rejected, tokens(10_000));
 }
 
 #[test]
-fn an_empty_bucket_says_when_to_come_again() {
+fn an_empty_bucket_reports_when_to_retry() {
     let (leased_tokens, mut leaser) =
         (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
     assert_eq!(leased_tokens.take(0, Tokens::ONE), SpendOutcome::NotYet);
-    let ask = leaser.ask(MS, &leased_tokens).unwrap();
+    let request = leaser.next_request(MS, &leased_tokens).unwrap();
     assert_eq!(
-        ask,
+        request,
         TokenLeaseRequest { request: 1, spent: Tokens(0), returned: Tokens(0), want: tokens(4) }
     );
     leaser.replied(&leased_tokens, (MS, 6 * MS), tokens(1), VALID_MS, 500);
@@ -65,53 +65,53 @@ fn an_empty_bucket_says_when_to_come_again() {
         leased_tokens.take(106 * MS, Tokens::ONE),
         SpendOutcome::Empty { retry_after_ms: 400 }
     );
-    assert_eq!(leaser.ask(120 * MS, &leased_tokens), None, "not before there may be more");
-    let ask = leaser.ask(160 * MS, &leased_tokens).unwrap();
-    assert_eq!((ask.request, ask.spent), (2, Tokens::ONE));
+    assert_eq!(leaser.next_request(120 * MS, &leased_tokens), None, "no request before the bucket can have refilled");
+    let request = leaser.next_request(160 * MS, &leased_tokens).unwrap();
+    assert_eq!((request.request, request.spent), (2, Tokens::ONE));
 }
 
 #[test]
-fn a_request_of_unknown_outcome_is_made_again_as_it_was() {
+fn a_request_with_an_unknown_outcome_is_repeated_unchanged() {
     let (leased_tokens, mut leaser) =
         (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
     leased_tokens.take(0, Tokens::ONE);
-    let ask = leaser.ask(MS, &leased_tokens);
+    let request = leaser.next_request(MS, &leased_tokens);
     for _ in 0..50 {
         leased_tokens.take(2 * MS, Tokens::ONE);
     }
-    assert_eq!(leaser.ask(300 * MS, &leased_tokens), ask);
+    assert_eq!(leaser.next_request(300 * MS, &leased_tokens), request);
     leaser.replied(&leased_tokens, (MS, 301 * MS), tokens(4), VALID_MS, 0);
-    let next = leaser.ask(302 * MS, &leased_tokens);
+    let next = leaser.next_request(302 * MS, &leased_tokens);
     assert!(next.is_none_or(|next| next.request == 2));
 }
 
 #[test]
-fn without_demand_everything_is_given_back_once() {
+fn without_demand_all_tokens_are_returned_once() {
     let (leased_tokens, mut leaser) =
         (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
     leased_tokens.take(0, Tokens::ONE);
-    leaser.ask(MS, &leased_tokens).unwrap();
+    leaser.next_request(MS, &leased_tokens).unwrap();
     leaser.replied(&leased_tokens, (MS, 2 * MS), tokens(4), VALID_MS, 0);
     assert_eq!(leased_tokens.take(3 * MS, Tokens::ONE), SpendOutcome::Taken);
-    // Renewed while somebody may come again, then no more.
+    // The lease is renewed until the idle timeout, and not afterwards.
     let mut now = 3 * MS;
     let mut last = None;
     while now < 12 * SECOND {
         now += 20 * MS;
-        if let Some(ask) = leaser.ask(now, &leased_tokens) {
-            leaser.replied(&leased_tokens, (now, now + MS), ask.want, VALID_MS, 0);
-            last = Some((now, ask));
+        if let Some(request) = leaser.next_request(now, &leased_tokens) {
+            leaser.replied(&leased_tokens, (now, now + MS), request.want, VALID_MS, 0);
+            last = Some((now, request));
         }
     }
-    let (at, ask) = last.unwrap();
+    let (at, request) = last.unwrap();
     assert!((5 * SECOND..6 * SECOND).contains(&at), "{at}");
-    assert_eq!(ask.want, Tokens(0));
+    assert_eq!(request.want, Tokens(0));
     let counts = leased_tokens.counts();
     assert_eq!(counts.left, Tokens(0));
     assert_eq!(counts.granted.0, counts.taken.0 + counts.returned.0);
 }
 
-/// A bucket that keeps its books as the cluster does: what is leased keeps its room.
+/// A model of the replicated bucket, in which leased tokens count against the capacity.
 struct ClusterBucket {
     rate: u64,
     burst: Tokens,
@@ -126,28 +126,29 @@ impl ClusterBucket {
         Self { rate, burst, level: burst, leased: Tokens(0), at_ns: 0 }
     }
 
-    fn lease(&mut self, now_ns: u64, ask: TokenLeaseRequest) -> (Tokens, u64) {
+    fn lease(&mut self, now_ns: u64, request: TokenLeaseRequest) -> (Tokens, u64) {
         let filled = (now_ns - self.at_ns) * self.rate;
         self.at_ns = now_ns;
-        self.leased = Tokens(self.leased.0 - ask.spent.0 - ask.returned.0);
-        let room = self.burst.0 - self.leased.0;
-        self.level = Tokens((self.level.0 + ask.returned.0 + filled).min(room));
-        let granted = Tokens(self.level.0.min(ask.want.0) / Tokens::ONE.0 * Tokens::ONE.0);
+        self.leased = Tokens(self.leased.0 - request.spent.0 - request.returned.0);
+        let capacity = self.burst.0 - self.leased.0;
+        self.level = Tokens((self.level.0 + request.returned.0 + filled).min(capacity));
+        let granted = Tokens(self.level.0.min(request.want.0) / Tokens::ONE.0 * Tokens::ONE.0);
         self.level = Tokens(self.level.0 - granted.0);
         self.leased = Tokens(self.leased.0 + granted.0);
-        let missing = ask.want.0 - granted.0;
+        let missing = request.want.0 - granted.0;
         (granted, missing.div_ceil(self.rate.max(1)).div_ceil(MS))
     }
 }
 
-/// Three nodes spend from one bucket at three times its rate; how many tokens each second gave.
+/// Lets three nodes each request `per_node` tokens per second from one bucket. Returns the tokens
+/// spent in each second.
 fn spend(rate: u64, burst: u64, per_node: u64, seconds: u64) -> Vec<u64> {
     let mut bucket = ClusterBucket::new(rate, burst);
     let mut nodes: Vec<_> = (0..3)
         .map(|_| (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default())))
         .collect();
     let mut taken = vec![0; usize::try_from(seconds).unwrap()];
-    // A commit takes 5 ms: replies come that much later.
+    // Replies arrive after a commit latency of 5 ms.
     let mut replies: Vec<(u64, usize, u64, Tokens, u64)> = Vec::new();
     for ms in 0..seconds * 1_000 {
         let now = ms * MS;
@@ -168,9 +169,9 @@ fn spend(rate: u64, burst: u64, per_node: u64, seconds: u64) -> Vec<u64> {
             let is_waiting = replies.iter().any(|(_, node, ..)| *node == index);
             if ms % 20 == 0
                 && !is_waiting
-                && let Some(ask) = leaser.ask(now, leased_tokens)
+                && let Some(request) = leaser.next_request(now, leased_tokens)
             {
-                let (granted, retry) = bucket.lease(now, ask);
+                let (granted, retry) = bucket.lease(now, request);
                 replies.push((now + 5 * MS, index, now, granted, retry));
             }
         }
@@ -179,11 +180,11 @@ fn spend(rate: u64, burst: u64, per_node: u64, seconds: u64) -> Vec<u64> {
 }
 
 #[test]
-fn three_nodes_at_three_times_the_rate_spend_it_and_no_more() {
+fn three_nodes_at_three_times_the_rate_spend_exactly_the_rate() {
     for (rate, burst) in [(100, 50), (1_000, 500), (10_000, 4_000)] {
         let taken = spend(rate, burst, rate, 20);
         let all: u64 = taken.iter().sum();
-        assert!(all <= rate * 20 + burst, "{all} of {rate} a second");
+        assert!(all <= rate * 20 + burst, "{all} spent at {rate} per second");
         let steady: u64 = taken[5..].iter().sum();
         assert!(steady * 100 >= rate * 15 * 98, "{steady} of {}: {taken:?}", rate * 15);
         for window in 1..taken.len() {
@@ -196,7 +197,7 @@ fn three_nodes_at_three_times_the_rate_spend_it_and_no_more() {
 }
 
 #[test]
-fn what_is_asked_for_below_the_rate_is_given() {
+fn demand_below_the_rate_is_met() {
     let taken = spend(1_000, 500, 200, 10);
     let steady: u64 = taken[1..].iter().sum();
     assert!(steady * 1000 >= 9 * 600 * 995, "{steady} of {}: {taken:?}", 9 * 600);
@@ -204,15 +205,15 @@ fn what_is_asked_for_below_the_rate_is_given() {
 
 proptest! {
     #[test]
-    fn the_books_are_true(steps in prop::collection::vec((0_u64..300, 0_u32..3, 1_u64..40), 1..300)) {
+    fn every_granted_token_is_accounted_for(steps in prop::collection::vec((0_u64..300, 0_u32..3, 1_u64..40), 1..300)) {
         let (leased_tokens, mut leaser) = (LeasedTokens::new(), TokenLeaser::new(TokenLeaserOptions::default()));
         let mut bucket = ClusterBucket::new(50, 100);
         let mut now = 0;
         for (ms, what, count) in steps {
             now += ms * MS;
             if what == 0 {
-                if let Some(ask) = leaser.ask(now, &leased_tokens) {
-                    let (granted, retry) = bucket.lease(now, ask);
+                if let Some(request) = leaser.next_request(now, &leased_tokens) {
+                    let (granted, retry) = bucket.lease(now, request);
                     leaser.replied(&leased_tokens, (now, now + MS), granted, VALID_MS, retry);
                 }
             } else {

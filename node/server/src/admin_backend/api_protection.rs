@@ -28,7 +28,7 @@ impl ProtectionApi for NodeApi {
             calls: self.protection.gate.counts(),
             sources,
             max_sources,
-            bans: self.protection.bans.load().in_force(now).count(),
+            bans: self.protection.bans.load().active(now).count(),
             leases: self.protection.allowances.facts(),
         }
     }
@@ -55,7 +55,7 @@ impl ProtectionApi for NodeApi {
     }
 
     fn bans(&self) -> Vec<Ban> {
-        self.protection.bans.load().in_force(self.clock.now()).copied().collect()
+        self.protection.bans.load().active(self.clock.now()).copied().collect()
     }
 
     async fn ban(&self, request: BanRequest) -> Result<Ban, ClusterApiError> {

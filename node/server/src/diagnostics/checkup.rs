@@ -213,10 +213,10 @@ mod tests {
         let (here, far): (IpAddr, IpAddr) = ([127, 0, 0, 1].into(), [203, 0, 113, 9].into());
         let first = |how, own| floating(&how, &[here, far].into(), own).remove(0).detail;
         assert_eq!(floating(&FloatingConfig::Bind, &[here].into(), here), []);
-        assert!(first(FloatingConfig::Bind, here).starts_with("203.0.113.9 cannot be bound"));
+        assert!(first(FloatingConfig::Bind, here).starts_with("this node cannot bind 203.0.113.9"));
         assert!(first(FloatingConfig::Bind, far).contains("cannot fail over"));
         let netlink = FloatingConfig::Netlink { interface: "none7".into(), prefix: None };
-        assert!(first(netlink, here).contains("no interface none7"));
+        assert!(first(netlink, here).contains("interface none7"));
         let (program, args, timeout) = ("/none".into(), Vec::new(), Duration::ZERO);
         assert!(
             first(FloatingConfig::Command { program, args, timeout }, here)

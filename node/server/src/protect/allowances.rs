@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use arc_swap::ArcSwap;
 use holdline_call::{Allowance, Allowed, Throttled};
-use holdline_guard::{LeaseFacts, LeasedTokenCounts, LeasedTokens, SpendOutcome};
+use holdline_guard::{LeaseStatus, LeasedTokenCounts, LeasedTokens, SpendOutcome};
 use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
 use holdline_model::limit::LimitRequest;
@@ -91,10 +91,10 @@ impl Allowances {
     }
 
     /// What is leased of each class of which anything ever was, or was wanted.
-    pub(crate) fn facts(&self) -> Vec<LeaseFacts> {
+    pub(crate) fn facts(&self) -> Vec<LeaseStatus> {
         let now_ns = self.clock.elapsed_ns();
         let book = self.book.load();
-        let facts = book.classes.iter().map(|class| LeaseFacts {
+        let facts = book.classes.iter().map(|class| LeaseStatus {
             class: class.name.clone(),
             counts: class.leased_tokens.counts(),
             is_valid: class.leased_tokens.is_valid(now_ns),

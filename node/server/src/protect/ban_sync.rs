@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
 use holdline_guard::TopDimension;
-use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, Blocks, ShieldCause};
+use holdline_guard::{Ban, BanError, BanReason, BanScope, Bans, CidrSet, SourceLimitCause};
 use holdline_model::{Cidr, Millis};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ pub(crate) enum BanNews {
         /// Which.
         source: IpAddr,
         /// Of what.
-        cause: ShieldCause,
+        cause: SourceLimitCause,
     },
     /// An operator bans a block.
     Add {
@@ -63,7 +63,7 @@ pub(crate) async fn run(
         let allow = protection.allow.load_full();
         let is_new = known.as_ref() != Some(&allow);
         if is_new {
-            bans.allow(Blocks::clone(known.insert(allow)));
+            bans.allow(CidrSet::clone(known.insert(allow)));
         }
         is_new
     };
@@ -73,7 +73,7 @@ pub(crate) async fn run(
             Some(news) = news.recv() => follow_config(&mut bans) | take(&protection, &mut bans, news),
             Ok(()) = heard.changed() => {
                 let said = Arc::clone(&heard.borrow_and_update());
-                follow_config(&mut bans) | hear(&protection, &mut bans, &said)
+                follow_config(&mut bans) | merge(&protection, &mut bans, &said)
             }
             _ = ticks.tick() => {
                 if count.is_multiple_of(TOPS_EVERY) {
@@ -97,7 +97,7 @@ fn take(protection: &Protection, bans: &mut Bans, news: BanNews) -> bool {
         BanNews::Offender { source, cause } => {
             let block = Cidr::around(source, 64);
             let until = now + protection.config.load().ban_for;
-            let ban = ban(protection, now, block, until, BanReason::Shield(cause), BanScope::New);
+            let ban = ban(protection, now, block, until, BanReason::RateLimit(cause), BanScope::New);
             match bans.add(now, ban) {
                 Ok(()) => {
                     log(source, &ban, now);
@@ -146,7 +146,7 @@ const fn ban(
 }
 
 /// Takes what others say; whether anything was new.
-pub(super) fn hear(protection: &Protection, bans: &mut Bans, heard: &NodeTexts) -> bool {
+pub(super) fn merge(protection: &Protection, bans: &mut Bans, heard: &NodeTexts) -> bool {
     let now = protection.clock.now();
     let mut changed = false;
     let texts = heard.values().flat_map(|topics| {
@@ -157,7 +157,7 @@ pub(super) fn hear(protection: &Protection, bans: &mut Bans, heard: &NodeTexts) 
             holdline_metrics::bans_dropped_total("unreadable").increment(1);
             continue;
         };
-        if bans.hear(now, ban) {
+        if bans.merge(now, ban) {
             changed = true;
             if !ban.lifted {
                 log(ban.block.network(), &ban, now);
@@ -180,8 +180,8 @@ pub(super) fn log(source: IpAddr, ban: &Ban, now: Millis) {
 }
 
 fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {
-    let in_force = bans.in_force(protection.clock.now()).count();
-    holdline_metrics::bans_active().set(f64::from(u32::try_from(in_force).unwrap_or(u32::MAX)));
+    let active = bans.active(protection.clock.now()).count();
+    holdline_metrics::bans_active().set(f64::from(u32::try_from(active).unwrap_or(u32::MAX)));
     protection.bans.store(Arc::new(bans.clone()));
     for (topic, text) in TOPICS.into_iter().zip(texts(bans)) {
         broadcast.say(topic, text);

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
-use holdline_guard::{Ban, BanReason, BanScope, ShieldCause};
+use holdline_guard::{Ban, BanReason, BanScope, SourceLimitCause};
 use holdline_model::{Cidr, Millis, NodeId};
 use regex::Regex;
 use tracing_subscriber::fmt;
@@ -87,7 +87,7 @@ fn logged(json: bool, source: &str, reason: BanReason) -> String {
 fn the_filter_finds_the_source_in_both_formats_of_the_log() {
     for source in ["198.51.100.7", "2001:db8:1:2::7"] {
         for json in [false, true] {
-            let line = logged(json, source, BanReason::Shield(ShieldCause::AuthFailures));
+            let line = logged(json, source, BanReason::RateLimit(SourceLimitCause::AuthFailures));
             assert_eq!(found(&line), Some(source.parse().unwrap()), "{line}");
             let line = logged(json, source, BanReason::Operator);
             assert_eq!(found(&line), None, "an operator's ban may be for another reason: {line}");

@@ -10,7 +10,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
-use holdline_guard::{HashSeed, Meter, MeterRate, Shield, ShieldOptions, ShieldVerdict, Traffic};
+use holdline_guard::{HashSeed, Meter, MeterRate, SourceLimiter, SourceLimitOptions, SourceVerdict, Traffic};
 use holdline_model::{Aor, Millis};
 use holdline_sip::message::Uri;
 use holdline_storage::StateReader;
@@ -44,19 +44,19 @@ impl dyn RegisteredSources {
 #[derive(Debug)]
 pub(crate) struct EmergencyCeiling {
     /// By source; what all have taken, and may.
-    taken: Mutex<(Shield, Meter, MeterRate)>,
+    taken: Mutex<(SourceLimiter, Meter, MeterRate)>,
 }
 
 impl EmergencyCeiling {
     pub(super) fn new((each, all): (MeterRate, MeterRate), seed: HashSeed) -> Self {
-        let options = ShieldOptions {
+        let options = SourceLimitOptions {
             packets: Some(each),
             strangers: Some(each),
             ban_after: None,
             sources: SOURCES,
-            ..ShieldOptions::default()
+            ..SourceLimitOptions::default()
         };
-        Self { taken: Mutex::new((Shield::new(options, seed), Meter::default(), all)) }
+        Self { taken: Mutex::new((SourceLimiter::new(options, seed), Meter::default(), all)) }
     }
 
     pub(super) fn replace(&self, other: Self) {
@@ -69,7 +69,7 @@ impl EmergencyCeiling {
         // A panic in between would abort the process.
         let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
         let (each, all, rate) = &mut *taken;
-        each.datagram(now_ns, source, Traffic::Other) == ShieldVerdict::Pass
+        each.datagram(now_ns, source, Traffic::Other) == SourceVerdict::Pass
             && all.take(now_ns, *rate)
     }
 }

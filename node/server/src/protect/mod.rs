@@ -46,8 +46,8 @@ use ban_sync::BanNews;
 use help::{EmergencyCeiling, RegisteredSources};
 use holdline_config::ProtectionConfig;
 use holdline_guard::{
-    AdmissionGate, Bans, Blocks, EmergencyNumbers, GateClosed, HashSeed, LeastDelays, Meter,
-    MeterRate, OverloadState, ShieldVerdict,
+    AdmissionGate, Bans, CidrSet, EmergencyNumbers, GateClosed, HashSeed, MinDelays, Meter,
+    MeterRate, OverloadState, SourceVerdict,
 };
 use holdline_model::{Cidr, NodeId, TokenKey};
 use holdline_sip::digest::NonceKey;
@@ -71,7 +71,7 @@ pub(crate) struct Protection {
     /// Tells who has heard a challenge.
     nonces: NonceKey,
     /// Sources that are neither limited by the shield nor banned.
-    pub(crate) allow: ArcSwap<Blocks>,
+    pub(crate) allow: ArcSwap<CidrSet>,
     pub(crate) bans: ArcSwap<Bans>,
     pub(crate) emergency: ArcSwap<EmergencyNumbers>,
     /// Emergency calls that bans and the shield let pass, overload control, the limits.
@@ -90,7 +90,7 @@ pub(crate) struct Protection {
     pub(crate) allowances: Allowances,
     pub(crate) pressure: Pressure,
     /// What the gate does, and why.
-    overload: Mutex<(OverloadState, LeastDelays)>,
+    overload: Mutex<(OverloadState, MinDelays)>,
     news: mpsc::Sender<BanNews>,
 }
 
@@ -105,7 +105,7 @@ impl Protection {
         (nonces, seed): (NonceKey, u64),
     ) -> (Arc<Self>, mpsc::Receiver<BanNews>) {
         let (news, told) = mpsc::channel(NEWS_QUEUE);
-        let allow: Blocks = config.allow.iter().copied().collect();
+        let allow: CidrSet = config.allow.iter().copied().collect();
         let shields = |options| Shields::new(options, HashSeed::new(seed));
         let this = Self {
             me,
@@ -125,7 +125,7 @@ impl Protection {
             gate: AdmissionGate::new(config.retry_after_s, config.retry_after_s),
             allowances: Allowances::new(clock.clone()),
             pressure: Pressure::new(shards),
-            overload: Mutex::new((OverloadState::Open, LeastDelays::default())),
+            overload: Mutex::new((OverloadState::Open, MinDelays::default())),
             clock,
             config: ArcSwap::from_pointee(config),
             seed,
@@ -211,7 +211,7 @@ impl Protection {
         }
         let now_ns = self.clock.elapsed_ns();
         let verdict = self.lock_shields().as_mut().map(|it| it.auth_failed(now_ns, source));
-        if let Some(ShieldVerdict::Ban(cause)) = verdict {
+        if let Some(SourceVerdict::Ban(cause)) = verdict {
             self.tell(BanNews::Offender { source, cause });
         }
     }
@@ -222,11 +222,11 @@ impl Protection {
     }
 
     /// What the gate does, and the delays by which that was decided.
-    pub(crate) fn overload(&self) -> (OverloadState, LeastDelays) {
+    pub(crate) fn overload(&self) -> (OverloadState, MinDelays) {
         *self.overload.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set_overload(&self, state: OverloadState, load: LeastDelays) {
+    fn set_overload(&self, state: OverloadState, load: MinDelays) {
         *self.overload.lock().unwrap_or_else(PoisonError::into_inner) = (state, load);
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdline_apply::{Action, LogPosition, apply};
-use holdline_guard::{BanScope, MeterRate, ShieldOptions};
+use holdline_guard::{BanScope, MeterRate, SourceLimitOptions};
 use holdline_model::limit::LimitConfig;
 use holdline_model::{Command, GroupId, Millis, SetLimits, Transport};
 use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
@@ -57,11 +57,11 @@ impl GaugedNode {
 
 /// A shield that lets one request of a source through, and a gate that is as good as shut.
 fn strict() -> Arc<Protection> {
-    let shield = ShieldOptions {
+    let shield = SourceLimitOptions {
         transactions: Some(MeterRate::new(1, 1)),
         exempt: Some(MeterRate::new(1, 1_000)),
         ban_after: None,
-        ..ShieldOptions::default()
+        ..SourceLimitOptions::default()
     };
     let config = ProtectionConfig {
         shield: Some(shield),

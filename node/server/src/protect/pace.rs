@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_guard::{LeastDelays, OverloadController, OverloadOptions, OverloadState};
+use holdline_guard::{MinDelays, OverloadController, OverloadOptions, OverloadState};
 use holdline_transport::{KernelQueues, Ports};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -35,7 +35,7 @@ async fn control(
     load(protection, ports.kernel_queues(), 0);
     control.interval(
         protection.clock.elapsed_ns(),
-        LeastDelays::default(),
+        MinDelays::default(),
         protection.gate.counts(),
     );
     while protection.config.load().overload == Some(options) {
@@ -56,18 +56,18 @@ async fn control(
         let after = control.interval(protection.clock.elapsed_ns(), load, protection.gate.counts());
         apply(protection, load, before, after);
     }
-    apply(protection, LeastDelays::default(), control.state(), OverloadState::Open);
+    apply(protection, MinDelays::default(), control.state(), OverloadState::Open);
 }
 
 /// What this interval was like.
-fn load(protection: &Protection, kernel: KernelQueues, lag_ns: u64) -> LeastDelays {
+fn load(protection: &Protection, kernel: KernelQueues, lag_ns: u64) -> MinDelays {
     let own = protection.pressure.take();
     let wait_ns = u64::try_from(kernel.least_wait.as_nanos()).unwrap_or(u64::MAX);
     let dropped = own.dropped.saturating_add(kernel.dropped);
-    LeastDelays { queue_ns: own.queue_ns.max(wait_ns), dropped, lag_ns, ..own }
+    MinDelays { queue_ns: own.queue_ns.max(wait_ns), dropped, lag_ns, ..own }
 }
 
-fn apply(protection: &Protection, load: LeastDelays, before: OverloadState, after: OverloadState) {
+fn apply(protection: &Protection, load: MinDelays, before: OverloadState, after: OverloadState) {
     let rate = match after {
         OverloadState::Open => None,
         OverloadState::Limited { per_second } => Some(per_second),

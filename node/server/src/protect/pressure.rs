@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-use holdline_guard::LeastDelays;
+use holdline_guard::MinDelays;
 
 /// All delays that are measured.
 #[derive(Debug)]
@@ -67,8 +67,8 @@ impl Pressure {
     }
 
     /// What was since the last time, without the timer's lateness.
-    pub(super) fn take(&self) -> LeastDelays {
-        LeastDelays {
+    pub(super) fn take(&self) -> MinDelays {
+        MinDelays {
             queue_ns: self.queues.iter().map(LeastDelay::take).max().unwrap_or(0),
             dropped: self.unproposed.swap(0, Ordering::Relaxed),
             lag_ns: 0,
@@ -178,8 +178,8 @@ mod tests {
         pressure.committed(5);
         assert_eq!(
             pressure.take(),
-            LeastDelays { queue_ns: 30_000_000, commit_ns: 5, ..LeastDelays::default() }
+            MinDelays { queue_ns: 30_000_000, commit_ns: 5, ..MinDelays::default() }
         );
-        assert_eq!(pressure.take(), LeastDelays::default());
+        assert_eq!(pressure.take(), MinDelays::default());
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use holdline_guard::{
-    BanScope, Bans, Blocks, EmergencyNumbers, ShieldCause, ShieldVerdict, Traffic,
+    BanScope, Bans, CidrSet, EmergencyNumbers, SourceLimitCause, SourceVerdict, Traffic,
 };
 use holdline_model::{Millis, Transport};
 use holdline_sip::message::Message;
@@ -21,7 +21,7 @@ pub(crate) struct DatagramScreen<'a> {
     protection: &'a Protection,
     now_ns: u64,
     now: Millis,
-    allow: Arc<Blocks>,
+    allow: Arc<CidrSet>,
     bans: Arc<Bans>,
     emergency: Arc<EmergencyNumbers>,
     shields: MutexGuard<'a, Option<Shields>>,
@@ -84,11 +84,11 @@ impl DatagramScreen<'_> {
     }
 
     /// Why the shield refuses something, if it does.
-    fn refusal(&mut self, source: ScreenedSource, traffic: Traffic) -> Option<ShieldCause> {
+    fn refusal(&mut self, source: ScreenedSource, traffic: Traffic) -> Option<SourceLimitCause> {
         match self.shields.as_mut()?.heard(self.now_ns, source, traffic) {
-            ShieldVerdict::Pass => None,
-            ShieldVerdict::Refuse(cause) => Some(cause),
-            ShieldVerdict::Ban(cause) => {
+            SourceVerdict::Pass => None,
+            SourceVerdict::Drop(cause) => Some(cause),
+            SourceVerdict::Ban(cause) => {
                 self.protection.tell(BanNews::Offender { source: source.0, cause });
                 Some(cause)
             }
@@ -126,7 +126,7 @@ impl DatagramScreen<'_> {
     /// What is never limited has a ceiling of its own.
     fn exempt(&mut self, source: ScreenedSource) -> bool {
         if self.refusal(source, Traffic::Exempt).is_some() {
-            return self.refused(ShieldCause::Exempt.as_str());
+            return self.refused(SourceLimitCause::Exempt.as_str());
         }
         holdline_metrics::source_limit_exempted_total().increment(1);
         true

@@ -8,19 +8,19 @@
 
 use std::net::IpAddr;
 
-use holdline_guard::{HashSeed, Shield, ShieldOptions, ShieldVerdict, Traffic};
+use holdline_guard::{HashSeed, SourceLimiter, SourceLimitOptions, SourceVerdict, Traffic};
 
 /// See the module's page.
 #[derive(Debug)]
 pub(super) struct Shields {
-    claimed: Shield,
-    proved: Shield,
+    claimed: SourceLimiter,
+    proved: SourceLimiter,
 }
 
 impl Shields {
-    pub(super) fn new(options: ShieldOptions, seed: HashSeed) -> Self {
-        let claimed = ShieldOptions { ban_after: None, ..options };
-        Self { claimed: Shield::new(claimed, seed), proved: Shield::new(options, seed) }
+    pub(super) fn new(options: SourceLimitOptions, seed: HashSeed) -> Self {
+        let claimed = SourceLimitOptions { ban_after: None, ..options };
+        Self { claimed: SourceLimiter::new(claimed, seed), proved: SourceLimiter::new(options, seed) }
     }
 
     /// Something came from `source`, or says so.
@@ -29,13 +29,13 @@ impl Shields {
         now_ns: u64,
         (source, is_proved): (IpAddr, bool),
         traffic: Traffic,
-    ) -> ShieldVerdict {
+    ) -> SourceVerdict {
         let shield = if is_proved { &mut self.proved } else { &mut self.claimed };
         shield.datagram(now_ns, source, traffic)
     }
 
     /// Whoever heard a challenge at `source` has answered it with a wrong password.
-    pub(super) fn auth_failed(&mut self, now_ns: u64, source: IpAddr) -> ShieldVerdict {
+    pub(super) fn auth_failed(&mut self, now_ns: u64, source: IpAddr) -> SourceVerdict {
         self.proved.auth_failed(now_ns, source)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts};
-use holdline_guard::{BanError, BanScope, MeterRate, ShieldOptions};
+use holdline_guard::{BanError, BanScope, MeterRate, SourceLimitOptions};
 use holdline_model::{Aor, CallId, CallTokens, Cidr, Millis, SlotId, Transport};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -17,14 +17,14 @@ const TRUNK: &str = "192.0.2.0/24";
 
 fn config() -> ProtectionConfig {
     ProtectionConfig {
-        shield: Some(ShieldOptions {
+        shield: Some(SourceLimitOptions {
             packets: Some(MeterRate::new(1, 20)),
             transactions: Some(MeterRate::new(1, 5)),
             auth_failures: Some(MeterRate::new(1, 3)),
             exempt: Some(MeterRate::new(1, 50)),
             strangers: None,
             ban_after: Some(10),
-            ..ShieldOptions::default()
+            ..SourceLimitOptions::default()
         }),
         ban_for: Duration::from_secs(60),
         allow: vec![TRUNK.parse().unwrap()],
@@ -264,13 +264,13 @@ async fn bans_are_told_heard_and_had_back_after_a_restart() {
     let heard: NodeTexts = [(NodeId(2), topics)].into();
     let (restarted, _news) = protection();
     let mut bans = Bans::clone(&restarted.bans.load());
-    assert!(ban_sync::hear(&restarted, &mut bans, &heard));
+    assert!(ban_sync::merge(&restarted, &mut bans, &heard));
     let before: Vec<_> = kept.protection.bans.load().all().copied().collect();
     assert_eq!(bans.all().copied().collect::<Vec<_>>(), before, "the same until the same time");
-    assert!(!ban_sync::hear(&restarted, &mut bans, &heard), "told again, it is no news");
+    assert!(!ban_sync::merge(&restarted, &mut bans, &heard), "told again, it is no news");
     let heard: NodeTexts =
         [(NodeId(2), [("bans/0".to_owned(), "nonsense".to_owned())].into())].into();
-    assert!(!ban_sync::hear(&restarted, &mut bans, &heard));
+    assert!(!ban_sync::merge(&restarted, &mut bans, &heard));
     kept.end().await;
 }
 

@@ -102,7 +102,7 @@ impl LeaseKeeper {
             if line.in_flight {
                 continue;
             }
-            if let Some(ask) = line.leaser.ask(now_ns, &line.leased_tokens) {
+            if let Some(ask) = line.leaser.next_request(now_ns, &line.leased_tokens) {
                 line.sent_ns.get_or_insert(now_ns);
                 lines.last_request = last_request.max(ask.request);
                 self.propose(lines, class, ask, to);

@@ -90,7 +90,7 @@ impl TopTalkers {
     /// What other nodes are told, by topic.
     pub(super) fn told(&self, now_ns: u64) -> impl Iterator<Item = (&'static str, String)> {
         TopDimension::ALL.into_iter().map(move |dimension| {
-            (dimension.topic(), self.local(dimension, now_ns, TopList::TOLD).to_text())
+            (dimension.topic(), self.local(dimension, now_ns, TopList::MAX_GOSSIPED).to_text())
         })
     }
 }

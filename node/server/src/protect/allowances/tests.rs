@@ -41,7 +41,7 @@ fn fill(allowances: &Allowances, class: &str, tokens: u64) {
     let class = book.classes.iter().find(|known| known.name.as_str() == class).unwrap();
     class.leased_tokens.take(0, Tokens::ONE);
     let mut leaser = TokenLeaser::new(TokenLeaserOptions::default());
-    leaser.ask(1, &class.leased_tokens).unwrap();
+    leaser.next_request(1, &class.leased_tokens).unwrap();
     let sent_ns = allowances.clock.elapsed_ns();
     leaser.replied(&class.leased_tokens, (sent_ns, sent_ns), Tokens::whole(tokens), 60_000, 0);
 }

@@ -1,5 +1,4 @@
-//! A set of blocks of addresses: whether one of them contains an address is asked once for each
-//! length of prefix in use, of which there are few.
+//! A set of CIDR prefixes. A lookup costs one hash probe for each prefix length in use.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::IpAddr;
@@ -7,35 +6,35 @@ use std::net::IpAddr;
 use foldhash::quality::FixedState;
 use holdline_model::Cidr;
 
-/// See the module's page.
+/// A set of CIDR prefixes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Blocks {
-    blocks: HashSet<Cidr, FixedState>,
+pub struct CidrSet {
+    prefixes: HashSet<Cidr, FixedState>,
     lengths: Vec<u8>,
-    /// In order, for those who look at all.
+    /// The same prefixes in order, for overlap checks.
     ordered: BTreeSet<Cidr>,
 }
 
-impl Blocks {
-    /// Whether a block contains the address.
+impl CidrSet {
+    /// Returns true if any prefix contains `address`.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        self.lengths.iter().any(|length| self.blocks.contains(&Cidr::around(address, *length)))
+        self.lengths.iter().any(|length| self.prefixes.contains(&Cidr::around(address, *length)))
     }
 
-    /// The first block that has an address in common with `block`.
+    /// Returns the first prefix that overlaps `block`.
     #[must_use]
     pub fn overlapping(&self, block: &Cidr) -> Option<Cidr> {
         self.ordered.iter().find(|known| known.overlaps(block)).copied()
     }
 }
 
-impl FromIterator<Cidr> for Blocks {
-    fn from_iter<I: IntoIterator<Item = Cidr>>(blocks: I) -> Self {
-        let ordered: BTreeSet<Cidr> = blocks.into_iter().collect();
+impl FromIterator<Cidr> for CidrSet {
+    fn from_iter<I: IntoIterator<Item = Cidr>>(prefixes: I) -> Self {
+        let ordered: BTreeSet<Cidr> = prefixes.into_iter().collect();
         let lengths: BTreeSet<u8> = ordered.iter().map(Cidr::prefix).collect();
         let lengths = lengths.into_iter().rev().collect();
-        Self { blocks: ordered.iter().copied().collect(), lengths, ordered }
+        Self { prefixes: ordered.iter().copied().collect(), lengths, ordered }
     }
 }
 
@@ -44,8 +43,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_of_all_lengths_are_found() {
-        let blocks: Blocks = ["10.0.0.0/8", "192.0.2.7", "2001:db8::/32"]
+    fn prefixes_of_every_length_are_matched() {
+        let prefixes: CidrSet = ["10.0.0.0/8", "192.0.2.7", "2001:db8::/32"]
             .map(|text| text.parse().unwrap())
             .into_iter()
             .collect();
@@ -58,12 +57,12 @@ mod tests {
             ("::1", false),
             ("::ffff:10.0.0.1", true),
         ] {
-            assert_eq!(blocks.contains(address.parse().unwrap()), inside, "{address}");
+            assert_eq!(prefixes.contains(address.parse().unwrap()), inside, "{address}");
         }
         assert_eq!(
-            blocks.overlapping(&"192.0.0.0/16".parse().unwrap()),
+            prefixes.overlapping(&"192.0.0.0/16".parse().unwrap()),
             Some("192.0.2.7".parse().unwrap())
         );
-        assert!(!Blocks::default().contains("10.0.0.1".parse().unwrap()));
+        assert!(!CidrSet::default().contains("10.0.0.1".parse().unwrap()));
     }
 }
