@@ -26,7 +26,7 @@ pub enum FakeTokens {
 fn counts() -> LeasedTokenCounts {
     let whole = holdline_model::limit::Tokens::whole;
     let (granted, taken, left, returned) = (whole(20), whole(11), whole(6), whole(3));
-    LeasedTokenCounts { granted, taken, returned, refused: whole(1), left }
+    LeasedTokenCounts { granted, taken, returned, rejected: whole(1), left }
 }
 
 /// Never banned in the fake cluster.
@@ -46,7 +46,7 @@ impl ProtectionApi for Fake {
                 lag_ns: 1_000_000,
                 commit_ns: 4_000_000,
             },
-            calls: GateCounts { admitted: 1_000, refused: 20, emergencies: 1 },
+            calls: GateCounts { admitted: 1_000, rejected: 20, emergencies: 1 },
             sources: 12,
             max_sources: 65_536,
             bans: self.banned.lock().unwrap().len(),

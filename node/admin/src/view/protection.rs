@@ -164,7 +164,7 @@ impl From<&ProtectionFacts> for ProtectionView {
                 commit_us: facts.load.commit_ns / 1000,
             },
             calls_admitted: facts.calls.admitted,
-            calls_refused: facts.calls.refused,
+            calls_refused: facts.calls.rejected,
             emergency_calls: facts.calls.emergencies,
             sources: facts.sources,
             max_sources: facts.max_sources,
@@ -182,7 +182,7 @@ impl From<&LeaseStatus> for TokenLeaseView {
             leased: text(facts.counts.granted),
             spent: text(facts.counts.taken),
             returned: text(facts.counts.returned),
-            missed: text(facts.counts.refused),
+            missed: text(facts.counts.rejected),
             held: text(facts.counts.left),
             valid: facts.is_valid,
         }

@@ -76,14 +76,14 @@ fn servers(location: &Location) -> Vec<TrunkServerView> {
 impl From<&TrunkFacts> for TrunkView {
     fn from(facts: &TrunkFacts) -> Self {
         let health = facts.health.as_ref();
-        let state = health.map(|health| &health.state);
-        let state = match (facts.disabled_since, state) {
+        let current = health.map(|health| &health.state);
+        let state = match (facts.disabled_since, current) {
             // The replicated state knows first.
             (Some(_), _) => TrunkState::Disabled.as_str(),
             (None, Some(state)) => state.as_str(),
             (None, None) => TrunkState::Up.as_str(),
         };
-        let shut_until = match state {
+        let shut_until = match current {
             Some(TrunkState::Down { until }) => *until,
             Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => None,
         };

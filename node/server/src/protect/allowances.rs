@@ -99,7 +99,7 @@ impl Allowances {
             counts: class.leased_tokens.counts(),
             is_valid: class.leased_tokens.is_valid(now_ns),
         });
-        let used = |counts: &LeasedTokenCounts| counts.granted.0 + counts.refused.0 > 0;
+        let used = |counts: &LeasedTokenCounts| counts.granted.0 + counts.rejected.0 > 0;
         facts.filter(|facts| used(&facts.counts)).collect()
     }
 

@@ -51,7 +51,7 @@ impl EmergencyCeiling {
     pub(super) fn new((each, all): (MeterRate, MeterRate), seed: HashSeed) -> Self {
         let options = SourceLimitOptions {
             packets: Some(each),
-            strangers: Some(each),
+            untracked: Some(each),
             ban_after: None,
             sources: SOURCES,
             ..SourceLimitOptions::default()

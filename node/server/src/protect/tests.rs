@@ -22,7 +22,7 @@ fn config() -> ProtectionConfig {
             transactions: Some(MeterRate::new(1, 5)),
             auth_failures: Some(MeterRate::new(1, 3)),
             exempt: Some(MeterRate::new(1, 50)),
-            strangers: None,
+            untracked: None,
             ban_after: Some(10),
             ..SourceLimitOptions::default()
         }),

@@ -137,8 +137,8 @@ impl LeaseKeeper {
                 }
             }
             // It is asked for again.
-            Err(refused) => {
-                debug!(class = %class.name, error = %refused, "cannot propose a token lease")
+            Err(rejected) => {
+                debug!(class = %class.name, error = %rejected, "cannot propose a token lease")
             }
         }
     }
@@ -179,11 +179,11 @@ impl LeaseKeeper {
     fn count(&self) {
         let mut all = LeasedTokenCounts::default();
         for facts in self.protection.allowances.facts() {
-            let LeasedTokenCounts { granted, taken, returned, refused, left } = facts.counts;
+            let LeasedTokenCounts { granted, taken, returned, rejected, left } = facts.counts;
             all.granted.0 += granted.0;
             all.taken.0 += taken.0;
             all.returned.0 += returned.0;
-            all.refused.0 += refused.0;
+            all.rejected.0 += rejected.0;
             all.left.0 += left.0;
         }
         holdline_metrics::limit_tokens_leased_total().absolute(all.granted.floor());
@@ -199,7 +199,7 @@ impl LeasedClasses {
     fn of(&mut self, class: &ClassTokens, last_request: u64) -> Option<&mut LeasedClass> {
         let known = self.lines.get(&class.name);
         if known.is_none_or(|line| !Arc::ptr_eq(&line.leased_tokens, &class.leased_tokens)) {
-            if class.leased_tokens.counts().refused.0 == 0 {
+            if class.leased_tokens.counts().rejected.0 == 0 {
                 return None;
             }
             let options =

@@ -116,7 +116,7 @@ fn waiting_is_one_demand() {
     for _ in 0..20 {
         allowances.take(&register, true);
     }
-    assert_eq!(allowances.facts()[0].counts.refused, Tokens::ONE);
+    assert_eq!(allowances.facts()[0].counts.rejected, Tokens::ONE);
 }
 
 #[test]
