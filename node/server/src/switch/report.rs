@@ -150,8 +150,8 @@ pub(crate) fn trunk_event(event: &TrunkEvent) {
             );
         }
         TrunkEvent::StateChanged { trunk, state } => gated(trunk, state),
-        TrunkEvent::Failed { trunk, heard } => {
-            let reason = match heard {
+        TrunkEvent::Failed { trunk, result } => {
+            let reason = match result {
                 InviteOutcome::TimedOut => "timeout",
                 InviteOutcome::Unreachable => "unreachable",
                 InviteOutcome::AddressFailed => "address",
