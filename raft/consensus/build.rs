@@ -7,13 +7,13 @@ use tonic_build::manual::{Builder, Method, MethodBuilder, Service};
 
 /// The unary methods of the Raft service: name, route, request type, response type and comment.
 const UNARY: [[&str; 5]; 9] = [
-    ["vote", "Vote", "VoteMessage", "VoteAnswer", "Requests a vote."],
-    ["pre_vote", "PreVote", "VoteMessage", "VoteAnswer", "Checks whether a vote would be granted."],
+    ["vote", "Vote", "VoteMessage", "VoteResult", "Requests a vote."],
+    ["pre_vote", "PreVote", "VoteMessage", "VoteResult", "Checks whether a vote would be granted."],
     [
         "transfer_leader",
         "TransferLeader",
         "TransferLeader",
-        "TransferLeaderAnswer",
+        "TransferLeaderResult",
         "Transfers leadership.",
     ],
     [
@@ -23,25 +23,25 @@ const UNARY: [[&str; 5]; 9] = [
         "SnapshotWanted",
         "Returns the offset at which a snapshot transfer should start.",
     ],
-    ["probe", "Probe", "Probe", "ProbeAnswer", "Checks liveness and returns the node's clocks."],
-    ["members", "Members", "ChangeAsk", "ChangeAnswer", "Requests a membership change from the leader."],
-    ["cdrs", "Cdrs", "CdrAsk", "CdrAnswer", "Fetches a batch of CDRs."],
+    ["probe", "Probe", "Probe", "ProbeResponse", "Checks liveness and returns the node's clocks."],
+    ["members", "Members", "MembershipRequest", "MembershipResponse", "Requests a membership change from the leader."],
+    ["cdrs", "Cdrs", "CdrRequest", "CdrResponse", "Fetches a batch of CDRs."],
     ["cdr_gaps", "CdrGaps", "Probe", "CdrGaps", "Returns the CDR ranges that the node lacks."],
-    ["read_index", "ReadIndex", "ReadIndex", "ReadIndexAnswer", "Returns the index that a linearizable read must wait for."],
+    ["read_index", "ReadIndex", "ReadIndex", "ReadIndexResponse", "Returns the index that a linearizable read must wait for."],
 ];
 /// The methods of the join service, in the same layout.
-const DOOR: [[&str; 5]; 3] = [
-    ["greet", "Greet", "JoinGreeting", "GreetingAnswer", "Returns the node's view of the cluster."],
-    ["join", "Join", "JoinAsk", "JoinAnswer", "Requests admission to the cluster."],
-    ["recall", "Recall", "RecallAsk", "RecallAnswer", "Checks whether the sender's store was rolled back."],
+const JOIN: [[&str; 5]; 3] = [
+    ["greet", "Greet", "JoinGreeting", "GreetingResponse", "Returns the node's view of the cluster."],
+    ["join", "Join", "JoinRequest", "JoinResponse", "Requests admission to the cluster."],
+    ["check_rollback", "CheckRollback", "RollbackCheck", "RollbackCheckResponse", "Checks whether the sender's store was rolled back."],
 ];
 const SNAPSHOT: [&str; 5] =
-    ["snapshot", "Snapshot", "SnapshotFrame", "SnapshotAnswer", "Transfers a snapshot in chunks."];
+    ["snapshot", "Snapshot", "SnapshotFrame", "SnapshotResult", "Transfers a snapshot in chunks."];
 /// The bidirectional streaming methods, in the same layout.
 const BOTH_WAYS: [[&str; 5]; 3] = [
     ["appends", "Appends", "Append", "AppendOutcome", "Replicates log entries and heartbeats, in order."],
-    ["proposals", "Proposals", "Propose", "ProposeAnswer", "Forwards commands to the leader."],
-    ["leases", "Leases", "LeaseRequest", "LeaseAnswer", "Renews the sender's lease."],
+    ["proposals", "Proposals", "Propose", "ProposeResponse", "Forwards commands to the leader."],
+    ["leases", "Leases", "LeaseRequest", "LeaseResponse", "Renews the sender's lease."],
 ];
 const CODEC: &str = "holdline_rpc::WireCodec";
 
@@ -57,14 +57,14 @@ fn main() {
     for unary in UNARY {
         service = service.method(method(unary).build());
     }
-    let mut door = Service::builder()
-        .name("Door")
+    let mut join_service = Service::builder()
+        .name("JoinRpc")
         .package("holdline.raft.v1")
         .comment("RPCs for nodes that are not, or may no longer be, members.");
-    for unary in DOOR {
-        door = door.method(method_of("crate::join", unary).build());
+    for unary in JOIN {
+        join_service = join_service.method(method_of("crate::join", unary).build());
     }
-    Builder::new().compile(&[service.build(), door.build()]);
+    Builder::new().compile(&[service.build(), join_service.build()]);
     println!("cargo::rerun-if-changed=build.rs");
 }
 

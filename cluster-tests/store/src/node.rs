@@ -14,7 +14,7 @@ use holdline_model::{
     ClusterId, Command, FormCluster, GroupId, Incarnation, Millis, NodeId, NodeRole, NodeUp, Reply,
 };
 use holdline_raft::{Member, RaftHandle, RaftNode, RaftOptions, RaftTuning, Storage, WallClock};
-use holdline_rpc::{ClusterToken, Connect};
+use holdline_rpc::{ClusterSecret, Connect};
 use holdline_storage::{
     LogOptions, LogStore, MemoryEngine, NumberFile, RocksEngine, RocksOptions, SnapshotStore,
     StateStore,
@@ -55,9 +55,9 @@ async fn serve(args: &NodeArgs) -> Result<()> {
         member,
         seeds: Vec::new(),
         is_new: false,
-        set_aside: false,
+        quarantined: false,
         wall: WallClock::new(|| Millis(1_000_000)),
-        token: TOKEN.parse::<ClusterToken>()?,
+        secret: SECRET.parse::<ClusterSecret>()?,
         tuning: tuning(args.engine),
         connect: Connect::default(),
     };
@@ -161,4 +161,4 @@ async fn form(raft: &RaftHandle, members: &BTreeMap<NodeId, Member>) -> Result<(
 
 const CLUSTER: ClusterId = ClusterId(77);
 const GROUP: GroupId = GroupId(1);
-const TOKEN: &str = "00112233445566778899aabbccddeeff";
+const SECRET: &str = "00112233445566778899aabbccddeeff";

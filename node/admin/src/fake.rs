@@ -284,7 +284,7 @@ impl ClusterApi for Fake {
             MemberChange::Demote { .. } if !self.dead.is_empty() => {
                 let before = Tolerance { alive: 2, ..now };
                 let after = Tolerance { voters: 2, alive: 1, needed: 2 };
-                Err(ChangeError::LosesMajority { before, after }.into())
+                Err(ChangeError::LosesQuorum { before, after }.into())
             }
             MemberChange::Promote { node }
             | MemberChange::Demote { node }

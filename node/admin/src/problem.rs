@@ -216,7 +216,7 @@ impl Problem {
             ChangeError::CatchingUp { .. } => {
                 "wait until GET /v1/members shows it without lag, then ask again"
             }
-            ChangeError::LosesMajority { .. } => {
+            ChangeError::LosesQuorum { .. } => {
                 "bring back members that are down, or promote another one first"
             }
             ChangeError::HasOnlyCopy { .. } => {

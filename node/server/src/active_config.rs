@@ -164,7 +164,7 @@ pub(crate) async fn run(follower: ConfigFollower, stop: CancellationToken) {
             let tasks = follower.tasks.clone();
             // What fails here is told when a version names it.
             follower.tasks.spawn(async move {
-                holdline_raft::aside(&tasks, move || rates.preload(seen)).await
+                holdline_raft::low_priority(&tasks, move || rates.preload(seen)).await
             });
             continue;
         };
@@ -218,6 +218,6 @@ impl ConfigFollower {
         };
         holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
         holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
-        self.broadcast.say(config_digest::TOPIC, active.digest.text());
+        self.broadcast.publish(config_digest::TOPIC, active.digest.text());
     }
 }

@@ -66,8 +66,8 @@ impl Clock {
     /// when all nodes started. Machines whose clocks are wrong would remove everything.
     #[must_use]
     pub fn for_removal(&self) -> Millis {
-        let leapt_ms = self.lock().leapt_ms;
-        Millis(self.now().0.saturating_sub(leapt_ms))
+        let stepped_ms = self.lock().stepped_ms;
+        Millis(self.now().0.saturating_sub(stepped_ms))
     }
 
     /// Milliseconds since the process started its clock, by the monotonic clock alone.
@@ -144,8 +144,8 @@ impl Timekeeper for SetByCluster {
         self.last
     }
 
-    fn set(&self, now: Millis, leapt_ms: u64) {
-        self.clock.lock().set(now.0, leapt_ms, counted_ms());
+    fn set(&self, now: Millis, stepped_ms: u64) {
+        self.clock.lock().set(now.0, stepped_ms, counted_ms());
         self.clock.is_set.store(true, Ordering::Release);
     }
 
@@ -165,19 +165,19 @@ struct ShownTime {
     /// The last reading: never fall below it.
     last_ms: u64,
     /// See [`Timekeeper::set`].
-    leapt_ms: u64,
+    stepped_ms: u64,
 }
 
 impl ShownTime {
     const fn new(now_ms: u64, counted_ms: u64) -> Self {
-        let mut shown = Self { ahead_ms: 0, last_ms: 0, leapt_ms: 0 };
+        let mut shown = Self { ahead_ms: 0, last_ms: 0, stepped_ms: 0 };
         shown.set(now_ms, 0, counted_ms);
         shown
     }
 
-    const fn set(&mut self, now_ms: u64, leapt_ms: u64, counted_ms: u64) {
+    const fn set(&mut self, now_ms: u64, stepped_ms: u64, counted_ms: u64) {
         self.ahead_ms = now_ms.wrapping_sub(counted_ms).cast_signed();
-        (self.last_ms, self.leapt_ms) = (now_ms, leapt_ms);
+        (self.last_ms, self.stepped_ms) = (now_ms, stepped_ms);
     }
 
     fn read(&mut self, counted_ms: u64) -> u64 {

@@ -19,9 +19,9 @@ use tonic::{Response, Status};
 
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
-use crate::network::snapshot_stream::takes;
+use crate::network::snapshot_stream::transfer_time;
 use crate::network::wire::CdrFetch;
-use crate::{RaftHandle, aside, clock, paced};
+use crate::{RaftHandle, low_priority, clock, throttled};
 
 /// The dependencies of the [`fill`] task.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct GapFiller {
 /// Fills CDR gaps until `cancel` is triggered.
 pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
     let mut source = None;
-    let mut pause = LOOK_EVERY;
+    let mut pause = POLL_INTERVAL;
     let mut was_lacking = false;
     loop {
         tokio::select! {
@@ -48,7 +48,7 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
                 tracing::info!(event = "cdr.backfill_completed", "fetched all missing CDRs");
                 holdline_metrics::cdr_backfill_active().set(0.0);
             }
-            pause = LOOK_EVERY;
+            pause = POLL_INTERVAL;
             continue;
         };
         if !std::mem::replace(&mut was_lacking, true) {
@@ -56,12 +56,12 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
             holdline_metrics::cdr_backfill_active().set(1.0);
         }
         let began = clock::now();
-        pause = match filler.next_lot(gap, &mut source).await {
+        pause = match filler.next_batch(gap, &mut source).await {
             // Half the rate, because CDRs cost more than snapshot bytes: each is validated, and
             // compressed twice.
-            Some(bytes) => takes(bytes * 2, filler.peers.tuning().snapshot_bytes_per_s)
+            Some(bytes) => transfer_time(bytes * 2, filler.peers.tuning().snapshot_bytes_per_s)
                 .saturating_sub(clock::now() - began),
-            None => AGAIN_AFTER,
+            None => RETRY_DELAY,
         };
     }
 }
@@ -69,8 +69,8 @@ pub(crate) async fn fill(filler: GapFiller, cancel: CancellationToken) {
 impl GapFiller {
     /// Fetches the next batch of a gap, preferably from the previous source. Returns the number of
     /// bytes received.
-    async fn next_lot(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
-        if !self.handle.has_room(1).await {
+    async fn next_batch(&self, gap: CdrRange, source: &mut Option<NodeId>) -> Option<u64> {
+        if !self.handle.has_free_space(1).await {
             tracing::warn!(
                 event = "cdr.backfill_postponed", %gap,
                 "cannot fetch missing CDRs: free up disk space"
@@ -85,17 +85,17 @@ impl GapFiller {
         others.sort_by_key(|(node, _)| (Some(*node) != *source, Some(*node) == leader));
         let applied = self.handle.applied_index()?;
         for (node, address) in others {
-            let lot = match ask(&self.peers, node, address, gap, applied).await {
-                Ok(Some(lot)) => lot,
+            let batch = match fetch(&self.peers, node, address, gap, applied).await {
+                Ok(Some(batch)) => batch,
                 Ok(None) => continue,
                 Err(error) => {
                     tracing::debug!(%node, %error, "failed to fetch CDRs from a node");
                     continue;
                 }
             };
-            let (records, bytes) = (lot.records.len() as u64, lot.bytes());
+            let (records, bytes) = (batch.records.len() as u64, batch.bytes());
             let state = self.handle.state();
-            match paced(&self.tasks, move || state.fill_cdr_gap(&lot)).await {
+            match throttled(&self.tasks, move || state.fill_cdr_gap(&batch)).await {
                 Ok(Ok(())) => {
                     holdline_metrics::cdrs_fetched_total().increment(records);
                     *source = Some(node);
@@ -128,7 +128,7 @@ impl GapFiller {
 
 /// Requests the first CDRs of a gap from a member. `applied` is this node's applied index, which
 /// identifies its restore generation.
-pub(crate) async fn ask(
+pub(crate) async fn fetch(
     peers: &Peers,
     node: NodeId,
     address: SocketAddr,
@@ -139,27 +139,27 @@ pub(crate) async fn ask(
         return Err(Status::unavailable("the link is cut"));
     }
     let request = peers.envelope(node, CdrFetch { range: gap, applied });
-    let asked = timeout(WITHIN, peers.client(address, Lane::Bulk).cdrs(request)).await;
-    asked.map_err(|_| Status::deadline_exceeded("the request timed out"))?.map(Response::into_inner)
+    let pending = timeout(TIMEOUT, peers.client(address, Lane::Bulk).cdrs(request)).await;
+    pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?.map(Response::into_inner)
 }
 
 /// Reads a batch of CDRs for a node that lacks them.
-pub(crate) async fn answer(
+pub(crate) async fn read_batch(
     state: StateReader,
     tasks: &TaskTracker,
     wanted: CdrRange,
     max_bytes: usize,
 ) -> Result<Option<CdrLot>, Status> {
-    let lot = aside(tasks, move || state.cdr_lot(wanted, max_bytes)).await;
-    let lot = lot.map_err(|error| Status::unavailable(error.to_string()))?;
-    lot.map_err(|error| Status::internal(error.to_string()))
+    let batch = low_priority(tasks, move || state.cdr_lot(wanted, max_bytes)).await;
+    let batch = batch.map_err(|error| Status::unavailable(error.to_string()))?;
+    batch.map_err(|error| Status::internal(error.to_string()))
 }
 
 /// How often to check for gaps.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The delay before a retry when no member could supply a batch.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The timeout for fetching one batch.
-const WITHIN: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);

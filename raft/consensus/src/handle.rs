@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::RaftInstance;
 use crate::clock;
-use crate::join::{Dismissal, Participation, StoreMemory};
+use crate::join::{Eviction, Participation, SyncHistory};
 use crate::leadership::{Leadership, RaftObserver, quorum_age};
 use crate::lease::{Contacts, FailureDetector, Lease, Liveness};
 use crate::network::peers::Peers;
@@ -39,9 +39,9 @@ pub(crate) struct RaftShared {
     pub(crate) changing: tokio::sync::Mutex<()>,
     pub(crate) wall: WallClock,
     pub(crate) participation: Participation,
-    pub(crate) dismissed: watch::Receiver<Option<Dismissal>>,
+    pub(crate) evicted: watch::Receiver<Option<Eviction>>,
     /// The sync counts that other members have reported, for rollback detection.
-    pub(crate) memory: StoreMemory,
+    pub(crate) sync_history: SyncHistory,
     pub(crate) fresh: Freshness,
     pub(crate) round_trips: RoundTrips,
     pub(crate) snapshots: crate::store::Snapshots,
@@ -155,7 +155,7 @@ impl RaftHandle {
     /// stuck.
     pub fn fence(&self, node: NodeId) -> Option<Fence> {
         let verdict = self.contacts().nodes.get(&node).map(|it| it.verdict);
-        let dead = verdict.is_some_and(Liveness::holds_nothing);
+        let dead = verdict.is_some_and(Liveness::lease_expired);
         self.put_up_fence(node, dead, false)
     }
 
@@ -187,8 +187,8 @@ impl RaftHandle {
     /// Returns when each member last responded to this node's probe, which is sent every two
     /// seconds.
     #[must_use]
-    pub fn answered(&self) -> BTreeMap<NodeId, Instant> {
-        self.shared.round_trips.answered()
+    pub fn last_response(&self) -> BTreeMap<NodeId, Instant> {
+        self.shared.round_trips.last_response()
     }
 
     /// Returns this node's view of the Raft group.
@@ -207,16 +207,16 @@ impl RaftHandle {
 
     /// Returns whether the disk has `bytes` free beyond the reserve for the log. Deferrable writes
     /// check this first.
-    pub async fn has_room(&self, bytes: u64) -> bool {
+    pub async fn has_free_space(&self, bytes: u64) -> bool {
         self.shared.snapshots.blocking(move |store, _| store.has_room(bytes)).await.is_ok()
     }
 
     /// Waits until this node learns that it was rejected, removed or rolled back, and returns the
     /// reason. The node must then exit. Cancel-safe.
-    pub async fn dismissed(&self) -> Dismissal {
-        let mut dismissed = self.shared.dismissed.clone();
-        let told = dismissed.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
-        match told {
+    pub async fn evicted(&self) -> Eviction {
+        let mut evicted = self.shared.evicted.clone();
+        let eviction = evicted.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
+        match eviction {
             Some(why) => why,
             // The sender is gone, so no eviction can follow.
             None => std::future::pending().await,
@@ -226,15 +226,15 @@ impl RaftHandle {
     /// Returns whether this node participates in Raft, which it does once it has passed rollback
     /// detection or been admitted with an empty log.
     #[must_use]
-    pub fn takes_part(&self) -> bool {
+    pub fn participates(&self) -> bool {
         self.shared.participation.is_open()
     }
 
     /// Suspends or resumes the admission of new nodes. It is suspended during a key rotation, so
     /// that a holder of only the old key cannot become a member. Takes effect while this node is
     /// the leader.
-    pub fn close_to_new(&self, is_closed: bool) {
-        self.shared.participation.close_to_new(is_closed);
+    pub fn suspend_admission(&self, is_closed: bool) {
+        self.shared.participation.suspend_admission(is_closed);
     }
 
     /// Waits until Raft stops after a fatal error. The node must then exit. Cancel-safe.

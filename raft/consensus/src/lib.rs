@@ -59,7 +59,7 @@ pub use holdline_apply::Action;
 
 pub use handle::{Fence, RaftHandle, RaftStopped, TransferError};
 pub use join::{
-    CLOCK_LIMIT, Dismissal, JoinClient, JoinError, JoinRefusal, Joined, Joining, OTHER_KEY, join,
+    CLOCK_LIMIT, Eviction, JoinClient, JoinError, JoinRejection, Joined, Joining, OTHER_KEY, join,
 };
 pub use leadership::Leadership;
 pub use lease::{
@@ -68,7 +68,7 @@ pub use lease::{
 };
 pub use membership::{ChangeError, ChangedMembership, MemberChange, Tolerance, Votes};
 pub use node::{RaftNode, StartError, Storage};
-pub use offload::{aside, offload, paced};
+pub use offload::{low_priority, offload, throttled};
 pub use options::{OptionsError, RaftOptions, RaftTuning, Timekeeper, WallClock};
 pub use proposal::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};
 pub use read::ReadError;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::future::BoxFuture;
 use holdline_model::GroupId;
-use holdline_rpc::SpokenFormat;
+use holdline_rpc::ActiveFormat;
 use holdline_storage::{LogStore, NumberFile, SnapshotStore, StateReader, StateStore};
 use openraft::errors::Fatal;
 use tokio::sync::{mpsc, watch};
@@ -18,7 +18,7 @@ use crate::cdr_gaps::{self, GapFiller};
 use crate::clock;
 use crate::handle::{RaftHandle, RaftShared};
 use crate::join::{
-    self, Bootstrap, Dismissal, JoinClient, JoinServer, Joining, Participation, StoreMemory,
+    self, Bootstrap, Eviction, JoinClient, JoinService, Joining, Participation, SyncHistory,
 };
 use crate::leadership::{self, Leadership, RaftObserver};
 use crate::lease::{self, FailureDetector, Lease, LeaseTimes, MaxLease};
@@ -109,9 +109,9 @@ impl RaftNode {
         let is_empty = is_empty(&storage);
         let state = Arc::new(storage.state);
         let reader = state.reader();
-        let longest = MaxLease::open(options.tuning.lease, storage.lease, clock::now())
+        let max_lease = MaxLease::open(options.tuning.lease, storage.lease, clock::now())
             .map_err(StartError::Lease)?;
-        let peers = Peers::new(&options, spoken(&reader), longest);
+        let peers = Peers::new(&options, active_format(&reader), max_lease);
         let snapshots = Snapshots::new(storage.snapshots, options.group, tasks.clone());
         let (send_applied, applied) = mpsc::channel(options.tuning.actions_queue.get());
         let live = Arc::new(AtomicBool::new(false));
@@ -157,10 +157,10 @@ impl RaftParts {
         let observer = RaftObserver::new(&raft);
         let (publish, leadership) = watch::channel(Leadership::default());
         let (failure_detector, lease) =
-            (failure_detector(tuning, peers.longest().clone()), Lease::new(pending));
+            (failure_detector(tuning, peers.max_lease().clone()), Lease::new(pending));
         let (proposed, origins) = (ProposalCount::default(), ProposalOrigins::default());
         let participation = Participation::default();
-        let (dismiss, dismissed) = watch::channel(None);
+        let (evict, evicted) = watch::channel(None);
         tasks.spawn(leadership::follow(
             observer.clone(),
             participation.clone(),
@@ -176,7 +176,7 @@ impl RaftParts {
             proposed.clone(),
             cancel.clone(),
         ));
-        tasks.spawn(lease::tidy(peers.longest().clone(), tasks.clone(), cancel.clone()));
+        tasks.spawn(lease::tidy(peers.max_lease().clone(), tasks.clone(), cancel.clone()));
         tasks.spawn(lease::watch_nodes(
             failure_detector.clone(),
             peers.clone(),
@@ -198,28 +198,28 @@ impl RaftParts {
             changing: tokio::sync::Mutex::default(),
             wall: options.wall.clone(),
             participation: participation.clone(),
-            dismissed,
-            memory: StoreMemory::default(),
+            evicted,
+            sync_history: SyncHistory::default(),
             fresh: Freshness::default(),
             round_trips: RoundTrips::default(),
             snapshots,
         };
         let handle = RaftHandle { shared: Arc::new(shared) };
         let server = RaftService::new(&handle, origins.clone(), tasks.clone());
-        let door = JoinServer {
+        let join_service = JoinService {
             cluster: options.cluster,
             name: options.name.as_str().into(),
             handle: handle.clone(),
             participation,
             wall: options.wall.clone(),
-            set_aside: options.set_aside,
+            quarantined: options.quarantined,
             is_empty,
         };
-        let routes = server.routes(door, &options.token, spoken(&handle.shared.reader));
-        look_around(&handle, &leadership, &tasks, &cancel);
+        let routes = server.routes(join_service, &options.secret, active_format(&handle.shared.reader));
+        start_monitors(&handle, &leadership, &tasks, &cancel);
         leader_affinity(tuning, &handle, (proposed, origins), &tasks, &cancel);
-        let at_door = AtDoor { handle: handle.clone(), log, lease, leadership, dismiss };
-        at_door.start(options, is_empty, &tasks, cancel);
+        let join_tasks = JoinTasks { handle: handle.clone(), log, lease, leadership, evict };
+        join_tasks.start(options, is_empty, &tasks, cancel);
         (handle, routes)
     }
 }
@@ -236,21 +236,21 @@ fn leader_affinity(
         let far = HandoverRule {
             above: tuning.leader_affinity_min_rtt,
             after: tuning.leader_affinity_delay,
-            told_every: tuning.lease_renew,
+            report_interval: tuning.lease_renew,
         };
         let (handle, cancel) = (handle.clone(), cancel.clone());
         tasks.spawn(placement::leader_affinity(handle, proposed, origins, far, cancel));
     }
 }
 
-fn failure_detector(tuning: &RaftTuning, longest: MaxLease) -> FailureDetector {
+fn failure_detector(tuning: &RaftTuning, max_lease: MaxLease) -> FailureDetector {
     let RaftTuning { lease, lease_margin: margin, lease_request_timeout, .. } = *tuning;
-    FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, longest)
+    FailureDetector::new(LeaseTimes { lease, margin, lease_request_timeout }, max_lease)
 }
 
 /// Starts the tasks that measure round trips, fetch missing CDRs, make an unhealthy leader step
 /// down, and track staleness.
-fn look_around(
+fn start_monitors(
     handle: &RaftHandle,
     leadership: &watch::Receiver<Leadership>,
     tasks: &TaskTracker,
@@ -274,15 +274,15 @@ fn look_around(
 }
 
 /// The dependencies of the tasks that decide whether this node may participate.
-struct AtDoor {
+struct JoinTasks {
     handle: RaftHandle,
     log: LogStore,
     lease: Lease,
     leadership: watch::Receiver<Leadership>,
-    dismiss: watch::Sender<Option<Dismissal>>,
+    evict: watch::Sender<Option<Eviction>>,
 }
 
-impl AtDoor {
+impl JoinTasks {
     /// Starts the tasks that gain permission to participate, report this node's sync count, and
     /// detect its removal.
     fn start(
@@ -292,18 +292,18 @@ impl AtDoor {
         tasks: &TaskTracker,
         cancel: CancellationToken,
     ) {
-        let callers =
-            JoinClient::new(&options.token, options.connect.clone(), options.tuning.clone());
-        let (bootstrap, is_new) = (self.bootstrap(options, callers.clone()), options.is_new);
+        let join_client =
+            JoinClient::new(&options.secret, options.connect.clone(), options.tuning.clone());
+        let (bootstrap, is_new) = (self.bootstrap(options, join_client.clone()), options.is_new);
         let attended = async move {
             match is_empty {
                 // The leader has just admitted this node.
                 true if is_new => bootstrap.open(),
                 true => join::enter(&bootstrap).await,
-                false => join::recall(&bootstrap).await,
+                false => join::detect_rollback(&bootstrap).await,
             }
             bootstrap.participation.opened().await;
-            join::tell(&bootstrap).await;
+            join::report_sync_count(&bootstrap).await;
         };
         let stop = cancel.clone();
         tasks.spawn(async move {
@@ -312,45 +312,45 @@ impl AtDoor {
                 () = stop.cancelled() => {}
             }
         });
-        let watch = join::DoorWatch {
+        let watch = join::RemovalWatch {
             cluster: options.cluster,
             me: options.node,
             lease: self.lease,
             leadership: self.leadership,
             seeds: options.seeds.clone(),
-            callers,
+            join_client,
             participation: self.handle.shared.participation.clone(),
-            dismissed: self.dismiss,
+            evicted: self.evict,
         };
         tasks.spawn(join::watch(watch, cancel));
     }
 
-    fn bootstrap(&self, options: &RaftOptions, callers: JoinClient) -> Bootstrap {
+    fn bootstrap(&self, options: &RaftOptions, join_client: JoinClient) -> Bootstrap {
         let shared = &self.handle.shared;
         Bootstrap {
             cluster: options.cluster,
             me: options.node,
             members: options.members.clone(),
-            set_aside: options.set_aside,
+            quarantined: options.quarantined,
             seeds: options.seeds.clone(),
             joining: Joining {
                 cluster: Some(options.cluster),
                 node: Some(options.node),
-                again: true,
+                is_rejoin: true,
                 had_store: false,
                 nonce: 1,
                 rpc: options.member.rpc,
                 pop: options.member.pop.clone(),
                 role: options.member.role,
             },
-            callers,
+            join_client,
             wall: options.wall.clone(),
             participation: shared.participation.clone(),
             raft: shared.raft.clone(),
             observer: shared.observer.clone(),
             peers: shared.peers.clone(),
             log: self.log.clone(),
-            dismissed: self.dismiss.clone(),
+            evicted: self.evict.clone(),
         }
     }
 }
@@ -368,7 +368,7 @@ impl std::fmt::Debug for RaftNode {
 }
 
 /// Returns a provider of the format version of this node's state.
-fn spoken(state: &StateReader) -> SpokenFormat {
+fn active_format(state: &StateReader) -> ActiveFormat {
     let state = state.clone();
-    SpokenFormat::new(move || state.format())
+    ActiveFormat::new(move || state.format())
 }

@@ -35,7 +35,7 @@ pub async fn offload<T: Send + 'static>(
 ///
 /// # Errors
 /// As for [`offload`].
-pub async fn paced<T: Send + 'static>(
+pub async fn throttled<T: Send + 'static>(
     tasks: &TaskTracker,
     step: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {
@@ -44,7 +44,7 @@ pub async fn paced<T: Send + 'static>(
         (step(), clock::now() - began)
     };
     let (done, took) = offload(tasks, timed).await?;
-    tokio::time::sleep((took * 2).min(LONGEST_REST)).await;
+    tokio::time::sleep((took * 2).min(MAX_SLEEP)).await;
     Ok(done)
 }
 
@@ -55,7 +55,7 @@ pub async fn paced<T: Send + 'static>(
 ///
 /// # Errors
 /// The pool cannot be created, or the work panicked.
-pub async fn aside<T: Send + 'static>(
+pub async fn low_priority<T: Send + 'static>(
     tasks: &TaskTracker,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
@@ -80,7 +80,7 @@ fn nice_threads() -> io::Result<Handle> {
     }
     let runtime = Builder::new_current_thread()
         .thread_name("aside")
-        .max_blocking_threads(MOST)
+        .max_blocking_threads(MAX_THREADS)
         .on_thread_start(|| {
             // On Linux this affects only the calling thread. If it fails, the work runs at normal
             // priority.
@@ -98,10 +98,10 @@ static NICE_THREADS: Mutex<Option<Runtime>> = Mutex::new(None);
 const NICE: i32 = 10;
 
 /// The longest sleep after a step. A slower step was mostly waiting rather than working.
-const LONGEST_REST: Duration = Duration::from_millis(100);
+const MAX_SLEEP: Duration = Duration::from_millis(100);
 
 /// The maximum number of low-priority threads.
-const MOST: usize = 8;
+const MAX_THREADS: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -112,9 +112,9 @@ mod tests {
         let tasks = TaskTracker::new();
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let before = nice();
-        assert_eq!(aside(&tasks, nice).await.unwrap(), NICE);
+        assert_eq!(low_priority(&tasks, nice).await.unwrap(), NICE);
         assert_eq!((nice(), offload(&tasks, nice).await.unwrap()), (before, before));
-        let broken: io::Result<()> = aside(&tasks, || panic!("deliberate panic")).await;
+        let broken: io::Result<()> = low_priority(&tasks, || panic!("deliberate panic")).await;
         assert_eq!(broken.unwrap_err().to_string(), "the background task panicked");
         tasks.close();
         tasks.wait().await;

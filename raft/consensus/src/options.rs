@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use holdline_codec as codec;
 use holdline_model::{ClusterId, GroupId, Millis, NodeId, limits};
-use holdline_rpc::{ClusterToken, Connect};
+use holdline_rpc::{ClusterSecret, Connect};
 use openraft::{Config, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 
-use crate::lease::LONGEST;
+use crate::lease::MAX_LEASE;
 use crate::millis;
 use crate::types::Member;
 
@@ -38,10 +38,10 @@ pub struct RaftOptions {
     pub is_new: bool,
     /// This node's store was corrupt and has been quarantined. The node has forgotten its votes and
     /// entries, so it never forms a new group, and waits for a member that has a log.
-    pub set_aside: bool,
+    pub quarantined: bool,
     /// The clock for timestamps.
     pub wall: WallClock,
-    pub token: ClusterToken,
+    pub secret: ClusterSecret,
     pub tuning: RaftTuning,
     /// The connector for channels to other nodes.
     pub connect: Connect,
@@ -65,7 +65,7 @@ pub trait Timekeeper: Send + Sync + 'static {
 
     /// Sets the clock, possibly backwards. `stepped_ms` is how far the cluster time has jumped past
     /// the last persisted time, because the whole cluster was down or because the clocks are wrong.
-    fn set(&self, _now: Millis, _leapt_ms: u64) {}
+    fn set(&self, _now: Millis, _stepped_ms: u64) {}
 
     /// Applies a small correction.
     fn steer(&self, _by_ms: i64) {}
@@ -82,15 +82,15 @@ impl<F: Fn() -> Millis + Send + Sync + 'static> Timekeeper for F {
 pub struct WallClock(Arc<dyn Timekeeper>);
 
 impl WallClock {
-    pub fn new(keeper: impl Timekeeper) -> Self {
-        Self(Arc::new(keeper))
+    pub fn new(timekeeper: impl Timekeeper) -> Self {
+        Self(Arc::new(timekeeper))
     }
 
     pub(crate) fn now(&self) -> Millis {
         self.0.now()
     }
 
-    pub(crate) fn keeper(&self) -> &dyn Timekeeper {
+    pub(crate) fn timekeeper(&self) -> &dyn Timekeeper {
         &*self.0
     }
 }
@@ -274,7 +274,7 @@ pub enum OptionsError {
     },
     /// openraft rejected the timeouts.
     #[error("a heartbeat of {heartbeat:?} is incompatible with an election timeout of {election_min:?} to {election_max:?}")]
-    Refused {
+    Rejected {
         heartbeat: Duration,
         election_min: Duration,
         election_max: Duration,
@@ -348,7 +348,7 @@ impl RaftTuning {
                 "quorum_loss_probe_ms",
                 self.quorum_loss_probe,
             ),
-            ("lease_ms", self.lease, "the maximum lease duration", LONGEST),
+            ("lease_ms", self.lease, "the maximum lease duration", MAX_LEASE),
             ("three times lease_renew_ms", self.lease_renew * 3, "lease_ms", self.lease),
             (
                 "lease_ms plus lease_margin_ms",
@@ -387,8 +387,8 @@ impl RaftTuning {
     fn heartbeat_after_append(&self) -> u64 {
         let heartbeat = millis::whole(self.heartbeat);
         let tick = (heartbeat * 13 / 64).max(1);
-        let room = millis::whole(self.election_min).saturating_sub(heartbeat + tick + 1);
-        room.min(heartbeat * 3 / 5)
+        let slack = millis::whole(self.election_min).saturating_sub(heartbeat + tick + 1);
+        slack.min(heartbeat * 3 / 5)
     }
 
     /// Returns the corresponding openraft configuration.
@@ -420,7 +420,7 @@ impl RaftTuning {
             max_payload_entries: u64::try_from(self.append_entries.get()).unwrap_or(u64::MAX),
             ..Config::default()
         };
-        config.validate().map_err(|_| OptionsError::Refused {
+        config.validate().map_err(|_| OptionsError::Rejected {
             heartbeat: self.heartbeat,
             election_min: self.election_min,
             election_max: self.election_max,

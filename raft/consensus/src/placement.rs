@@ -52,7 +52,7 @@ pub(crate) struct ProposalOrigins(Arc<Mutex<BTreeMap<NodeId, ProposalOrigin>>>);
 impl ProposalOrigins {
     /// Records a member's number of proposals since its last report, and its round-trip time to
     /// this node.
-    pub(crate) fn told(&self, node: NodeId, commands: u64, round_trip: Duration) {
+    pub(crate) fn record_proposals(&self, node: NodeId, commands: u64, round_trip: Duration) {
         let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let origin = origins.entry(node).or_default();
         origin.commands = origin.commands.saturating_add(commands);
@@ -72,7 +72,7 @@ pub(crate) struct HandoverRule {
     pub(crate) after: Duration,
     /// The interval between reports. A tick is at least twice as long, so that it includes a report
     /// from every follower.
-    pub(crate) told_every: Duration,
+    pub(crate) report_interval: Duration,
 }
 
 /// Decides, tick by tick, when to transfer leadership.
@@ -81,7 +81,7 @@ struct LeaderPlacement {
     /// The minimum round-trip time that justifies a transfer.
     above: Duration,
     /// The number of ticks until a transfer is allowed.
-    rest: u32,
+    cooldown: u32,
     /// The node that proposed most commands, and for how many consecutive ticks.
     candidate: Option<(NodeId, u32)>,
 }
@@ -89,18 +89,18 @@ struct LeaderPlacement {
 impl LeaderPlacement {
     /// Returns the state for a node that has just become leader.
     const fn new(above: Duration) -> Self {
-        Self { above, rest: TENURE, candidate: None }
+        Self { above, cooldown: TENURE, candidate: None }
     }
 
     /// Processes the proposal counts of one tick, and returns the node to transfer leadership to,
     /// if any.
     fn tick(&mut self, own: u64, others: &BTreeMap<NodeId, ProposalOrigin>) -> Option<NodeId> {
-        self.rest = self.rest.saturating_sub(1);
+        self.cooldown = self.cooldown.saturating_sub(1);
         let sum = others.values().fold(own, |sum, other| sum.saturating_add(other.commands));
         let most = others.iter().max_by_key(|(_, origin)| origin.commands);
         let far = most.filter(|(_, origin)| {
             let most_of_all = origin.commands.saturating_mul(3) >= sum.saturating_mul(2);
-            sum >= LEAST && most_of_all && origin.round_trip >= self.above
+            sum >= MIN_COMMANDS && most_of_all && origin.round_trip >= self.above
         });
         self.candidate = match (far, self.candidate) {
             (Some((node, _)), Some((same, ticks))) if *node == same => Some((same, ticks + 1)),
@@ -108,7 +108,7 @@ impl LeaderPlacement {
             (None, _) => None,
         };
         let (node, ticks) = self.candidate?;
-        if ticks < PATIENCE || self.rest > 0 {
+        if ticks < STREAK_TICKS || self.cooldown > 0 {
             return None;
         }
         // Start over, so that a failed transfer is not retried immediately.
@@ -126,7 +126,7 @@ pub(crate) async fn leader_affinity(
     cancel: CancellationToken,
 ) {
     let mut leadership = handle.leadership();
-    let mut tick = interval((far.after / PATIENCE).max(far.told_every * 2));
+    let mut tick = interval((far.after / STREAK_TICKS).max(far.report_interval * 2));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut placement = None;
     loop {
@@ -163,13 +163,13 @@ pub(crate) async fn leader_affinity(
 
 /// The number of consecutive ticks in which a node must have proposed most commands. A tick lasts
 /// [`HandoverRule::after`] divided by this.
-const PATIENCE: u32 = 10;
+const STREAK_TICKS: u32 = 10;
 
 /// The minimum number of ticks after an election, and between two attempts.
 const TENURE: u32 = 30;
 
 /// With fewer commands per tick than this, the leader's location does not matter.
-const LEAST: u64 = 10;
+const MIN_COMMANDS: u64 = 10;
 
 #[cfg(test)]
 mod tests {
@@ -199,7 +199,7 @@ mod tests {
     fn leadership_stays_when_calls_are_spread_few_nearby_or_local() {
         assert_eq!(hands_over(300, &others(300, 300, FAR)), None);
         assert_eq!(hands_over(40, &others(0, 60, FAR)), None);
-        assert_eq!(hands_over(0, &others(0, LEAST - 1, FAR)), None);
+        assert_eq!(hands_over(0, &others(0, MIN_COMMANDS - 1, FAR)), None);
         assert_eq!(hands_over(0, &others(0, 900, Duration::from_millis(1))), None);
         assert_eq!(hands_over(900, &others(1, 2, FAR)), None);
         assert_eq!(hands_over(0, &BTreeMap::new()), None);

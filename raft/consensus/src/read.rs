@@ -21,13 +21,13 @@ use crate::clock;
 use crate::handle::RaftHandle;
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{ReadIndexAnswer, ReadIndexAsk};
+use crate::network::wire::{ReadIndexResponse, ReadIndexRequest};
 
 /// A linearizable read is not possible at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("no leader with a quorum responded within {} ms", within.as_millis())]
-    NoMajority {
+    NoQuorum {
         within: Duration,
     },
     /// The leader responded, but this node has not applied the index in time.
@@ -48,22 +48,22 @@ impl RaftHandle {
     /// # Errors
     /// [`ReadError`] if that takes longer than `within`.
     pub async fn linearize(&self, within: Duration) -> Result<(), ReadError> {
-        let asked = clock::now();
-        let end = asked + within;
+        let started = clock::now();
+        let end = started + within;
         let index = loop {
             let left = end.saturating_duration_since(clock::now());
             if let Some(index) = self.read_index(left, false).await {
                 break index;
             }
             if clock::now() + PAUSE >= end {
-                return Err(ReadError::NoMajority { within });
+                return Err(ReadError::NoQuorum { within });
             }
             sleep(PAUSE).await;
         };
         if !self.applied_by(index, end).await {
             return Err(ReadError::Behind { index, within });
         }
-        self.shared.fresh.at_least(asked);
+        self.shared.fresh.at_least(started);
         Ok(())
     }
 
@@ -86,12 +86,12 @@ impl RaftHandle {
         if peers.is_cut(leader) {
             return None;
         }
-        let ask = peers.envelope(leader, ReadIndexAsk { on_lease });
-        let mut client = peers.client(address, Lane::Pulse);
-        let answer = timeout(within, client.read_index(ask)).await.ok()?.ok()?.into_inner();
-        match answer {
-            ReadIndexAnswer::At(index) => Some(index),
-            ReadIndexAnswer::NotNow => None,
+        let request = peers.envelope(leader, ReadIndexRequest { on_lease });
+        let mut client = peers.client(address, Lane::Control);
+        let response = timeout(within, client.read_index(request)).await.ok()?.ok()?.into_inner();
+        match response {
+            ReadIndexResponse::At(index) => Some(index),
+            ReadIndexResponse::NotNow => None,
         }
     }
 
@@ -100,7 +100,7 @@ impl RaftHandle {
             if clock::now() >= end {
                 return false;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         true
     }
@@ -120,15 +120,15 @@ pub(crate) async fn watch_freshness(
     cancel: CancellationToken,
 ) {
     loop {
-        let asked = clock::now();
-        if let Some(index) = handle.read_index(EVERY, true).await
-            && handle.applied_by(index, asked + EVERY).await
+        let started = clock::now();
+        if let Some(index) = handle.read_index(INTERVAL, true).await
+            && handle.applied_by(index, started + INTERVAL).await
         {
-            handle.shared.fresh.at_least(asked);
+            handle.shared.fresh.at_least(started);
         }
         tokio::select! {
             () = cancel.cancelled() => return,
-            () = sleep(EVERY) => {}
+            () = sleep(INTERVAL) => {}
             changed = leadership.changed() => if changed.is_err() { return },
         }
     }
@@ -149,7 +149,7 @@ impl Freshness {
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// How often to check whether the index has been applied.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The interval between staleness checks.
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);

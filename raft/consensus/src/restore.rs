@@ -59,7 +59,7 @@ pub struct Restored {
     pub calls_ended: u64,
     /// The number of slots that were reassigned because their owner or preferred owner is not a
     /// member.
-    pub slots_dealt: u64,
+    pub slots_reassigned: u64,
 }
 
 /// The reason why a restore failed.
@@ -97,14 +97,14 @@ impl Restore<'_> {
         if named <= saved {
             return Err(RestoreError::OldGeneration { saved, named });
         }
-        let begun = LogId::new(applied.leader_id, applied.index + (named - saved) * GENERATION);
+        let first = LogId::new(applied.leader_id, applied.index + (named - saved) * GENERATION);
         let mut batch = store.batch();
         let cluster = batch.cluster().map_err(storage)?.ok_or(RestoreError::NotFormed)?;
         self.take_members(&mut batch, cluster)?;
         self.configs.iter().try_for_each(|config| batch.put_config(config)).map_err(storage)?;
-        let slots_dealt = self.deal_slots(&mut batch)?;
+        let slots_reassigned = self.reassign_slots(&mut batch)?;
         commit(batch, &applied)?;
-        let (mut index, calls_ended) = self.end_calls(&store, &begun)?;
+        let (mut index, calls_ended) = self.end_calls(&store, &first)?;
         index += 1;
         let last = LogId::new(applied.leader_id, index);
         let voters = self.members.keys().copied().collect();
@@ -115,7 +115,7 @@ impl Restore<'_> {
         commit(batch, &last)?;
         store.flush().map_err(storage)?;
         self.begin_log(&last)?;
-        Ok(Restored { index, calls_ended, slots_dealt })
+        Ok(Restored { index, calls_ended, slots_reassigned })
     }
 
     /// Sets the new cluster ID, and clears anything that the old cluster recorded against the new
@@ -137,10 +137,10 @@ impl Restore<'_> {
     }
 
     /// Reassigns the slots of non-members to members, round-robin.
-    fn deal_slots(&self, batch: &mut StateBatch) -> Result<u64, RestoreError> {
+    fn reassign_slots(&self, batch: &mut StateBatch) -> Result<u64, RestoreError> {
         let owners = self.members.iter().filter(|(_, member)| member.role != NodeRole::Witness);
         let mut heirs = owners.map(|(node, _)| *node).collect::<Vec<_>>().into_iter().cycle();
-        let mut dealt = 0;
+        let mut reassigned = 0;
         for slot in batch.slots().map_err(storage)? {
             let is_ours = |node| self.members.contains_key(&node);
             if is_ours(slot.home) && is_ours(slot.owner) {
@@ -149,9 +149,9 @@ impl Restore<'_> {
             let Some(heir) = heirs.next() else { break };
             let home = if is_ours(slot.home) { slot.home } else { heir };
             batch.put_slot(&self.handed_to(slot, home)).map_err(storage)?;
-            dealt += 1;
+            reassigned += 1;
         }
-        Ok(dealt)
+        Ok(reassigned)
     }
 
     fn handed_to(&self, mut slot: SlotRecord, node: NodeId) -> SlotRecord {
@@ -176,14 +176,14 @@ impl Restore<'_> {
                     ControlFlow::Continue(())
                 })
                 .map_err(storage)?;
-            for lot in up.chunks(limits::MAX_BATCH_COMMANDS) {
+            for chunk in up.chunks(limits::MAX_BATCH_COMMANDS) {
                 index += 1;
                 let mut batch = store.batch();
-                for (position, call) in (0_u32..).zip(lot) {
+                for (position, call) in (0_u32..).zip(chunk) {
                     self.end(&mut batch, LogPosition { index, position }, call, &slot)?;
                 }
                 commit(batch, &LogId::new(applied.leader_id, index))?;
-                ended += lot.len() as u64;
+                ended += chunk.len() as u64;
             }
         }
         loop {
@@ -248,10 +248,10 @@ impl Restore<'_> {
             .map_err(storage)?;
         log.note_state_flushed(last.index);
         let vote = Vote::new(last.leader_id.term, last.leader_id.node_id);
-        let (told, outcome) = std::sync::mpsc::sync_channel(1);
+        let (done, outcome) = std::sync::mpsc::sync_channel(1);
         let on_durable = Box::new(move |written| {
             // The receiver is gone only if this function has already failed.
-            let _ = told.send(written);
+            let _ = done.send(written);
         });
         log.save_vote(to_bytes(&vote).map_err(storage)?, on_durable).map_err(storage)?;
         log.purge_to(last.index, to_bytes(last).map_err(storage)?).map_err(storage)?;

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock;
 use crate::leadership::Leadership;
 use crate::network::peers::Peers;
-use crate::time::ask;
+use crate::time::probe;
 
 /// The recent round-trip times to the other members. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -28,7 +28,7 @@ pub(crate) struct RoundTrips(Arc<Mutex<BTreeMap<NodeId, Known>>>);
 struct Known {
     latest: LatestRoundTrips,
     /// When the member last responded.
-    answered: Option<Instant>,
+    last_response: Option<Instant>,
 }
 
 /// The last 16 round-trip times to one node.
@@ -59,16 +59,16 @@ impl RoundTrips {
     }
 
     /// Returns when each member last responded, omitting those that never have.
-    pub(crate) fn answered(&self) -> BTreeMap<NodeId, Instant> {
+    pub(crate) fn last_response(&self) -> BTreeMap<NodeId, Instant> {
         let all = self.lock();
-        all.iter().filter_map(|(node, known)| Some((*node, known.answered?))).collect()
+        all.iter().filter_map(|(node, known)| Some((*node, known.last_response?))).collect()
     }
 
     fn took(&self, node: NodeId, time: Duration) {
         let mut all = self.lock();
         let known = all.entry(node).or_default();
         known.latest.took(time);
-        known.answered = Some(clock::now());
+        known.last_response = Some(clock::now());
     }
 
     fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
@@ -87,7 +87,7 @@ pub(crate) async fn measure(
     mut leadership: watch::Receiver<Leadership>,
     cancel: CancellationToken,
 ) {
-    let mut tick = interval(EVERY);
+    let mut tick = interval(INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -97,21 +97,21 @@ pub(crate) async fn measure(
         let seen = leadership.borrow_and_update().clone();
         round_trips.retain(|node| seen.members.contains_key(&node));
         let others = seen.members.iter().filter(|(node, _)| **node != peers.node());
-        let asked = others.map(|(node, address)| {
+        let pending = others.map(|(node, address)| {
             let (peers, node, address) = (&peers, *node, *address);
             // Ignore an unresponsive member here. The failure detector deals with it.
-            async move { Some((node, timeout(WITHIN, ask(peers, node, address)).await.ok()??)) }
+            async move { Some((node, timeout(TIMEOUT, probe(peers, node, address)).await.ok()??)) }
         });
-        let heard: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
-        for (node, (_, took)) in &heard {
+        let reports: BTreeMap<_, _> = join_all(pending).await.into_iter().flatten().collect();
+        for (node, (_, took)) in &reports {
             round_trips.took(*node, *took);
         }
-        peers.time().follow(&seen, &heard);
+        peers.time().follow(&seen, &reports);
     }
 }
 
-const EVERY: Duration = Duration::from_secs(2);
-const WITHIN: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

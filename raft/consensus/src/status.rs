@@ -137,11 +137,11 @@ fn reachable(
     now: Instant,
     silent_after: Duration,
 ) -> usize {
-    let heard = |id: &NodeId| {
+    let is_recent = |id: &NodeId| {
         let acked = as_std(metrics.heartbeat.as_ref()?.get(id)?.as_ref()?.into_inner())?;
         Some(now.saturating_duration_since(acked) < silent_after)
     };
-    voters.iter().filter(|id| **id == metrics.id || heard(id).unwrap_or(false)).count()
+    voters.iter().filter(|id| **id == metrics.id || is_recent(id).unwrap_or(false)).count()
 }
 
 /// Returns how many of the `reachable` voters may fail without losing the quorum.

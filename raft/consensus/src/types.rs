@@ -20,12 +20,12 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft_rt_tokio::TokioRuntime,
 );
 
-/// What a log entry carries: commands as encoded bytes.
+/// The payload of a log entry: a batch of encoded commands.
 ///
 /// The leader checks that each command decodes before it appends the entry. Followers decode the
 /// commands only when they apply it.
 /// Bounded by [`holdline_model::limits::MAX_BATCH_COMMANDS`] and
-/// [`holdline_model::limits::MAX_BATCH_BYTES`] where it is put together.
+/// [`holdline_model::limits::MAX_BATCH_BYTES`] when the batch is assembled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandBatch {
     /// The commands, in the order in which they are applied.

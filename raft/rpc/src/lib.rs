@@ -5,12 +5,12 @@
 
 mod codec;
 mod connect;
-mod token;
+mod auth;
 
 pub use codec::{WireCodec, WireDecoder, WireEncoder};
 pub use connect::Connect;
-pub use token::{
-    ClusterToken, FORMAT_REFUSED, InvalidToken, SpokenFormat, TokenCheck, TokenSigner,
+pub use auth::{
+    ClusterSecret, FORMAT_MISMATCH, InvalidSecret, ActiveFormat, RpcAuthenticator, RpcCredentials,
 };
 
 use holdline_model::Certified;

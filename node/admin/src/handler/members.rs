@@ -318,7 +318,7 @@ pub struct ChangedView {
 impl From<Tolerance> for ToleranceView {
     fn from(tolerance: Tolerance) -> Self {
         let Tolerance { voters, alive, needed } = tolerance;
-        Self { voters, alive, needed, may_fail: tolerance.may_fail().unwrap_or(0) }
+        Self { voters, alive, needed, may_fail: tolerance.failure_tolerance().unwrap_or(0) }
     }
 }
 

@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Code, Request, Status};
 
 use super::link::{PeerChannels, PeerStream, QueuedDatagram, dropped};
-use super::wire::{HangUp, PeerQuestion, SenderAndReceiver};
+use super::wire::{HangUp, PeerQuery, SenderAndReceiver};
 use super::{Direction, ForwardOptions, ForwardedDatagram, HangUpOutcome, MAX_HOPS};
 
 /// Sends SIP messages and requests to other nodes. Clones share state.
@@ -72,7 +72,7 @@ pub enum ForwardOutcome {
 
 /// A request to another node failed.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum PeerRequestError {
     /// The node's address is unknown.
     #[error("node {node} is not a known peer")]
     UnknownNode {
@@ -87,7 +87,7 @@ pub enum AskError {
     },
     /// The node rejected the request.
     #[error("node {node} at {rpc} rejected the request: {reason}")]
-    Refused {
+    Rejected {
         node: NodeId,
         rpc: SocketAddr,
         reason: String,
@@ -174,35 +174,35 @@ impl Forwarder {
     ///
     /// # Errors
     /// See [`PeerRequestError`].
-    pub async fn hang_up(&self, node: NodeId, call: CallId) -> Result<HangUpOutcome, AskError> {
+    pub async fn hang_up(&self, node: NodeId, call: CallId) -> Result<HangUpOutcome, PeerRequestError> {
         let (link, route) = self.route(node)?;
         let rpc = link.peer.borrow().rpc;
         let mut client = link.channels.client(rpc);
         let mut request = Request::new(HangUp { route, call });
-        request.set_timeout(self.inner.options.ask_timeout);
-        let answer = within(self.inner.options.ask_timeout, client.hang_up(request)).await;
-        let answer = answer.map_err(|status| AskError::from_status(node, rpc, &status))?;
-        Ok(answer.into_inner().outcome)
+        request.set_timeout(self.inner.options.request_timeout);
+        let response = within(self.inner.options.request_timeout, client.hang_up(request)).await;
+        let response = response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
+        Ok(response.into_inner().outcome)
     }
 
     /// Sends an opaque query to `node` and returns the response.
     ///
     /// # Errors
     /// See [`PeerRequestError`].
-    pub async fn ask(&self, node: NodeId, question: Bytes) -> Result<Bytes, AskError> {
+    pub async fn query(&self, node: NodeId, query: Bytes) -> Result<Bytes, PeerRequestError> {
         let (link, route) = self.route(node)?;
         let rpc = link.peer.borrow().rpc;
         let mut client = link.channels.client(rpc);
-        let mut request = Request::new(PeerQuestion { route, question });
-        request.set_timeout(self.inner.options.ask_timeout);
-        let answer = within(self.inner.options.ask_timeout, client.ask(request)).await;
-        let answer = answer.map_err(|status| AskError::from_status(node, rpc, &status))?;
-        Ok(answer.into_inner().answer)
+        let mut request = Request::new(PeerQuery { route, query });
+        request.set_timeout(self.inner.options.request_timeout);
+        let response = within(self.inner.options.request_timeout, client.query(request)).await;
+        let response = response.map_err(|status| PeerRequestError::from_status(node, rpc, &status))?;
+        Ok(response.into_inner().response)
     }
 
-    fn route(&self, node: NodeId) -> Result<(PeerLink, SenderAndReceiver), AskError> {
+    fn route(&self, node: NodeId) -> Result<(PeerLink, SenderAndReceiver), PeerRequestError> {
         let link = self.inner.links.load().get(&node).cloned();
-        let link = link.ok_or(AskError::UnknownNode { node })?;
+        let link = link.ok_or(PeerRequestError::UnknownNode { node })?;
         let options = &self.inner.options;
         Ok((link, SenderAndReceiver { cluster: options.cluster, from: options.node, to: node }))
     }
@@ -253,12 +253,12 @@ impl PeerLink {
     }
 }
 
-impl AskError {
+impl PeerRequestError {
     fn from_status(node: NodeId, rpc: SocketAddr, status: &Status) -> Self {
         let reason = status.message().to_owned();
         match status.code() {
             Code::Unauthenticated | Code::InvalidArgument | Code::FailedPrecondition => {
-                Self::Refused { node, rpc, reason }
+                Self::Rejected { node, rpc, reason }
             }
             _ => Self::Unreachable { node, rpc, reason },
         }
@@ -270,7 +270,7 @@ async fn within<T>(
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     match tokio::time::timeout(limit, call).await {
-        Ok(answer) => answer,
+        Ok(response) => response,
         Err(_) => Err(Status::deadline_exceeded(format!("no response within {limit:?}"))),
     }
 }

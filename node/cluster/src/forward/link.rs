@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use holdline_rpc::TokenSigner;
+use holdline_rpc::RpcCredentials;
 use holdline_metrics::Counter;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ use super::wire::{DatagramBatch, SenderAndReceiver, StreamHello};
 use super::{ForwardOptions, ForwardPeer, ForwardedDatagram};
 
 /// A gRPC client for one peer.
-pub(super) type PeerClient = ForwardClient<InterceptedService<Channel, TokenSigner>>;
+pub(super) type PeerClient = ForwardClient<InterceptedService<Channel, RpcCredentials>>;
 
 /// A datagram in a peer's queue.
 pub(super) struct QueuedDatagram {
@@ -82,7 +82,7 @@ impl PeerChannels {
         };
         ForwardClient::with_interceptor(
             channel,
-            TokenSigner::new(&self.options.token, self.options.spoken.clone()),
+            RpcCredentials::new(&self.options.secret, self.options.active_format.clone()),
         )
         .max_decoding_message_size(MESSAGE_LIMIT_BYTES)
     }
@@ -157,7 +157,7 @@ impl PeerStream {
         let opening = client.datagrams(ReceiverStream::new(outgoing));
         let limit = self.options.connect_timeout.saturating_mul(2);
         let mut incoming = match tokio::time::timeout(limit, opening).await {
-            Ok(Ok(answer)) => answer.into_inner(),
+            Ok(Ok(response)) => response.into_inner(),
             Ok(Err(status)) => return StreamEnd::Broken(status),
             Err(_) => {
                 return StreamEnd::Broken(Status::deadline_exceeded("timed out opening the stream"));
@@ -219,7 +219,7 @@ impl PeerStream {
         tokio::select! {
             () = stop.cancelled() => {}
             () = tokio::time::sleep(pause) => {}
-            () = said_alive(&mut self.peer) => self.failures = 0,
+            () = reported_alive(&mut self.peer) => self.failures = 0,
         }
         self.drop_stale();
     }
@@ -246,7 +246,7 @@ async fn send_all(
     loop {
         // Reserve capacity before dequeuing, so that queued datagrams survive if the stream fails
         // meanwhile.
-        let Ok(room) = batches.reserve().await else {
+        let Ok(permit) = batches.reserve().await else {
             return StreamEnd::Broken(Status::unavailable("the stream ended"));
         };
         if first.is_none() {
@@ -270,7 +270,7 @@ async fn send_all(
         }
         if !batch.datagrams.is_empty() {
             sent.increment(batch.datagrams.len() as u64);
-            room.send(batch);
+            permit.send(batch);
         }
     }
 }
@@ -301,7 +301,7 @@ async fn moved(peer: &mut watch::Receiver<ForwardPeer>, rpc: SocketAddr) {
 }
 
 /// Waits for an update that reports the peer as alive.
-async fn said_alive(peer: &mut watch::Receiver<ForwardPeer>) {
+async fn reported_alive(peer: &mut watch::Receiver<ForwardPeer>) {
     loop {
         if peer.changed().await.is_err() {
             std::future::pending::<()>().await;

@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use holdline_model::{ClusterId, NodeId};
-use holdline_rpc::{ClusterToken, Connect, SpokenFormat};
+use holdline_rpc::{ClusterSecret, Connect, ActiveFormat};
 
 /// Options of [`super::Forwarder`] and [`super::service`].
 #[derive(Clone, Debug)]
 pub struct ForwardOptions {
     pub cluster: ClusterId,
     pub node: NodeId,
-    pub token: ClusterToken,
+    pub secret: ClusterSecret,
     /// The format version of this node's state.
-    pub spoken: SpokenFormat,
+    pub active_format: ActiveFormat,
     /// The capacity of each peer's queue. When it is full, new datagrams are dropped and counted.
     pub queue_datagrams: usize,
     /// Datagrams that are queued for longer than this are dropped and counted, because the SIP peer
@@ -29,7 +29,7 @@ pub struct ForwardOptions {
     /// The upper bound on that delay.
     pub retry_pause_max: Duration,
     /// The timeout for a unary request to a peer.
-    pub ask_timeout: Duration,
+    pub request_timeout: Duration,
     /// The connector for channels to other nodes.
     pub connect: Connect,
 }
@@ -37,12 +37,12 @@ pub struct ForwardOptions {
 impl ForwardOptions {
     /// Returns the default options for a node.
     #[must_use]
-    pub fn new(cluster: ClusterId, node: NodeId, token: ClusterToken) -> Self {
+    pub fn new(cluster: ClusterId, node: NodeId, secret: ClusterSecret) -> Self {
         Self {
             cluster,
             node,
-            token,
-            spoken: SpokenFormat::default(),
+            secret,
+            active_format: ActiveFormat::default(),
             queue_datagrams: 8192,
             stale_after: Duration::from_secs(2),
             inbox_batches: 1024,
@@ -50,7 +50,7 @@ impl ForwardOptions {
             keepalive: Duration::from_secs(1),
             retry_pause: Duration::from_millis(50),
             retry_pause_max: Duration::from_secs(2),
-            ask_timeout: Duration::from_secs(3),
+            request_timeout: Duration::from_secs(3),
             connect: Connect::default(),
         }
     }

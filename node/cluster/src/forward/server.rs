@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use holdline_model::{CallId, Certified};
-use holdline_rpc::{TokenCheck, certified};
+use holdline_rpc::{RpcAuthenticator, certified};
 use holdline_metrics::Counter;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
@@ -21,12 +21,12 @@ use tracing::{debug, warn};
 use super::generated::forward_server::{Forward, ForwardServer};
 use super::link::{MESSAGE_LIMIT_BYTES, dropped};
 use super::wire::{
-    DatagramBatch, HangUp, HangUpAnswer, PeerAnswer, PeerQuestion, SenderAndReceiver, StreamHello,
+    DatagramBatch, HangUp, HangUpResponse, PeerQueryResponse, PeerQuery, SenderAndReceiver, StreamHello,
 };
 use super::{ForwardOptions, HangUpOutcome, MAX_HOPS, ReceivedDatagram};
 
 /// The service to pass to `Server::builder().add_service`.
-pub type ForwardService = InterceptedService<ForwardServer<Inbox>, TokenCheck>;
+pub type ForwardService = InterceptedService<ForwardServer<Inbox>, RpcAuthenticator>;
 
 /// The requests that other nodes can make of this one. The node implements this trait.
 #[async_trait]
@@ -39,13 +39,13 @@ pub trait PeerRequests: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`QueryRejection`] if the query is malformed or this node cannot serve it.
-    async fn answer(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal>;
+    async fn handle_query(&self, from: Option<Certified>, query: Bytes) -> Result<Bytes, QueryRejection>;
 }
 
 /// A node rejected a query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
-pub struct AskRefusal {
+pub struct QueryRejection {
     /// The cause and the next step, for the operator.
     pub reason: String,
 }
@@ -75,7 +75,7 @@ pub fn service(
     (
         InterceptedService::new(
             server,
-            TokenCheck::new(&options.token, options.spoken.clone(), "forward"),
+            RpcAuthenticator::new(&options.secret, options.active_format.clone(), "forward"),
         ),
         received,
     )
@@ -108,8 +108,8 @@ struct ForwardCounters {
 impl Inbox {
     /// Rejects a message that is not addressed to this node, or whose sender does not match the
     /// certificate.
-    fn check(&self, shown: Option<Certified>, route: SenderAndReceiver) -> Result<(), Status> {
-        if let Some(node) = Certified::other_than(shown, route.from) {
+    fn check(&self, identity: Option<Certified>, route: SenderAndReceiver) -> Result<(), Status> {
+        if let Some(node) = Certified::other_than(identity, route.from) {
             holdline_metrics::rpc_rejected_total("forward", "identity").increment(1);
             warn!(
                 event = "peer.identity_mismatch", %node, from = %route.from,
@@ -135,11 +135,11 @@ impl Inbox {
     /// Reads one stream until it ends.
     async fn read(
         self,
-        shown: Option<Certified>,
+        identity: Option<Certified>,
         mut batches: Streaming<DatagramBatch>,
     ) -> Result<(), Status> {
         while let Some(batch) = batches.message().await? {
-            self.check(shown, batch.route)?;
+            self.check(identity, batch.route)?;
             self.take(batch);
         }
         Ok(())
@@ -178,14 +178,14 @@ impl Forward for Inbox {
         &self,
         request: Request<Streaming<DatagramBatch>>,
     ) -> Result<Response<Self::DatagramsStream>, Status> {
-        let shown = certified(&request);
+        let identity = certified(&request);
         let batches = request.into_inner();
         let (end, ended) = mpsc::channel(1);
         let inbox = self.clone();
         let stop = self.stop.clone();
         self.tasks.spawn(async move {
             let outcome = tokio::select! {
-                outcome = inbox.read(shown, batches) => outcome,
+                outcome = inbox.read(identity, batches) => outcome,
                 () = stop.cancelled() => Err(Status::unavailable("the node is stopping")),
             };
             if let Err(status) = outcome {
@@ -195,25 +195,25 @@ impl Forward for Inbox {
             }
         });
         let hello = StreamHello { node: self.own.node };
-        let answer = stream::once(async move { Ok(hello) }).chain(ReceiverStream::new(ended));
-        Ok(Response::new(Box::pin(answer)))
+        let response = stream::once(async move { Ok(hello) }).chain(ReceiverStream::new(ended));
+        Ok(Response::new(Box::pin(response)))
     }
 
-    async fn hang_up(&self, request: Request<HangUp>) -> Result<Response<HangUpAnswer>, Status> {
-        let shown = certified(&request);
+    async fn hang_up(&self, request: Request<HangUp>) -> Result<Response<HangUpResponse>, Status> {
+        let identity = certified(&request);
         let HangUp { route, call } = request.into_inner();
-        self.check(shown, route)?;
+        self.check(identity, route)?;
         let outcome = self.requests.hang_up(call).await;
-        Ok(Response::new(HangUpAnswer { outcome }))
+        Ok(Response::new(HangUpResponse { outcome }))
     }
 
-    async fn ask(&self, request: Request<PeerQuestion>) -> Result<Response<PeerAnswer>, Status> {
-        let shown = certified(&request);
-        let PeerQuestion { route, question } = request.into_inner();
-        self.check(shown, route)?;
-        match self.requests.answer(shown, question).await {
-            Ok(answer) => Ok(Response::new(PeerAnswer { answer })),
-            Err(refusal) => Err(Status::failed_precondition(refusal.reason)),
+    async fn query(&self, request: Request<PeerQuery>) -> Result<Response<PeerQueryResponse>, Status> {
+        let identity = certified(&request);
+        let PeerQuery { route, query } = request.into_inner();
+        self.check(identity, route)?;
+        match self.requests.handle_query(identity, query).await {
+            Ok(response) => Ok(Response::new(PeerQueryResponse { response })),
+            Err(rejection) => Err(Status::failed_precondition(rejection.reason)),
         }
     }
 }

@@ -17,11 +17,11 @@ use tonic::transport::Server;
 use super::*;
 
 const CLUSTER: ClusterId = ClusterId(5);
-const TOKEN: &str = "000102030405060708090a0b0c0d0e0f";
+const SECRET: &str = "000102030405060708090a0b0c0d0e0f";
 const LIMIT: Duration = Duration::from_secs(10);
 
 fn options(node: u64) -> ForwardOptions {
-    ForwardOptions::new(CLUSTER, NodeId(node), TOKEN.parse().unwrap())
+    ForwardOptions::new(CLUSTER, NodeId(node), SECRET.parse().unwrap())
 }
 
 /// Responds to each query with the query itself.
@@ -36,11 +36,11 @@ impl PeerRequests for Echo {
         }
     }
 
-    async fn answer(&self, _: Option<Certified>, question: Bytes) -> Result<Bytes, AskRefusal> {
-        if question.is_empty() {
-            return Err(AskRefusal { reason: "an empty question".to_owned() });
+    async fn handle_query(&self, _: Option<Certified>, query: Bytes) -> Result<Bytes, QueryRejection> {
+        if query.is_empty() {
+            return Err(QueryRejection { reason: "an empty query".to_owned() });
         }
-        Ok(question)
+        Ok(query)
     }
 }
 
@@ -97,7 +97,7 @@ fn forwarder(options: ForwardOptions) -> (Forwarder, TaskTracker, CancellationTo
     (Forwarder::new(options, tasks.clone(), stop.clone()), tasks, stop)
 }
 
-fn knows(forwarder: &Forwarder, node: u64, rpc: SocketAddr, alive: bool) {
+fn set_peer(forwarder: &Forwarder, node: u64, rpc: SocketAddr, alive: bool) {
     forwarder.set_peers(&[(NodeId(node), ForwardPeer { rpc, alive })].into());
 }
 
@@ -119,7 +119,7 @@ fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
 async fn ingress_and_egress_datagrams_arrive_intact_and_in_order() {
     let mut two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     assert_eq!(ingress(&one, "INVITE"), ForwardOutcome::Queued);
     let big = Bytes::from(vec![7; 65_507]);
     assert_eq!(one.egress(NodeId(2), hop(), big.clone(), 1), ForwardOutcome::Queued);
@@ -140,7 +140,7 @@ async fn ingress_and_egress_datagrams_arrive_intact_and_in_order() {
 async fn many_datagrams_travel_in_batches() {
     let mut two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     let sent: Vec<_> = (0..5000).map(|number| format!("datagram {number}")).collect();
     for payload in &sent {
         assert_eq!(ingress(&one, payload), ForwardOutcome::Queued);
@@ -159,7 +159,7 @@ async fn many_datagrams_travel_in_batches() {
 async fn a_datagram_is_forwarded_twice_at_most() {
     let mut two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     let send = |hops| one.ingress(NodeId(2), hop(), Bytes::from_static(b"x"), hops);
     assert_eq!(send(0), ForwardOutcome::Queued);
     assert_eq!(send(1), ForwardOutcome::Queued);
@@ -172,17 +172,17 @@ async fn a_datagram_is_forwarded_twice_at_most() {
 async fn nothing_is_forwarded_to_an_unknown_node_or_to_itself() {
     let (one, ..) = forwarder(options(1));
     assert_eq!(ingress(&one, "x"), ForwardOutcome::UnknownNode);
-    knows(&one, 1, local(), true);
+    set_peer(&one, 1, local(), true);
     assert!(one.to(NodeId(1)).is_none());
     let error = one.hang_up(NodeId(2), call(0)).await.unwrap_err();
-    assert!(matches!(error, AskError::UnknownNode { node: NodeId(2) }), "{error}");
+    assert!(matches!(error, PeerRequestError::UnknownNode { node: NodeId(2) }), "{error}");
 }
 
 #[tokio::test]
 async fn a_full_queue_drops_the_newest() {
     let (one, ..) = forwarder(ForwardOptions { queue_datagrams: 3, ..options(1) });
     // The peer is down. The task may hold one datagram in addition to the queue.
-    knows(&one, 2, "127.0.0.1:1".parse().unwrap(), false);
+    set_peer(&one, 2, "127.0.0.1:1".parse().unwrap(), false);
     let outcomes: Vec<_> = (0..10).map(|_| ingress(&one, "x")).collect();
     assert_eq!(outcomes[..3], [ForwardOutcome::Queued; 3]);
     assert_eq!(outcomes[4..], [ForwardOutcome::QueueFull; 6]);
@@ -192,7 +192,7 @@ async fn a_full_queue_drops_the_newest() {
 async fn a_slow_consumer_does_not_block_the_stream() {
     let mut two = serve(&ForwardOptions { inbox_batches: 1, ..options(2) }).await;
     let (one, ..) = forwarder(options(1));
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     ingress(&one, "first");
     // While the first batch is not consumed, the rest is dropped instead of piling up.
     let drained = async {
@@ -220,21 +220,21 @@ async fn the_backoff_ends_when_the_peer_is_reported_alive() {
     let rpc = two.rpc;
     let pause = Duration::from_secs(600);
     let stale_after = Duration::from_secs(600);
-    let patient =
+    let long_backoff =
         ForwardOptions { retry_pause: pause, retry_pause_max: pause, stale_after, ..options(1) };
-    let (one, ..) = forwarder(patient);
-    knows(&one, 2, rpc, true);
+    let (one, ..) = forwarder(long_backoff);
+    set_peer(&one, 2, rpc, true);
     ingress(&one, "before");
     assert_eq!(two.payloads(1).await, ["before"]);
     two.stop().await;
-    knows(&one, 2, rpc, false);
+    set_peer(&one, 2, rpc, false);
     // Some datagrams are lost with the stream, and the task then backs off for ten minutes.
     for _ in 0..20 {
         ingress(&one, "meanwhile");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     let mut two = serve_at(&options(2), rpc).await;
-    knows(&one, 2, rpc, true);
+    set_peer(&one, 2, rpc, true);
     ingress(&one, "after");
     let reached = async { while !two.payloads(1).await.contains(&Bytes::from_static(b"after")) {} };
     tokio::time::timeout(LIMIT, reached).await.expect("delivery long before the backoff ends");
@@ -245,13 +245,13 @@ async fn stale_datagrams_are_not_sent() {
     let stale_after = Duration::from_millis(200);
     let (one, ..) = forwarder(ForwardOptions { stale_after, ..options(1) });
     let rpc = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    knows(&one, 2, rpc, false);
+    set_peer(&one, 2, rpc, false);
     ingress(&one, "old");
     ingress(&one, "old, too");
     tokio::time::sleep(stale_after * 2).await;
     let mut two = serve_at(&options(2), rpc).await;
     ingress(&one, "new");
-    knows(&one, 2, rpc, true);
+    set_peer(&one, 2, rpc, true);
     assert_eq!(two.payloads(1).await, ["new"]);
 }
 
@@ -260,10 +260,10 @@ async fn the_stream_follows_a_change_of_address() {
     let mut first = serve(&options(2)).await;
     let mut second = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
-    knows(&one, 2, first.rpc, true);
+    set_peer(&one, 2, first.rpc, true);
     ingress(&one, "here");
     assert_eq!(first.payloads(1).await, ["here"]);
-    knows(&one, 2, second.rpc, true);
+    set_peer(&one, 2, second.rpc, true);
     let moved = async {
         loop {
             ingress(&one, "there");
@@ -278,24 +278,24 @@ async fn the_stream_follows_a_change_of_address() {
 #[tokio::test]
 async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     let mut two = serve(&options(2)).await;
-    let (token, ..) = forwarder(ForwardOptions {
-        token: "ff0102030405060708090a0b0c0d0e0f".parse().unwrap(),
+    let (secret, ..) = forwarder(ForwardOptions {
+        secret: "ff0102030405060708090a0b0c0d0e0f".parse().unwrap(),
         ..options(1)
     });
     let (cluster, ..) = forwarder(ForwardOptions { cluster: ClusterId(6), ..options(1) });
-    for stranger in [&token, &cluster] {
-        knows(stranger, 2, two.rpc, true);
-        let error = stranger.hang_up(NodeId(2), call(0)).await.unwrap_err();
-        assert!(matches!(error, AskError::Refused { .. }), "{error}");
-        assert!(stranger.ask(NodeId(2), Bytes::from_static(b"?")).await.is_err());
-        ingress(stranger, "foreign");
+    for outsider in [&secret, &cluster] {
+        set_peer(outsider, 2, two.rpc, true);
+        let error = outsider.hang_up(NodeId(2), call(0)).await.unwrap_err();
+        assert!(matches!(error, PeerRequestError::Rejected { .. }), "{error}");
+        assert!(outsider.query(NodeId(2), Bytes::from_static(b"?")).await.is_err());
+        ingress(outsider, "foreign");
     }
     // A node also rejects datagrams that are addressed to another node.
     let (one, ..) = forwarder(options(1));
-    knows(&one, 3, two.rpc, true);
+    set_peer(&one, 3, two.rpc, true);
     one.ingress(NodeId(3), hop(), Bytes::from_static(b"misdirected"), 0);
     tokio::time::sleep(Duration::from_millis(300)).await;
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     ingress(&one, "ours");
     assert_eq!(two.payloads(1).await, ["ours"]);
 }
@@ -308,14 +308,14 @@ fn call(slot: u16) -> CallId {
 async fn unary_requests_get_a_response() {
     let two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     assert_eq!(one.hang_up(NodeId(2), call(0)).await.unwrap(), HangUpOutcome::HungUp);
     let moved = one.hang_up(NodeId(2), call(3)).await.unwrap();
     assert_eq!(moved, HangUpOutcome::Moved(NodeId(3)));
-    let question = Bytes::from_static(b"how are you?");
-    assert_eq!(one.ask(NodeId(2), question.clone()).await.unwrap(), question);
-    let error = one.ask(NodeId(2), Bytes::new()).await.unwrap_err();
-    assert!(error.to_string().contains("an empty question"), "{error}");
+    let query = Bytes::from_static(b"how are you?");
+    assert_eq!(one.query(NodeId(2), query.clone()).await.unwrap(), query);
+    let error = one.query(NodeId(2), Bytes::new()).await.unwrap_err();
+    assert!(error.to_string().contains("an empty query"), "{error}");
 }
 
 #[tokio::test]
@@ -323,12 +323,12 @@ async fn a_request_to_an_unresponsive_node_times_out_with_its_address() {
     // Accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let rpc = silent.local_addr().unwrap();
-    let ask_timeout = Duration::from_millis(300);
-    let (one, ..) = forwarder(ForwardOptions { ask_timeout, ..options(1) });
-    knows(&one, 2, rpc, true);
-    let asked = tokio::time::timeout(LIMIT, one.hang_up(NodeId(2), call(0))).await;
-    let error = asked.expect("the request times out").unwrap_err();
-    assert!(matches!(error, AskError::Unreachable { .. }), "{error}");
+    let request_timeout = Duration::from_millis(300);
+    let (one, ..) = forwarder(ForwardOptions { request_timeout, ..options(1) });
+    set_peer(&one, 2, rpc, true);
+    let result = tokio::time::timeout(LIMIT, one.hang_up(NodeId(2), call(0))).await;
+    let error = result.expect("the request times out").unwrap_err();
+    assert!(matches!(error, PeerRequestError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(&rpc.to_string()), "{error}");
 }
 
@@ -336,7 +336,7 @@ async fn a_request_to_an_unresponsive_node_times_out_with_its_address() {
 async fn stopping_ends_all_tasks() {
     let mut two = serve(&options(2)).await;
     let (one, tasks, stop) = forwarder(options(1));
-    knows(&one, 2, two.rpc, true);
+    set_peer(&one, 2, two.rpc, true);
     ingress(&one, "x");
     two.payloads(1).await;
     stop.cancel();

@@ -64,7 +64,7 @@ pub struct HangUp {
 
 /// The response to [`HangUp`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HangUpAnswer {
+pub struct HangUpResponse {
     pub outcome: HangUpOutcome,
 }
 
@@ -85,13 +85,13 @@ pub enum HangUpOutcome {
 
 /// A query whose encoding is opaque to this crate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeerQuestion {
+pub struct PeerQuery {
     pub route: SenderAndReceiver,
-    pub question: Bytes,
+    pub query: Bytes,
 }
 
 /// The response to a [`PeerQuery`], also opaque.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeerAnswer {
-    pub answer: Bytes,
+pub struct PeerQueryResponse {
+    pub response: Bytes,
 }

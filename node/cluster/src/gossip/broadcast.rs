@@ -23,21 +23,21 @@ pub const TOPIC_BYTES: usize = 4096;
 /// Publishes this node's texts, and receives those of the others. Clones share state.
 #[derive(Clone, Debug)]
 pub struct GossipBroadcast {
-    say: Arc<watch::Sender<BTreeMap<&'static str, String>>>,
-    heard: watch::Receiver<Arc<NodeTexts>>,
+    publish: Arc<watch::Sender<BTreeMap<&'static str, String>>>,
+    remote: watch::Receiver<Arc<NodeTexts>>,
 }
 
 /// The gossip task's end of a [`GossipBroadcast`].
 #[derive(Debug)]
 pub(super) struct BroadcastInbox {
-    pub(super) said: watch::Receiver<BTreeMap<&'static str, String>>,
-    pub(super) heard: watch::Sender<Arc<NodeTexts>>,
+    pub(super) local: watch::Receiver<BTreeMap<&'static str, String>>,
+    pub(super) remote: watch::Sender<Arc<NodeTexts>>,
 }
 
 pub(super) fn channel() -> (GossipBroadcast, BroadcastInbox) {
-    let (say, said) = watch::channel(BTreeMap::new());
-    let (told, heard) = watch::channel(Arc::default());
-    (GossipBroadcast { say: Arc::new(say), heard }, BroadcastInbox { said, heard: told })
+    let (publish, local) = watch::channel(BTreeMap::new());
+    let (update, remote) = watch::channel(Arc::default());
+    (GossipBroadcast { publish: Arc::new(publish), remote }, BroadcastInbox { local, remote: update })
 }
 
 impl GossipBroadcast {
@@ -49,15 +49,15 @@ impl GossipBroadcast {
 
     /// Publishes `text` under `topic`, replacing the previous text. Returns false and keeps the
     /// previous text if `text` is too long. Cheap if nothing has changed.
-    pub fn say(&self, topic: &'static str, text: String) -> bool {
+    pub fn publish(&self, topic: &'static str, text: String) -> bool {
         if text.len() > TOPIC_BYTES {
             holdline_metrics::gossip_dropped_total("bulletin").increment(1);
             return false;
         }
-        self.say.send_if_modified(|said| {
-            let changed = said.get(topic).map_or(!text.is_empty(), |known| *known != text);
+        self.publish.send_if_modified(|local| {
+            let changed = local.get(topic).map_or(!text.is_empty(), |known| *known != text);
             if changed {
-                said.insert(topic, text);
+                local.insert(topic, text);
             }
             changed
         });
@@ -66,8 +66,8 @@ impl GossipBroadcast {
 
     /// Returns a watch of the other nodes' texts.
     #[must_use]
-    pub fn heard(&self) -> watch::Receiver<Arc<NodeTexts>> {
-        self.heard.clone()
+    pub fn remote(&self) -> watch::Receiver<Arc<NodeTexts>> {
+        self.remote.clone()
     }
 }
 
@@ -93,14 +93,14 @@ mod tests {
 
     #[test]
     fn unchanged_and_oversized_texts_are_not_published() {
-        let (broadcast, mut board) = channel();
-        assert!(broadcast.say("bans", "one".to_owned()));
-        assert!(board.said.has_changed().unwrap());
-        assert_eq!(board.said.borrow_and_update()["bans"], "one");
-        assert!(broadcast.say("bans", "one".to_owned()));
-        assert!(!board.said.has_changed().unwrap());
-        assert!(!broadcast.say("bans", "x".repeat(TOPIC_BYTES + 1)));
-        assert_eq!(board.said.borrow()["bans"], "one");
+        let (broadcast, mut inbox) = channel();
+        assert!(broadcast.publish("bans", "one".to_owned()));
+        assert!(inbox.local.has_changed().unwrap());
+        assert_eq!(inbox.local.borrow_and_update()["bans"], "one");
+        assert!(broadcast.publish("bans", "one".to_owned()));
+        assert!(!inbox.local.has_changed().unwrap());
+        assert!(!broadcast.publish("bans", "x".repeat(TOPIC_BYTES + 1)));
+        assert_eq!(inbox.local.borrow()["bans"], "one");
     }
 
     #[test]

@@ -13,21 +13,21 @@
 //! not use. Both end with the task of [`Gossip`].
 
 mod broadcast;
-mod facts;
+mod status;
 mod key;
 mod options;
 mod replays;
-mod seal;
+mod cipher;
 mod service;
 mod socket;
 mod transport;
 mod view;
 
 pub use broadcast::{GossipBroadcast, NodeTexts, TOPIC_BYTES};
-pub use facts::{MAX_TRUNK_BYTES, MAX_TRUNKS, NodeFacts, NodeLoad};
+pub use status::{MAX_TRUNK_BYTES, MAX_TRUNKS, GossipStatus, NodeLoad};
 pub use key::{GossipKey, InvalidKey};
 pub use options::GossipOptions;
-pub use seal::GossipSeals;
+pub use cipher::GossipKeyring;
 pub use service::{Gossip, GossipError};
 pub use socket::{GossipNetwork, GossipSocket, OpenGossip};
 pub use view::{ClusterView, GossipMember};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdline_model::{ClusterId, NodeId};
 
-use super::{GossipNetwork, GossipSeals};
+use super::{GossipNetwork, GossipKeyring};
 
 /// Options of [`super::Gossip`].
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ pub struct GossipOptions {
     /// random.
     pub generation: u64,
     /// The encryption keys.
-    pub seals: GossipSeals,
+    pub keyring: GossipKeyring,
     pub listen: SocketAddr,
     /// The address at which other nodes reach this node's gossip. It differs from `listen` behind
     /// NAT.
@@ -33,7 +33,7 @@ pub struct GossipOptions {
     /// How long a dead node is remembered.
     pub forget_after: Duration,
     /// The minimum interval between log messages about datagrams that fail to decrypt.
-    pub report_every: Duration,
+    pub log_interval: Duration,
     /// The real or simulated network.
     pub network: GossipNetwork,
 }
@@ -45,21 +45,21 @@ impl GossipOptions {
         cluster: ClusterId,
         node: NodeId,
         generation: u64,
-        seals: GossipSeals,
+        keyring: GossipKeyring,
         listen: SocketAddr,
     ) -> Self {
         Self {
             cluster,
             node,
             generation,
-            seals,
+            keyring,
             listen,
             advertise: listen,
             seeds: Vec::new(),
             interval: Duration::from_millis(250),
             phi_threshold: 8.0,
             forget_after: Duration::from_secs(24 * 3600),
-            report_every: Duration::from_secs(10),
+            log_interval: Duration::from_secs(10),
             network: GossipNetwork::Udp,
         }
     }

@@ -15,7 +15,7 @@ pub(super) struct GossipReplays {
 
 impl GossipReplays {
     /// Records a datagram. Returns false if it is a replay.
-    pub(super) fn note(&mut self, mark: u64) -> bool {
+    pub(super) fn record(&mut self, mark: u64) -> bool {
         if !self.known.insert(mark) {
             return false;
         }
@@ -39,10 +39,10 @@ mod tests {
     #[test]
     fn a_datagram_is_a_replay_until_it_is_forgotten() {
         let mut replays = GossipReplays::default();
-        assert!(replays.note(0) && !replays.note(0));
-        assert!((1..REMEMBERED as u64).all(|mark| replays.note(mark)));
-        assert!(!replays.note(0));
-        assert!(replays.note(u64::MAX) && replays.note(0));
+        assert!(replays.record(0) && !replays.record(0));
+        assert!((1..REMEMBERED as u64).all(|mark| replays.record(mark)));
+        assert!(!replays.record(0));
+        assert!(replays.record(u64::MAX) && replays.record(0));
         assert_eq!((replays.known.len(), replays.order.len()), (REMEMBERED, REMEMBERED));
     }
 }

@@ -15,10 +15,10 @@ use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
 use super::broadcast::{self, GossipBroadcast, NodeTexts};
-use super::facts::trunk_key;
-use super::transport::SealedTransport;
+use super::status::trunk_key;
+use super::transport::EncryptedTransport;
 use super::{
-    ClusterView, GossipMember, GossipOptions, MAX_TRUNK_BYTES, MAX_TRUNKS, NodeFacts, NodeLoad,
+    ClusterView, GossipMember, GossipOptions, MAX_TRUNK_BYTES, MAX_TRUNKS, GossipStatus, NodeLoad,
 };
 
 /// A handle to the running gossip task. The task ends when its `stop` token is cancelled, not when
@@ -49,27 +49,27 @@ impl Gossip {
     /// [`GossipError::Listen`] if the address is in use or does not belong to this host.
     pub async fn start(
         options: GossipOptions,
-        facts: NodeFacts,
+        status: GossipStatus,
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Result<Self, GossipError> {
-        let transport = SealedTransport {
+        let transport = EncryptedTransport {
             network: options.network.clone(),
-            seal: options.seals.clone(),
-            report_every: options.report_every,
+            keyring: options.keyring.clone(),
+            log_interval: options.log_interval,
         };
         let listen = options.listen;
         let interval = options.interval;
-        let chitchat = spawn_chitchat(config(&options), facts.to_pairs(), &transport)
+        let chitchat = spawn_chitchat(config(&options), status.to_pairs(), &transport)
             .await
             .map_err(|error| GossipError::Listen { listen, reason: format!("{error:#}") })?;
-        let (load, load_said) = watch::channel(facts.load);
-        let (trunks, trunks_said) = watch::channel(BTreeMap::new());
+        let (load, local_load) = watch::channel(status.load);
+        let (trunks, local_trunks) = watch::channel(BTreeMap::new());
         let (publish, view) = watch::channel(ClusterView::default());
         info!(event = "gossip.started", %listen, seeds = ?options.seeds, "gossip started");
-        let (broadcast, board) = broadcast::channel();
-        let said = GossipSaid { load: load_said, board, trunks: trunks_said };
-        tasks.spawn(run(chitchat, interval, publish, said, stop));
+        let (broadcast, inbox) = broadcast::channel();
+        let local = LocalData { load: local_load, inbox, trunks: local_trunks };
+        tasks.spawn(run(chitchat, interval, publish, local, stop));
         Ok(Self { view, load, broadcast, trunks })
     }
 
@@ -81,11 +81,11 @@ impl Gossip {
 
     /// Publishes a report on a trunk, which reaches the other nodes within about a second. Reports
     /// beyond [`MAX_TRUNKS`] or longer than [`MAX_TRUNK_BYTES`] are ignored.
-    pub fn set_trunk(&self, trunk: &Name, said: String) {
+    pub fn set_trunk(&self, trunk: &Name, local: String) {
         self.trunks.send_if_modified(|trunks| {
-            let has_room = trunks.len() < MAX_TRUNKS || trunks.contains_key(trunk);
-            let is_said = has_room && said.len() <= MAX_TRUNK_BYTES;
-            is_said && trunks.insert(trunk.clone(), said.clone()).as_ref() != Some(&said)
+            let has_capacity = trunks.len() < MAX_TRUNKS || trunks.contains_key(trunk);
+            let is_allowed = has_capacity && local.len() <= MAX_TRUNK_BYTES;
+            is_allowed && trunks.insert(trunk.clone(), local.clone()).as_ref() != Some(&local)
         });
     }
 
@@ -98,9 +98,9 @@ impl Gossip {
     /// Publishes this node's load, which reaches the other nodes within about a second. Cheap
     /// enough to call often.
     pub fn set_load(&self, load: NodeLoad) {
-        self.load.send_if_modified(|said| {
-            let changed = *said != load;
-            *said = load;
+        self.load.send_if_modified(|local| {
+            let changed = *local != load;
+            *local = load;
             changed
         });
     }
@@ -130,9 +130,9 @@ fn config(options: &GossipOptions) -> ChitchatConfig {
 }
 
 /// The data that this node publishes.
-struct GossipSaid {
+struct LocalData {
     load: watch::Receiver<NodeLoad>,
-    board: broadcast::BroadcastInbox,
+    inbox: broadcast::BroadcastInbox,
     trunks: watch::Receiver<BTreeMap<Name, String>>,
 }
 
@@ -140,7 +140,7 @@ async fn run(
     chitchat: ChitchatHandle,
     interval: std::time::Duration,
     publish: watch::Sender<ClusterView>,
-    GossipSaid { mut load, mut board, mut trunks }: GossipSaid,
+    LocalData { mut load, mut inbox, mut trunks }: LocalData,
     stop: CancellationToken,
 ) {
     let state = chitchat.chitchat();
@@ -149,9 +149,9 @@ async fn run(
     let mut tick = tokio::time::interval(interval);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut load_open = true;
-    let mut board_open = true;
+    let mut inbox_open = true;
     let mut trunks_open = true;
-    let mut trunks_said: BTreeMap<Name, String> = BTreeMap::new();
+    let mut local_trunks: BTreeMap<Name, String> = BTreeMap::new();
     let ended = chitchat.termination_watcher();
     tokio::pin!(ended);
     loop {
@@ -168,38 +168,38 @@ async fn run(
             }
             changed = load.changed(), if load_open => {
                 load_open = changed.is_ok();
-                let said = *load.borrow_and_update();
+                let local = *load.borrow_and_update();
                 let mut chitchat = state.lock().await;
-                for (key, value) in said.to_pairs() {
+                for (key, value) in local.to_pairs() {
                     chitchat.self_node_state().set(key, value);
                 }
             }
-            said = board.said.changed(), if board_open => {
-                board_open = said.is_ok();
-                let said = board.said.borrow_and_update().clone();
+            local = inbox.local.changed(), if inbox_open => {
+                inbox_open = local.is_ok();
+                let local = inbox.local.borrow_and_update().clone();
                 let mut chitchat = state.lock().await;
-                for (topic, text) in said {
+                for (topic, text) in local {
                     chitchat.self_node_state().set(broadcast::key(topic), text);
                 }
             }
             changed = trunks.changed(), if trunks_open => {
                 trunks_open = changed.is_ok();
-                let now_said = trunks.borrow_and_update().clone();
+                let current = trunks.borrow_and_update().clone();
                 let mut chitchat = state.lock().await;
-                let news = now_said.iter().filter(|(trunk, word)| trunks_said.get(*trunk) != Some(*word));
-                for (trunk, word) in news {
-                    chitchat.self_node_state().set(trunk_key(trunk), word);
+                let changes = current.iter().filter(|(trunk, report)| local_trunks.get(*trunk) != Some(*report));
+                for (trunk, report) in changes {
+                    chitchat.self_node_state().set(trunk_key(trunk), report);
                 }
-                trunks_said = now_said;
+                local_trunks = current;
             }
             _ = tick.tick() => {
                 let chitchat = state.lock().await;
-                let (view, heard) = (view(&chitchat), heard(&chitchat));
+                let (view, remote) = (view(&chitchat), remote(&chitchat));
                 drop(chitchat);
-                board.heard.send_if_modified(|known| {
-                    let changed = **known != heard;
+                inbox.remote.send_if_modified(|known| {
+                    let changed = **known != remote;
                     if changed {
-                        *known = Arc::new(heard);
+                        *known = Arc::new(remote);
                     }
                     changed
                 });
@@ -217,13 +217,13 @@ async fn run(
 }
 
 /// Returns the texts of the other nodes. Dead nodes are included, because their texts remain valid.
-fn heard(chitchat: &Chitchat) -> NodeTexts {
+fn remote(chitchat: &Chitchat) -> NodeTexts {
     let me = &chitchat.self_chitchat_id().node_id;
     let mut ids: Vec<_> = chitchat.node_states().keys().filter(|id| id.node_id != *me).collect();
     // A live run is the latest one, even if an earlier run has a higher generation because its
     // clock was ahead.
     ids.sort_by_cached_key(|id| (chitchat.live_nodes().any(|live| live == *id), id.generation_id));
-    let mut heard = NodeTexts::new();
+    let mut remote = NodeTexts::new();
     for id in ids {
         let (Ok(node), Some(state)) = (id.node_id.parse(), chitchat.node_state(id)) else {
             continue;
@@ -231,10 +231,10 @@ fn heard(chitchat: &Chitchat) -> NodeTexts {
         let topics = broadcast::read(state.key_values());
         if !topics.is_empty() {
             // Later runs overwrite earlier ones.
-            heard.insert(node, topics);
+            remote.insert(node, topics);
         }
     }
-    heard
+    remote
 }
 
 /// Builds the view from chitchat's state.
@@ -259,7 +259,7 @@ fn newest<'a>(
 /// Returns `None` if the node's status is still incomplete, or invalid.
 fn member(id: &ChitchatId, state: &NodeState) -> Option<(NodeId, GossipMember)> {
     let node = id.node_id.parse().ok()?;
-    let facts = NodeFacts::from_lookup(|key| state.get(key))?;
-    let facts = facts.with_trunks(state.key_values());
-    Some((node, GossipMember { gossip: id.gossip_advertise_addr, facts }))
+    let status = GossipStatus::from_lookup(|key| state.get(key))?;
+    let status = status.with_trunks(state.key_values());
+    Some((node, GossipMember { gossip: id.gossip_advertise_addr, status }))
 }

@@ -18,8 +18,8 @@ fn free() -> SocketAddr {
     std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
 }
 
-fn facts(node: u64) -> NodeFacts {
-    NodeFacts {
+fn status(node: u64) -> GossipStatus {
+    GossipStatus {
         trunks: std::collections::BTreeMap::new(),
         incarnation: Incarnation(node * 100),
         pop: Name::from("fra1"),
@@ -33,15 +33,15 @@ fn facts(node: u64) -> NodeFacts {
 }
 
 fn options(node: u64, listen: SocketAddr, seed: SocketAddr) -> GossipOptions {
-    let seals = seals(CLUSTER, KEY);
-    let mut options = GossipOptions::new(CLUSTER, NodeId(node), 1, seals, listen);
+    let keyring = keyring(CLUSTER, KEY);
+    let mut options = GossipOptions::new(CLUSTER, NodeId(node), 1, keyring, listen);
     options.interval = Duration::from_millis(50);
     options.seeds = vec![seed.to_string()];
     options
 }
 
-fn seals(cluster: ClusterId, key: &str) -> GossipSeals {
-    GossipSeals::new(cluster, &[key.parse().unwrap()])
+fn keyring(cluster: ClusterId, key: &str) -> GossipKeyring {
+    GossipKeyring::new(cluster, &[key.parse().unwrap()])
 }
 
 struct GossipingNode {
@@ -52,8 +52,8 @@ struct GossipingNode {
 
 async fn start(options: GossipOptions) -> GossipingNode {
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-    let facts = facts(options.node.0);
-    let gossip = Gossip::start(options, facts, &tasks, stop.clone()).await.unwrap();
+    let status = status(options.node.0);
+    let gossip = Gossip::start(options, status, &tasks, stop.clone()).await.unwrap();
     GossipingNode { gossip, tasks, stop }
 }
 
@@ -93,7 +93,7 @@ async fn three_nodes_find_each_other_from_one_seed() {
     for node in &nodes {
         node.sees("all three", |view| live(view) == [1, 2, 3]).await;
         let view = node.gossip.view().borrow().clone();
-        assert_eq!(view.live[&NodeId(3)].facts, facts(3));
+        assert_eq!(view.live[&NodeId(3)].status, status(3));
         assert!(view.dead.is_empty());
     }
     for node in nodes {
@@ -105,13 +105,13 @@ async fn three_nodes_find_each_other_from_one_seed() {
 async fn a_restarted_node_wins_even_if_its_last_run_had_a_higher_generation() {
     let seed = free();
     let listener = start(options(1, seed, seed)).await;
-    let mut heard = listener.gossip.broadcast().heard();
+    let mut remote = listener.gossip.broadcast().remote();
     for (generation, text) in [(7_200_000, "old"), (2, "new")] {
         let run = start(GossipOptions { generation, ..options(2, free(), seed) }).await;
-        assert!(run.gossip.broadcast().say("bans", text.to_owned()));
-        let told =
-            heard.wait_for(|heard| heard.get(&NodeId(2)).is_some_and(|it| it["bans"] == text));
-        tokio::time::timeout(Duration::from_secs(40), told).await.expect(text).unwrap();
+        assert!(run.gossip.broadcast().publish("bans", text.to_owned()));
+        let update =
+            remote.wait_for(|remote| remote.get(&NodeId(2)).is_some_and(|it| it["bans"] == text));
+        tokio::time::timeout(Duration::from_secs(40), update).await.expect(text).unwrap();
         run.stop().await;
     }
     listener.stop().await;
@@ -122,25 +122,25 @@ async fn a_broadcast_is_received_and_outlives_its_sender() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
     let second = start(options(2, free(), seed)).await;
-    let mut heard = second.gossip.broadcast().heard();
-    assert!(first.gossip.broadcast().say("bans", "10.0.0.1 for ever".to_owned()));
-    let says = |text: &'static str| {
-        move |heard: &std::sync::Arc<NodeTexts>| {
-            heard.get(&NodeId(1)).and_then(|topics| topics.get("bans")).map(String::as_str)
+    let mut remote = second.gossip.broadcast().remote();
+    assert!(first.gossip.broadcast().publish("bans", "10.0.0.1 for ever".to_owned()));
+    let has_text = |text: &'static str| {
+        move |remote: &std::sync::Arc<NodeTexts>| {
+            remote.get(&NodeId(1)).and_then(|topics| topics.get("bans")).map(String::as_str)
                 == Some(text)
         }
     };
     let limit = Duration::from_secs(20);
-    let told = tokio::time::timeout(limit, heard.wait_for(says("10.0.0.1 for ever"))).await;
-    told.expect("the second node receives it").unwrap();
-    assert!(first.gossip.broadcast().heard().borrow().is_empty(), "a node does not receive its own texts");
+    let update = tokio::time::timeout(limit, remote.wait_for(has_text("10.0.0.1 for ever"))).await;
+    update.expect("the second node receives it").unwrap();
+    assert!(first.gossip.broadcast().remote().borrow().is_empty(), "a node does not receive its own texts");
     first.stop().await;
     // The first node's new run has published nothing yet, so the texts of its earlier run remain.
     let again = start(GossipOptions { generation: 2, ..options(1, free(), seed) }).await;
     let third = start(options(3, free(), second_address(&second).await)).await;
-    let mut heard = third.gossip.broadcast().heard();
-    let told = tokio::time::timeout(limit, heard.wait_for(says("10.0.0.1 for ever"))).await;
-    told.expect("a new node receives it too").unwrap();
+    let mut remote = third.gossip.broadcast().remote();
+    let update = tokio::time::timeout(limit, remote.wait_for(has_text("10.0.0.1 for ever"))).await;
+    update.expect("a new node receives it too").unwrap();
     for node in [second, again, third] {
         node.stop().await;
     }
@@ -162,7 +162,7 @@ async fn a_changed_load_reaches_the_others() {
         NodeLoad { calls: 4711, cpu_percent: Some(35), safe: true, full: true, settled: true };
     first.gossip.set_load(load);
     let busy = |view: &ClusterView| {
-        view.live.get(&NodeId(1)).is_some_and(|member| member.facts.load == load)
+        view.live.get(&NodeId(1)).is_some_and(|member| member.status.load == load)
     };
     second.sees("the load", busy).await;
     first.gossip.set_load(NodeLoad::default());
@@ -195,13 +195,13 @@ async fn nodes_with_another_key_or_cluster_id_are_ignored_and_counted() {
     first.sees("both", |view| live(view) == [1, 2]).await;
     assert_eq!(foreign(&snapshotter), 0);
     let mut other_key = options(8, free(), seed);
-    other_key.seals = seals(CLUSTER, "another key, as long");
+    other_key.keyring = keyring(CLUSTER, "another key, as long");
     let mut other_cluster = options(9, free(), seed);
-    (other_cluster.cluster, other_cluster.seals) = (ClusterId(78), seals(ClusterId(78), KEY));
+    (other_cluster.cluster, other_cluster.keyring) = (ClusterId(78), keyring(ClusterId(78), KEY));
     let mut seen = 0;
-    for stranger in [other_key, other_cluster] {
-        let node = stranger.node.0;
-        let stranger = start(stranger).await;
+    for outsider in [other_key, other_cluster] {
+        let node = outsider.node.0;
+        let outsider = start(outsider).await;
         // Three gossip rounds are enough to show that it has no effect.
         let before = seen;
         let counted = async {
@@ -211,11 +211,11 @@ async fn nodes_with_another_key_or_cluster_id_are_ignored_and_counted() {
             }
         };
         tokio::time::timeout(Duration::from_secs(10), counted).await.expect("counted");
-        stranger.sees("itself", |view| live(view) == [node]).await;
+        outsider.sees("itself", |view| live(view) == [node]).await;
         assert_eq!(first.live(), [1, 2]);
         assert_eq!(second.live(), [1, 2]);
         assert!(first.gossip.view().borrow().dead.is_empty());
-        stranger.stop().await;
+        outsider.stop().await;
     }
 }
 
@@ -237,22 +237,22 @@ async fn random_datagrams_are_harmless() {
 async fn a_replayed_datagram_gets_only_one_response() {
     let seed = free();
     let first = start(options(1, seed, seed)).await;
-    let ear = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let second = start(options(2, free(), ear.local_addr().unwrap())).await;
+    let sniffer = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let second = start(options(2, free(), sniffer.local_addr().unwrap())).await;
     let mut buffer = vec![0; 65_536];
-    let (length, _) = ear.recv_from(&mut buffer).await.unwrap();
-    let overheard = buffer[..length].to_vec();
+    let (length, _) = sniffer.recv_from(&mut buffer).await.unwrap();
+    let captured = buffer[..length].to_vec();
     second.stop().await;
-    while ear.try_recv_from(&mut buffer).is_ok() {}
+    while sniffer.try_recv_from(&mut buffer).is_ok() {}
     for _ in 0..50 {
-        ear.send_to(&overheard, seed).await.unwrap();
+        sniffer.send_to(&captured, seed).await.unwrap();
     }
-    let answers = async {
+    let responses = async {
         for _ in 0..2 {
-            ear.recv_from(&mut buffer).await.unwrap();
+            sniffer.recv_from(&mut buffer).await.unwrap();
         }
     };
-    let more = tokio::time::timeout(Duration::from_millis(500), answers).await;
+    let more = tokio::time::timeout(Duration::from_millis(500), responses).await;
     assert!(more.is_err(), "a replay got a response");
     first.stop().await;
 }
@@ -262,7 +262,7 @@ async fn the_bind_error_names_the_address() {
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
-    let error = Gossip::start(options(1, listen, listen), facts(1), &tasks, stop).await;
+    let error = Gossip::start(options(1, listen, listen), status(1), &tasks, stop).await;
     let text = error.unwrap_err().to_string();
     assert!(text.contains(&listen.to_string()) && text.contains("in use"), "{text}");
 }

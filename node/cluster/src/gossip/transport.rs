@@ -13,19 +13,19 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use super::replays::GossipReplays;
-use super::seal::{GossipCipher, GossipSeals, MAX_SEALED_BYTES};
+use super::cipher::{GossipCipher, GossipKeyring, MAX_DATAGRAM_BYTES};
 use super::socket::{GossipNetwork, GossipSocket};
 
 /// Opens sockets that encrypt their datagrams.
-pub(super) struct SealedTransport {
+pub(super) struct EncryptedTransport {
     pub(super) network: GossipNetwork,
-    pub(super) seal: GossipSeals,
-    pub(super) report_every: Duration,
+    pub(super) keyring: GossipKeyring,
+    pub(super) log_interval: Duration,
 }
 
-struct SealedSocket {
+struct EncryptedSocket {
     socket: Box<dyn GossipSocket>,
-    seal: GossipSeals,
+    keyring: GossipKeyring,
     replays: GossipReplays,
     buffer: Vec<u8>,
     report: ForeignReport,
@@ -40,17 +40,17 @@ struct SealedSocket {
 }
 
 #[async_trait]
-impl Transport for SealedTransport {
+impl Transport for EncryptedTransport {
     async fn open(&self, listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let socket = self.network.open(listen).await?;
         let dropped = |reason| holdline_metrics::gossip_dropped_total(reason);
-        Ok(Box::new(SealedSocket {
+        Ok(Box::new(EncryptedSocket {
             socket,
-            seal: self.seal.clone(),
+            keyring: self.keyring.clone(),
             replays: GossipReplays::default(),
             // One byte more than the maximum, so that truncation cannot go unnoticed.
-            buffer: vec![0; MAX_SEALED_BYTES + 1],
-            report: ForeignReport { every: self.report_every, last: None, unreported: 0 },
+            buffer: vec![0; MAX_DATAGRAM_BYTES + 1],
+            report: ForeignReport { every: self.log_interval, last: None, unreported: 0 },
             sent: holdline_metrics::gossip_sent_total(),
             received: holdline_metrics::gossip_received_total(),
             foreign: dropped("foreign"),
@@ -64,9 +64,9 @@ impl Transport for SealedTransport {
 }
 
 #[async_trait]
-impl Socket for SealedSocket {
+impl Socket for EncryptedSocket {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        let Some(datagram) = self.seal.seal(&message.serialize_to_vec()) else {
+        let Some(datagram) = self.keyring.encrypt(&message.serialize_to_vec()) else {
             self.too_long.increment(1);
             warn!(event = "gossip.too_long", %to, "a gossip message is too long for UDP and was not sent");
             return Ok(());
@@ -100,15 +100,15 @@ impl Socket for SealedSocket {
     }
 }
 
-impl SealedSocket {
+impl EncryptedSocket {
     fn open(&mut self, length: usize, from: SocketAddr) -> Option<ChitchatMessage> {
         let datagram = self.buffer.get(..length)?;
-        let Ok(plain) = self.seal.open(datagram) else {
+        let Ok(plain) = self.keyring.decrypt(datagram) else {
             self.foreign.increment(1);
             self.report.foreign(from);
             return None;
         };
-        if !self.replays.note(GossipCipher::mark(datagram)) {
+        if !self.replays.record(GossipCipher::mark(datagram)) {
             self.replayed.increment(1);
             return None;
         }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use holdline_model::NodeId;
 
-use super::NodeFacts;
+use super::GossipStatus;
 
 /// All nodes known to gossip, including this one. A restarted node appears once, with its newest
 /// run.
@@ -23,5 +23,5 @@ pub struct ClusterView {
 pub struct GossipMember {
     /// The node's gossip address.
     pub gossip: SocketAddr,
-    pub facts: NodeFacts,
+    pub status: GossipStatus,
 }

@@ -21,7 +21,7 @@ pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions)
     let settled = |state: &NodeState| {
         state.verdict == Presence::Alive
             && state.caught_up
-            && u128::from(state.up_for_ms) >= options.hand_back_after.as_millis()
+            && u128::from(state.up_for_ms) >= options.failback_delay.as_millis()
     };
     let may = nodes.iter().filter(|state| state.may_own && !state.draining);
     let mut homes: BTreeMap<NodeId, HomeSlots<'_>> = may
@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
 
-    const OPTIONS: PlanOptions = PlanOptions { hand_back_after: Duration::from_millis(1000) };
+    const OPTIONS: PlanOptions = PlanOptions { failback_delay: Duration::from_millis(1000) };
 
     fn slots(homes: &[u64]) -> Vec<SlotRecord> {
         let record = |(slot, home): (u16, &u64)| SlotRecord {
@@ -116,14 +116,14 @@ mod tests {
     #[test]
     fn an_unsettled_node_gains_nothing_and_a_dead_node_loses_nothing() {
         let before = slots(&[1, 1, 1, 2, 2, 2]);
-        for unfit in [
+        for unsettled in [
             NodeState { up_for_ms: 999, ..up(3) },
             NodeState { caught_up: false, ..up(3) },
             NodeState { draining: true, ..up(3) },
             NodeState { verdict: Presence::Suspect, ..up(3) },
             NodeState { may_own: false, ..up(3) },
         ] {
-            assert_eq!(moved(&before, &[up(1), up(2), unfit]), []);
+            assert_eq!(moved(&before, &[up(1), up(2), unsettled]), []);
         }
         let lost = NodeState { verdict: Presence::Dead, ..up(3) };
         assert_eq!(moved(&slots(&[1, 1, 2, 2, 3, 3]), &[up(1), up(2), lost]), []);

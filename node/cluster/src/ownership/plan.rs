@@ -7,7 +7,7 @@
 //! | `Drain` | the owner is draining or may no longer own slots | one survivor for each preferred owner |
 //!
 //! A node is *settled* when it may own slots, is alive, is caught up, is not draining, and has been
-//! up for [`PlanOptions::hand_back_after`]. Learners and witnesses never get slots.
+//! up for [`PlanOptions::failback_delay`]. Learners and witnesses never get slots.
 //!
 //! The slots of one preferred owner move together, because its virtual IPs move with them. They go
 //! to the preferred owner if it is settled. Otherwise the survivor is chosen by these criteria, in
@@ -37,12 +37,12 @@ use super::{NodeState, Presence};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanOptions {
     /// How long a node must have been up before its preferred slots fail back to it.
-    pub hand_back_after: Duration,
+    pub failback_delay: Duration,
 }
 
 impl Default for PlanOptions {
     fn default() -> Self {
-        Self { hand_back_after: Duration::from_secs(10) }
+        Self { failback_delay: Duration::from_secs(10) }
     }
 }
 
@@ -57,10 +57,10 @@ pub fn plan(
     options: &PlanOptions,
 ) -> Vec<(TransferReason, Vec<SlotMove>)> {
     let mut planner = Planner::new(slots, nodes, options);
-    if !planner.has_majority() {
+    if !planner.has_quorum() {
         return Vec::new();
     }
-    let mut groups: BTreeMap<(Ordinal, NodeId), Vec<&SlotRecord>> = BTreeMap::new();
+    let mut groups: BTreeMap<(MoveCause, NodeId), Vec<&SlotRecord>> = BTreeMap::new();
     let mut ordered: Vec<&SlotRecord> = slots.iter().collect();
     ordered.sort_unstable_by_key(|record| record.slot);
     for record in ordered {
@@ -68,7 +68,7 @@ pub fn plan(
             groups.entry((cause, record.home)).or_default().push(record);
         }
     }
-    let mut transfers: BTreeMap<Ordinal, Vec<SlotMove>> = BTreeMap::new();
+    let mut transfers: BTreeMap<MoveCause, Vec<SlotMove>> = BTreeMap::new();
     for ((cause, home), group) in groups {
         let Some(to) = planner.target(cause, home) else { continue };
         for record in group {
@@ -82,13 +82,13 @@ pub fn plan(
 
 /// The causes of a move, in planning order. Slots without a live owner come first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Ordinal {
+enum MoveCause {
     Failure,
     HandBack,
     Drain,
 }
 
-impl Ordinal {
+impl MoveCause {
     const fn reason(self) -> TransferReason {
         match self {
             Self::Failure => TransferReason::Failure,
@@ -102,7 +102,7 @@ struct Planner<'a> {
     nodes: BTreeMap<NodeId, &'a NodeState>,
     /// The number of slots by preferred owner and owner, including the moves planned so far.
     owned: BTreeMap<(NodeId, NodeId), usize>,
-    hand_back_after_ms: u128,
+    failback_delay_ms: u128,
 }
 
 impl<'a> Planner<'a> {
@@ -112,26 +112,26 @@ impl<'a> Planner<'a> {
             *owned.entry((record.home, record.owner)).or_default() += 1;
         }
         let nodes = nodes.iter().map(|state| (state.node, state)).collect();
-        Self { nodes, owned, hand_back_after_ms: options.hand_back_after.as_millis() }
+        Self { nodes, owned, failback_delay_ms: options.failback_delay.as_millis() }
     }
 
-    fn has_majority(&self) -> bool {
+    fn has_quorum(&self) -> bool {
         let voters = || self.nodes.values().filter(|state| state.voter);
         let alive = voters().filter(|state| state.verdict == Presence::Alive).count();
         alive * 2 > voters().count()
     }
 
     /// Returns the reason why a slot should move, if any.
-    fn cause(&self, record: &SlotRecord) -> Option<Ordinal> {
-        let Some(owner) = self.nodes.get(&record.owner) else { return Some(Ordinal::Failure) };
+    fn cause(&self, record: &SlotRecord) -> Option<MoveCause> {
+        let Some(owner) = self.nodes.get(&record.owner) else { return Some(MoveCause::Failure) };
         match owner.verdict {
-            Presence::Dead => Some(Ordinal::Failure),
+            Presence::Dead => Some(MoveCause::Failure),
             // The owner's lease may still be valid, and it might not learn of the move.
             Presence::Suspect => None,
             Presence::Alive if record.owner != record.home && self.is_settled(record.home) => {
-                Some(Ordinal::HandBack)
+                Some(MoveCause::HandBack)
             }
-            Presence::Alive => (owner.draining || !owner.may_own).then_some(Ordinal::Drain),
+            Presence::Alive => (owner.draining || !owner.may_own).then_some(MoveCause::Drain),
         }
     }
 
@@ -146,11 +146,11 @@ impl<'a> Planner<'a> {
     }
 
     fn is_up_long_enough(&self, state: &NodeState) -> bool {
-        u128::from(state.up_for_ms) >= self.hand_back_after_ms
+        u128::from(state.up_for_ms) >= self.failback_delay_ms
     }
 
     /// Returns the destination for the slots of one preferred owner, if there is one.
-    fn target(&self, cause: Ordinal, home: NodeId) -> Option<NodeId> {
+    fn target(&self, cause: MoveCause, home: NodeId) -> Option<NodeId> {
         if self.is_settled(home) {
             return Some(home);
         }
@@ -159,10 +159,10 @@ impl<'a> Planner<'a> {
                 && state.verdict == Presence::Alive
                 && match cause {
                     // The slots have no owner, so any live node will do.
-                    Ordinal::Failure => true,
-                    Ordinal::HandBack => false,
+                    MoveCause::Failure => true,
+                    MoveCause::HandBack => false,
                     // The owner still serves its slots, so they can wait for a healthy node.
-                    Ordinal::Drain => !state.draining && state.caught_up && state.node != home,
+                    MoveCause::Drain => !state.draining && state.caught_up && state.node != home,
                 }
         };
         let pop = self.nodes.get(&home).map(|state| &state.pop);

@@ -96,7 +96,7 @@ impl ClusterApi for NodeApi {
             leader: status.leader,
             term: status.term,
             formed: self.state.cluster().is_some(),
-            takes_part: self.raft.takes_part(),
+            takes_part: self.raft.participates(),
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
             lease_held: self.raft.lease().is_valid(self.clock.monotonic()),
@@ -429,7 +429,7 @@ impl NodeApi {
         Presence {
             me: self.me,
             contacts: self.raft.contacts(),
-            answered: self.raft.answered(),
+            answered: self.raft.last_response(),
             view: self.view.borrow().clone(),
             now: self.clock.monotonic(),
         }
@@ -461,7 +461,7 @@ impl NodeApi {
         let live = self.view.borrow().live.clone();
         let presence = self.presence();
         move |node| {
-            let told = live.get(&node).is_some_and(|member| member.facts.load.safe);
+            let told = live.get(&node).is_some_and(|member| member.status.load.safe);
             let caught_up = match (node == me, leads) {
                 (true, _) => own,
                 (false, true) => lag.get(&node).is_some_and(|lag| *lag <= leader::CAUGHT_UP),

@@ -7,7 +7,7 @@ use holdline_model::{
     CallId, CallTokens, Cdr, CdrCommand, CdrCursor, CdrId, CdrKeeping, Command, Millis, Name,
     Rejection, RetainCdrs,
 };
-use holdline_raft::{ProposeError, SubmitError, aside};
+use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
 
 use super::api::NodeApi;
@@ -70,7 +70,7 @@ impl CdrApi for NodeApi {
         let last = keeping.slowest().map(|sink| sink.cursor).filter(|_| !forced);
         let reader = self.state.clone();
         let count =
-            aside(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced)).await;
+            low_priority(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced)).await;
         let found = count.map_err(|_| ClusterApiError::Stopping)?;
         Ok(found.map_err(|error| told(error.into()))?.records.into())
     }

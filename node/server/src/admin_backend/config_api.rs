@@ -9,7 +9,7 @@ use futures::future::join_all;
 use holdline_admin::cluster_api::{
     ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, ConsistencyApi as _,
 };
-use holdline_cluster::forward::AskRefusal;
+use holdline_cluster::forward::QueryRejection;
 use holdline_config::{ConfigHistory, NewConfig, Quotas};
 use holdline_model::deck::RatesId;
 use holdline_model::{Command, ConfirmConfig, Format, Name, NodeId, Rejection, SetConfig};
@@ -176,7 +176,7 @@ impl NodeApi {
         );
         let members: Vec<NodeId> = self.raft.status().members.keys().copied().collect();
         let asked = members.into_iter().map(|node| {
-            let ask = self.forwarder.ask(node, question.clone());
+            let ask = self.forwarder.query(node, question.clone());
             async move {
                 let has_it = match node == self.me {
                     true => in_force(&self.config, config_version, IN_FORCE_WITHIN).await,
@@ -200,10 +200,10 @@ impl InForceQuestion {
     pub(super) async fn answer(
         self,
         active: &watch::Receiver<Arc<ActiveConfig>>,
-    ) -> Result<Bytes, AskRefusal> {
+    ) -> Result<Bytes, QueryRejection> {
         match in_force(active, self.config_version, IN_FORCE_WITHIN).await {
             true => Ok(Bytes::new()),
-            false => Err(AskRefusal { reason: "this node has not activated that configuration version yet".to_owned() }),
+            false => Err(QueryRejection { reason: "this node has not activated that configuration version yet".to_owned() }),
         }
     }
 }

@@ -37,7 +37,7 @@ impl DeckApi for NodeApi {
         let cache = Arc::clone(&self.config.borrow().rates);
         let shared =
             move |it: ImportedRates| ImportedRates { table: cache.share(it.id, it.table), ..it };
-        let imported = holdline_raft::aside(&self.tasks, || upload.import().map(shared));
+        let imported = holdline_raft::low_priority(&self.tasks, || upload.import().map(shared));
         imported.await.map_err(|_| ClusterApiError::Stopping)
     }
 

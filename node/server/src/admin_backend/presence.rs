@@ -71,7 +71,7 @@ const SETTLED_MS: u64 = 15_000;
 
 #[cfg(test)]
 mod tests {
-    use holdline_cluster::gossip::{GossipMember, NodeFacts, NodeLoad};
+    use holdline_cluster::gossip::{GossipMember, GossipStatus, NodeLoad};
     use holdline_model::{Format, Incarnation, Name, NodeRole};
 
     use super::*;
@@ -100,7 +100,7 @@ mod tests {
 
     fn member() -> GossipMember {
         let record = record(OTHER);
-        let facts = NodeFacts {
+        let facts = GossipStatus {
             incarnation: record.incarnation,
             pop: record.pop,
             sip: record.sip,
@@ -111,7 +111,7 @@ mod tests {
             load: NodeLoad::default(),
             trunks: BTreeMap::new(),
         };
-        GossipMember { gossip: record.gossip, facts }
+        GossipMember { gossip: record.gossip, status: facts }
     }
 
     #[test]

@@ -22,7 +22,7 @@ impl TraceApi for NodeApi {
             } else if node == self.me {
                 self.peer_service.traces.read(question.clone()).await.ok()
             } else {
-                NodeTraces::decode(&self.forwarder.ask(node, encoded.clone()).await.ok()?)
+                NodeTraces::decode(&self.forwarder.query(node, encoded.clone()).await.ok()?)
             }
         });
         let mut gathered = GatheredTraces::default();

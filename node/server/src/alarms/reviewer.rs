@@ -72,7 +72,7 @@ async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> 
     if node == api.me {
         return Some((node, api.alarm_report()?));
     }
-    let asked = api.forwarder.ask(node, Bytes::from_static(REPORT_QUESTION));
+    let asked = api.forwarder.query(node, Bytes::from_static(REPORT_QUESTION));
     let answer = tokio::time::timeout(REPORT_WITHIN, asked).await.ok()?.ok()?;
     Some((node, serde_json::from_slice(&answer).ok()?))
 }

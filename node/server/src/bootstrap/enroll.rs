@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use holdline_config::Config;
 use holdline_model::NodeId;
 use holdline_raft::{JoinClient, Joining};
-use holdline_rpc::ClusterToken;
+use holdline_rpc::ClusterSecret;
 use holdline_storage::DataDir;
 
 use super::links::{PeerLinks, node_of};
@@ -56,14 +56,14 @@ pub(super) async fn enroll<M: Machine>(
         }
     }
     let links = PeerLinks::new(machine, &config)?;
-    let token = keys::rpc_token(&config.cluster.key).parse::<ClusterToken>();
-    let token = token.map_err(|error| NodeError::Failed(error.to_string()))?;
-    let callers = JoinClient::new(&token, links.connect.clone(), config.cluster.raft.clone());
+    let secret = keys::rpc_token(&config.cluster.key).parse::<ClusterSecret>();
+    let secret = secret.map_err(|error| NodeError::Failed(error.to_string()))?;
+    let callers = JoinClient::new(&secret, links.connect.clone(), config.cluster.raft.clone());
     let named = !config.cluster.name.is_empty();
     let joining = Joining {
         cluster: named.then(|| config.cluster.id()),
         node: (config.node.id != NodeId(0)).then_some(config.node.id),
-        again: false,
+        is_rejoin: false,
         had_store: false,
         nonce: getrandom::u64()?.max(1),
         rpc: config.cluster.advertise,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdline_cluster::gossip::{
-    Gossip, GossipKey, GossipNetwork, GossipOptions, GossipSeals, NodeFacts, NodeLoad,
+    Gossip, GossipKey, GossipNetwork, GossipOptions, GossipKeyring, GossipStatus, NodeLoad,
 };
 use holdline_model::NodeUp;
 use holdline_raft::RaftHandle;
@@ -39,7 +39,7 @@ pub(super) async fn start(
 ) -> Result<Arc<Gossip>, NodeError> {
     let config = &context.config;
     let (cluster, node) = (config.cluster.id(), config.node.id);
-    let seals = GossipSeals::new(cluster, &[]);
+    let seals = GossipKeyring::new(cluster, &[]);
     let following = seals.clone();
     keys.keyring.tell(move |ring| following.set(&secrets(ring)));
     // A later run has a larger generation, even if the clock was set back a little meanwhile: the
@@ -54,7 +54,7 @@ pub(super) async fn start(
     seeds.sort_unstable();
     seeds.dedup();
     options.seeds = seeds.iter().map(ToString::to_string).collect();
-    let facts = NodeFacts {
+    let facts = GossipStatus {
         incarnation: announcement.incarnation,
         pop: announcement.pop.clone(),
         sip: announcement.sip.clone(),

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::{ClusterApiError, KeyApi, KeyError, KeyFacts};
-use holdline_cluster::forward::{AskRefusal, Forwarder};
+use holdline_cluster::forward::{QueryRejection, Forwarder};
 use holdline_config::ClusterKey;
 use holdline_model::{Certified, NodeId};
 use holdline_raft::{RaftHandle, offload};
@@ -77,8 +77,8 @@ impl KeyExchange {
         &self,
         from: Option<Certified>,
         question: &[u8],
-    ) -> Result<Bytes, AskRefusal> {
-        let refused = |reason: &str| AskRefusal { reason: reason.to_owned() };
+    ) -> Result<Bytes, QueryRejection> {
+        let refused = |reason: &str| QueryRejection { reason: reason.to_owned() };
         let KeyQuestion { cluster_keys } = serde_json::from_slice(question).map_err(|_| {
             refused("unknown key rotation request: run the same Holdline version on both nodes")
         })?;
@@ -102,7 +102,7 @@ impl KeyExchange {
     async fn ask(&self, node: NodeId, keys: &[ClusterKey]) -> Option<RingFacts> {
         let cluster_keys = keys.iter().copied().map(ClusterKey::to_text).collect();
         let question = serde_json::to_vec(&KeyQuestion { cluster_keys }).ok()?;
-        let answer = self.forwarder.ask(node, question.into()).await.ok()?;
+        let answer = self.forwarder.query(node, question.into()).await.ok()?;
         serde_json::from_slice(&answer).ok()
     }
 
@@ -115,7 +115,7 @@ impl KeyExchange {
         let mut ring = self.keyring.watch();
         let exchanges = async {
             while ring.wait_for(ClusterKeys::is_changing).await.is_ok() {
-                self.raft.close_to_new(true);
+                self.raft.suspend_admission(true);
                 while self.keyring.ring().is_changing() || !self.waits_for.borrow().is_empty() {
                     if let Err(error) = self.go_on().await {
                         warn!(
@@ -125,7 +125,7 @@ impl KeyExchange {
                     }
                     tokio::time::sleep(EVERY).await;
                 }
-                self.raft.close_to_new(false);
+                self.raft.suspend_admission(false);
             }
         };
         tokio::select! {

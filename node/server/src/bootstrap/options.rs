@@ -7,7 +7,7 @@ use holdline_cluster::forward::ForwardOptions;
 use holdline_config::{ClusterConfig, Config, FloatingConfig};
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
 use holdline_raft::{Member, WallClock};
-use holdline_rpc::{ClusterToken, SpokenFormat};
+use holdline_rpc::{ClusterSecret, ActiveFormat};
 use holdline_storage::{DataDir, StateReader};
 use holdline_transport::floating::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
@@ -42,10 +42,10 @@ pub(super) fn raft_options(
         member: member(&config.this_member()),
         seeds: place.seeds.clone(),
         is_new: place.is_new,
-        set_aside: data_dir.was_set_aside(),
+        quarantined: data_dir.was_set_aside(),
         wall: WallClock::new(SetByCluster::new(context.clock.clone(), data_dir.path())),
-        token: rpc_token(&config.cluster.key)
-            .parse::<ClusterToken>()
+        secret: rpc_token(&config.cluster.key)
+            .parse::<ClusterSecret>()
             .map_err(|e| NodeError::Failed(e.to_string()))?,
         tuning: config.cluster.raft.clone(),
         connect,
@@ -57,11 +57,11 @@ pub(super) fn forward_options(
     connect: holdline_rpc::Connect,
     state: StateReader,
 ) -> Result<ForwardOptions, NodeError> {
-    let token = rpc_token(&config.cluster.key)
-        .parse::<ClusterToken>()
+    let secret = rpc_token(&config.cluster.key)
+        .parse::<ClusterSecret>()
         .map_err(|e| NodeError::Failed(e.to_string()))?;
-    let options = ForwardOptions::new(config.cluster.id(), config.node.id, token);
-    Ok(ForwardOptions { connect, spoken: SpokenFormat::new(move || state.format()), ..options })
+    let options = ForwardOptions::new(config.cluster.id(), config.node.id, secret);
+    Ok(ForwardOptions { connect, active_format: ActiveFormat::new(move || state.format()), ..options })
 }
 
 /// The first members that own calls, in order.

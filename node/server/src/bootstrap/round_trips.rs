@@ -29,11 +29,11 @@ pub(crate) struct RttReporter {
 /// Tells until `stop` is cancelled; keeps for the next start how far the farthest voters are from each
 /// other, and warns once if this node's times do not fit that.
 pub(crate) async fn tell(mut teller: RttReporter, stop: CancellationToken) {
-    let heard = teller.broadcast.heard();
+    let heard = teller.broadcast.remote();
     let mut warned = false;
     loop {
         let measured = teller.raft.round_trips();
-        teller.broadcast.say(TOPIC, text(&measured));
+        teller.broadcast.publish(TOPIC, text(&measured));
         let voters = teller.raft.leadership().borrow().voters.clone();
         let trips = matrix(teller.me, &measured, &heard.borrow());
         if let Some(farthest) = farthest(&trips, |node| voters.contains(&node)) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_model::{Command, NodeId, SetDraining};
-use holdline_raft::Dismissal;
+use holdline_raft::Eviction;
 use holdline_storage::note_damage;
 use holdline_transport::Streams;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +60,7 @@ impl<M: Machine> NodeRunner for Node<M> {
         let outcome = tokio::select! {
             () = context.stop.cancelled() => Ok(()),
             stopped = parts.raft.fatal() => Err(NodeError::Stopped(stopped)),
-            why = parts.raft.dismissed() => Err(dismissed(why, &context.config.node.data_dir)),
+            why = parts.raft.evicted() => Err(dismissed(why, &context.config.node.data_dir)),
             by = parts.book.told() => Err(NodeError::Revoked { node: parts.me, by }),
             Some(failed) = parts.failed.recv() => Err(NodeError::Failed(failed)),
         };
@@ -74,10 +74,10 @@ impl<M: Machine> NodeRunner for Node<M> {
 }
 
 /// Why this node has to stop. A store that was set back is set aside at the next start, as a damaged one is.
-fn dismissed(why: Dismissal, data_dir: &Path) -> NodeError {
+fn dismissed(why: Eviction, data_dir: &Path) -> NodeError {
     let what = match why {
-        Dismissal::TurnedAway(why) => return NodeError::TurnedAway(why),
-        Dismissal::SetBack(what) => what,
+        Eviction::Rejected(why) => return NodeError::TurnedAway(why),
+        Eviction::RolledBack(what) => what,
     };
     match note_damage(data_dir, &what) {
         Ok(()) => NodeError::SetBack { path: data_dir.to_owned(), what },

@@ -492,7 +492,7 @@ impl NodeShared<'_> {
             auto_promote: cluster.auto_promote,
             leader_pops: cluster.leader_pops.clone(),
             config: Arc::new(self.config().clone()),
-            plan: PlanOptions { hand_back_after: cluster.hand_back_after },
+            plan: PlanOptions { failback_delay: cluster.hand_back_after },
             raft: self.raft.clone(),
             state: self.raft.state(),
             view,

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use holdline_model::{CdrCommand, CdrId, Command, Millis, PurgeCdrs, limits};
-use holdline_raft::{RaftHandle, aside, offload, paced};
+use holdline_raft::{RaftHandle, low_priority, offload, throttled};
 use holdline_storage::{IndexState, OldestCdrs, StateError, StateReader};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,7 +38,7 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
         if stop.is_cancelled() {
             return;
         }
-        is_backlog = steps >= BACKLOG_FROM && keeper.raft.has_room(BACKLOG_ROOM).await;
+        is_backlog = steps >= BACKLOG_FROM && keeper.raft.has_free_space(BACKLOG_ROOM).await;
         steps = if keeper.index(is_backlog).await { steps.saturating_add(1) } else { 0 };
         let now = keeper.clock.monotonic();
         if now.saturating_duration_since(purged_at) >= PURGE_EVERY {
@@ -51,7 +51,7 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
         let floor = keeper.state.cdr_keeping().floor;
         if floor > compacted
             && now.saturating_duration_since(compacted_at) >= COMPACT_EVERY
-            && keeper.raft.has_room(1).await
+            && keeper.raft.has_free_space(1).await
         {
             compacted_at = now;
             if let Some(bytes) = keeper.compact(peak_bytes).await {
@@ -64,14 +64,14 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
 impl CdrKeeper {
     /// Indexes a few records, or many of a backlog; whether there are more. Those that are lacking are fetched first.
     async fn index(&self, is_backlog: bool) -> bool {
-        if !self.state.cdr_gaps().is_empty() || !self.raft.has_room(1).await {
+        if !self.state.cdr_gaps().is_empty() || !self.raft.has_free_space(1).await {
             return false;
         }
         let lot = if is_backlog {
             self.index_backlog().await
         } else {
             let state = self.state.clone();
-            paced(&self.tasks, move || state.index_cdrs(INDEXED_AT_ONCE)).await.ok()
+            throttled(&self.tasks, move || state.index_cdrs(INDEXED_AT_ONCE)).await.ok()
         };
         match lot {
             Some(Ok(lot)) => {
@@ -89,7 +89,7 @@ impl CdrKeeper {
     /// `None`: the node is stopping.
     async fn index_backlog(&self) -> Option<Result<IndexState, StateError>> {
         let (sorter, state) = (self.state.clone(), self.state.clone());
-        let sorted = aside(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_LOT)).await.ok()?;
+        let sorted = low_priority(&self.tasks, move || sorter.sort_cdr_backlog(BACKLOG_LOT)).await.ok()?;
         offload(&self.tasks, move || state.index_cdr_backlog(sorted?)).await.ok()
     }
 
@@ -121,7 +121,7 @@ impl CdrKeeper {
         self.compact_by(StateReader::compact_cdrs).await;
         let bytes = self.state.about_cdr_bytes();
         match index_compaction_room(peak_bytes, bytes) {
-            Some(room) if self.raft.has_room(room).await => {
+            Some(room) if self.raft.has_free_space(room).await => {
                 self.compact_by(StateReader::compact_cdr_index).await;
                 Some(bytes)
             }
@@ -132,7 +132,7 @@ impl CdrKeeper {
 
     async fn compact_by(&self, compact: fn(&StateReader) -> Result<(), StateError>) {
         let state = self.state.clone();
-        if let Ok(Err(error)) = aside(&self.tasks, move || compact(&state)).await {
+        if let Ok(Err(error)) = low_priority(&self.tasks, move || compact(&state)).await {
             error!(event = "cdr.compaction_failed", %error, "compaction failed, so purged CDRs still use disk space");
         }
     }

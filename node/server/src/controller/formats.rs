@@ -29,7 +29,7 @@ pub(crate) fn readers(
 ) -> BTreeMap<NodeId, Option<Format>> {
     let read = |node: &NodeId| {
         let run = state.node(*node)?.incarnation;
-        let said = &view.live.get(node)?.facts;
+        let said = &view.live.get(node)?.status;
         (said.incarnation == run).then_some(said.reads)
     };
     members.keys().map(|node| (*node, read(node))).collect()

@@ -172,7 +172,7 @@ impl LeaderLoop {
         let records: BTreeMap<NodeId, NodeRecord> =
             self.state.nodes().into_iter().map(|record| (record.node, record)).collect();
         let said = self.view.borrow();
-        let is_full = |node| said.live.get(&node).is_some_and(|it| it.facts.load.full);
+        let is_full = |node| said.live.get(&node).is_some_and(|it| it.status.load.full);
         let leader = std::iter::once((self.me, None));
         let others = contacts.nodes.iter().map(|(node, contact)| (*node, Some(contact)));
         let mut nodes = Vec::new();

@@ -74,7 +74,7 @@ impl LeaderLoop {
         let learners: Vec<_> = nodes.iter().filter(may).map(|state| state.node).collect();
         let alive = nodes.iter().filter(|it| it.voter && it.verdict == Presence::Alive).count();
         let is_settled =
-            |node| self.view.borrow().live.get(node).is_some_and(|it| it.facts.load.settled);
+            |node| self.view.borrow().live.get(node).is_some_and(|it| it.status.load.settled);
         let can_wait = vote_can_wait(status.voters.len(), alive, learners.len());
         let Some(&node) = learners.iter().find(|node| !can_wait || is_settled(node)) else {
             if let Some(&node) =
@@ -148,7 +148,7 @@ fn better(
             && state.verdict == Presence::Alive
             && state.caught_up
             && !state.draining
-            && u128::from(state.up_for_ms) >= options.hand_back_after.as_millis()
+            && u128::from(state.up_for_ms) >= options.failback_delay.as_millis()
     });
     let best = fit.filter_map(|state| Some((rank(state.node)?, state.node))).min()?;
     (best.0 < own).then_some(best.1)
@@ -163,7 +163,7 @@ mod tests {
 
     use super::*;
 
-    const OPTIONS: PlanOptions = PlanOptions { hand_back_after: Duration::from_secs(1) };
+    const OPTIONS: PlanOptions = PlanOptions { failback_delay: Duration::from_secs(1) };
 
     /// Nodes 1, 2, … at these sites; a capital letter is a witness.
     fn cluster(pops: &str) -> (Vec<NodeState>, RaftStatus) {

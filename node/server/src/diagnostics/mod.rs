@@ -108,7 +108,7 @@ async fn ask<T: DeserializeOwned>(
         api.peer_service.diagnostics.answer(node, question).await
     } else if api.raft.status().members.contains_key(&node) {
         let question = serde_json::to_vec(&question).unwrap_or_default();
-        api.forwarder.ask(node, question.into()).await.map_err(|error| silent(error.to_string()))?
+        api.forwarder.query(node, question.into()).await.map_err(|error| silent(error.to_string()))?
     } else {
         return Err(DiagnosticsError::UnknownNode(node));
     };

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use holdline_admin::cluster_api::ClusterApiError;
-use holdline_raft::{aside, offload};
+use holdline_raft::{low_priority, offload};
 use holdline_stats::{Breakaway, Coverage, RECENT_MS, Reading};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
@@ -140,7 +140,7 @@ impl FigureKeeper {
             Ok((turn, lot))
         });
         let (mut turn, lot) = told(fetched.await)?;
-        let looked = aside(&self.tasks, move || {
+        let looked = low_priority(&self.tasks, move || {
             let fold = turn.as_mut().expect("it was opened under the same lock");
             lot.map_or(Ok(()), |lot| fold.count(lot))?;
             let seen = look(fold)?;

@@ -53,7 +53,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let mut bans = Bans::clone(&protection.bans.load());
-    let mut heard = broadcast.heard();
+    let mut heard = broadcast.remote();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut count = 0_u64;
@@ -184,7 +184,7 @@ fn publish(protection: &Protection, bans: &Bans, broadcast: &GossipBroadcast) {
     holdline_metrics::bans_active().set(f64::from(u32::try_from(active).unwrap_or(u32::MAX)));
     protection.bans.store(Arc::new(bans.clone()));
     for (topic, text) in TOPICS.into_iter().zip(texts(bans)) {
-        broadcast.say(topic, text);
+        broadcast.publish(topic, text);
     }
 }
 
@@ -208,7 +208,7 @@ pub(super) fn texts(bans: &Bans) -> Vec<String> {
 fn tell_tops(protection: &Protection, broadcast: &GossipBroadcast) {
     let now_ns = protection.clock.elapsed_ns();
     for (topic, text) in protection.tops.told(now_ns) {
-        broadcast.say(topic, text);
+        broadcast.publish(topic, text);
     }
     for dimension in TopDimension::ALL {
         let list = protection.tops.local(dimension, now_ns, 1);

@@ -184,7 +184,7 @@ impl TrunkKeeper {
         let others = self.cluster.borrow();
         let others = others.live.iter().filter(|(node, _)| **node != self.me);
         let reports = others.map(|(node, member)| {
-            let said = member.facts.trunks.iter();
+            let said = member.status.trunks.iter();
             let reports =
                 said.filter_map(|(trunk, text)| Some((trunk.clone(), text.parse().ok()?)));
             (*node, reports.collect::<BTreeMap<Name, TrunkReport>>())

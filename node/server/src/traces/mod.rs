@@ -21,7 +21,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_cluster::forward::AskRefusal;
+use holdline_cluster::forward::QueryRejection;
 use holdline_config::Config;
 use holdline_model::Millis;
 use holdline_storage::StateReader;
@@ -121,9 +121,9 @@ impl Traces {
     }
 
     /// The same for another node.
-    pub(crate) async fn answer(&self, question: TraceQuestion) -> Result<Bytes, AskRefusal> {
+    pub(crate) async fn answer(&self, question: TraceQuestion) -> Result<Bytes, QueryRejection> {
         let answer = self.read(question).await.and_then(|found| found.encode());
-        answer.map(Bytes::from).map_err(|error| AskRefusal { reason: error.to_string() })
+        answer.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
     }
 
     /// Takes all that a shard has observed in one turn.

@@ -14,9 +14,9 @@ use openraft::errors::{InitializeError, RaftError};
 use tokio::sync::{Notify, watch};
 
 use crate::RaftInstance;
-use crate::join::ask::refusal;
+use crate::join::client::rejection;
 use crate::join::{
-    Dismissal, GreetingAnswer, JoinClient, JoinError, JoinGreeting, JoinRefusal, Joining,
+    Eviction, GreetingResponse, JoinClient, JoinError, JoinGreeting, JoinRejection, Joining,
     join,
 };
 use crate::leadership::RaftObserver;
@@ -29,7 +29,7 @@ use crate::types::Member;
 pub(crate) struct Participation {
     is_open: Arc<AtomicBool>,
     opened: Arc<Notify>,
-    is_closed_to_new: Arc<AtomicBool>,
+    is_admission_suspended: Arc<AtomicBool>,
 }
 
 impl Participation {
@@ -51,12 +51,12 @@ impl Participation {
     }
 
     /// Returns whether the admission of new nodes is suspended.
-    pub(crate) fn is_closed_to_new(&self) -> bool {
-        self.is_closed_to_new.load(Ordering::Acquire)
+    pub(crate) fn is_admission_suspended(&self) -> bool {
+        self.is_admission_suspended.load(Ordering::Acquire)
     }
 
-    pub(crate) fn close_to_new(&self, is_closed: bool) {
-        self.is_closed_to_new.store(is_closed, Ordering::Release);
+    pub(crate) fn suspend_admission(&self, is_closed: bool) {
+        self.is_admission_suspended.store(is_closed, Ordering::Release);
     }
 }
 
@@ -67,19 +67,19 @@ pub(crate) struct Bootstrap {
     /// The initial members. Empty for a node that joined later.
     pub(crate) members: BTreeMap<NodeId, Member>,
     /// The node's store was quarantined, so it may only rejoin and never forms a group.
-    pub(crate) set_aside: bool,
+    pub(crate) quarantined: bool,
     /// Further addresses to contact.
     pub(crate) seeds: Vec<SocketAddr>,
     /// The identity that this node presents if it has to rejoin.
     pub(crate) joining: Joining,
-    pub(crate) callers: JoinClient,
+    pub(crate) join_client: JoinClient,
     pub(crate) wall: WallClock,
     pub(crate) participation: Participation,
     pub(crate) raft: RaftInstance,
     pub(crate) observer: RaftObserver,
     pub(crate) peers: Peers,
     pub(crate) log: LogStore,
-    pub(crate) dismissed: watch::Sender<Option<Dismissal>>,
+    pub(crate) evicted: watch::Sender<Option<Eviction>>,
 }
 
 /// The next step, given the other nodes' responses.
@@ -88,11 +88,11 @@ enum Decision {
     /// A majority of the initial members has an empty log.
     Form,
     /// The group already exists.
-    ComeBack,
+    Rejoin,
     /// Too few nodes have responded.
     Wait,
     /// This node cannot join.
-    TurnAway(String),
+    Reject(String),
 }
 
 /// Polls the other nodes until this node, which has an empty log, may participate in Raft or is
@@ -100,25 +100,25 @@ enum Decision {
 pub(crate) async fn enter(bootstrap: &Bootstrap) {
     let mut rounds = 0_u32;
     loop {
-        let answers = bootstrap.ask().await;
-        match decide(bootstrap.me, bootstrap.members.keys().copied(), &answers) {
-            Decision::Form if bootstrap.set_aside => {}
+        let responses = bootstrap.greet_all().await;
+        match decide(bootstrap.me, bootstrap.members.keys().copied(), &responses) {
+            Decision::Form if bootstrap.quarantined => {}
             Decision::Form => {
                 bootstrap.form().await;
                 return;
             }
-            Decision::ComeBack => {
-                bootstrap.come_back().await;
+            Decision::Rejoin => {
+                bootstrap.rejoin().await;
                 return;
             }
-            Decision::TurnAway(why) => {
-                bootstrap.turn_away(why);
+            Decision::Reject(why) => {
+                bootstrap.reject(why);
                 return;
             }
             Decision::Wait => {}
         }
         if rounds % LOG_EVERY == LOG_EVERY - 1 {
-            bootstrap.say_it_waits();
+            bootstrap.log_waiting();
         }
         rounds = rounds.wrapping_add(1);
         tokio::time::sleep(PAUSE).await;
@@ -126,9 +126,9 @@ pub(crate) async fn enter(bootstrap: &Bootstrap) {
 }
 
 impl Bootstrap {
-    fn say_it_waits(&self) {
+    fn log_waiting(&self) {
         let members = self.members.len();
-        if self.set_aside {
+        if self.quarantined {
             tracing::warn!(
                 event = "join.no_log",
                 "this node's store was quarantined, and no member with a log responds: start \
@@ -144,15 +144,15 @@ impl Bootstrap {
         }
     }
 
-    async fn ask(&self) -> Vec<(SocketAddr, Result<GreetingAnswer, Option<JoinRefusal>>)> {
+    async fn greet_all(&self) -> Vec<(SocketAddr, Result<GreetingResponse, Option<JoinRejection>>)> {
         let mut addresses: BTreeSet<SocketAddr> = self.seeds.iter().copied().collect();
         let others = self.members.iter().filter(|(id, _)| **id != self.me);
         addresses.extend(others.map(|(_, member)| member.rpc));
         addresses.remove(&self.joining.rpc);
         let greet = |address| async move {
             let greeting = JoinGreeting { cluster: self.cluster, from: self.me };
-            let answer = self.callers.greet(address, greeting).await;
-            (address, answer.map_err(|status| refusal(&status)))
+            let response = self.join_client.greet(address, greeting).await;
+            (address, response.map_err(|status| rejection(&status)))
         };
         join_all(addresses.into_iter().map(greet)).await
     }
@@ -163,8 +163,8 @@ impl Bootstrap {
         self.participation.open();
     }
 
-    fn turn_away(&self, why: String) {
-        self.dismissed.send_replace(Some(Dismissal::TurnedAway(why)));
+    fn reject(&self, why: String) {
+        self.evicted.send_replace(Some(Eviction::Rejected(why)));
     }
 
     async fn form(&self) {
@@ -180,52 +180,52 @@ impl Bootstrap {
             // Another member was faster and has already sent its log.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => {
-                self.turn_away(format!("cannot form the Raft group: {error}"));
+                self.reject(format!("cannot form the Raft group: {error}"));
             }
         }
     }
 
-    async fn come_back(&self) {
+    async fn rejoin(&self) {
         tracing::warn!(
             event = "join.rejoining",
             "this node's log is empty but its cluster exists; requesting to rejoin as a learner"
         );
-        match self.ask_to_come_back(self.set_aside).await {
+        match self.request_rejoin(self.quarantined).await {
             Ok(()) => self.open(),
-            Err(error) => self.turn_away(error.to_string()),
+            Err(error) => self.reject(error.to_string()),
         }
     }
 
     /// Requests that the leader demote this node to a learner until it has caught up.
-    pub(super) async fn ask_to_come_back(&self, had_store: bool) -> Result<(), JoinError> {
+    pub(super) async fn request_rejoin(&self, had_store: bool) -> Result<(), JoinError> {
         let mut seeds = self.seeds.clone();
         seeds.extend(self.members.iter().filter(|(id, _)| **id != self.me).map(|(_, m)| m.rpc));
         let wall = self.wall.clone();
         let joining = Joining { had_store, ..self.joining.clone() };
-        join(&self.callers, &seeds, &joining, move || wall.now()).await.map(drop)
+        join(&self.join_client, &seeds, &joining, move || wall.now()).await.map(drop)
     }
 }
 
 fn decide(
     me: NodeId,
     members: impl Iterator<Item = NodeId>,
-    answers: &[(SocketAddr, Result<GreetingAnswer, Option<JoinRefusal>>)],
+    responses: &[(SocketAddr, Result<GreetingResponse, Option<JoinRejection>>)],
 ) -> Decision {
     let members: BTreeSet<NodeId> = members.collect();
     let mut empty = BTreeSet::from([me]);
-    for (address, answer) in answers {
-        match answer {
-            Ok(GreetingAnswer::Member { .. }) => return Decision::ComeBack,
-            Ok(GreetingAnswer::Empty { node }) => {
+    for (address, response) in responses {
+        match response {
+            Ok(GreetingResponse::Member { .. }) => return Decision::Rejoin,
+            Ok(GreetingResponse::Empty { node }) => {
                 empty.insert(*node);
             }
-            Ok(GreetingAnswer::OtherCluster) => {
-                return Decision::TurnAway(format!(
+            Ok(GreetingResponse::OtherCluster) => {
+                return Decision::Reject(format!(
                     "{address} belongs to another cluster: check cluster.name and cluster.members"
                 ));
             }
-            Err(Some(refusal)) => {
-                return Decision::TurnAway(format!("{address} rejected this node: {refusal}"));
+            Err(Some(rejection)) => {
+                return Decision::Reject(format!("{address} rejected this node: {rejection}"));
             }
             Err(None) => {}
         }
@@ -245,19 +245,19 @@ mod tests {
         SocketAddr::from(([127, 0, 0, 1], port))
     }
 
-    fn empty(node: u64) -> (SocketAddr, Result<GreetingAnswer, Option<JoinRefusal>>) {
-        (at(1), Ok(GreetingAnswer::Empty { node: NodeId(node) }))
+    fn empty(node: u64) -> (SocketAddr, Result<GreetingResponse, Option<JoinRejection>>) {
+        (at(1), Ok(GreetingResponse::Empty { node: NodeId(node) }))
     }
 
-    fn member(node: u64) -> (SocketAddr, Result<GreetingAnswer, Option<JoinRefusal>>) {
-        (at(2), Ok(GreetingAnswer::Member { node: NodeId(node), leader: None, removed_at: None }))
+    fn member(node: u64) -> (SocketAddr, Result<GreetingResponse, Option<JoinRejection>>) {
+        (at(2), Ok(GreetingResponse::Member { node: NodeId(node), leader: None, removed_at: None }))
     }
 
     fn decided(
         members: u64,
-        answers: &[(SocketAddr, Result<GreetingAnswer, Option<JoinRefusal>>)],
+        responses: &[(SocketAddr, Result<GreetingResponse, Option<JoinRejection>>)],
     ) -> Decision {
-        decide(NodeId(1), (1..=members).map(NodeId), answers)
+        decide(NodeId(1), (1..=members).map(NodeId), responses)
     }
 
     #[test]
@@ -274,17 +274,17 @@ mod tests {
 
     #[test]
     fn one_member_with_a_log_prevents_forming_a_second_group() {
-        assert_eq!(decided(5, &[empty(2), empty(3), member(4)]), Decision::ComeBack);
-        assert_eq!(decided(0, &[member(4)]), Decision::ComeBack);
+        assert_eq!(decided(5, &[empty(2), empty(3), member(4)]), Decision::Rejoin);
+        assert_eq!(decided(0, &[member(4)]), Decision::Rejoin);
         assert_eq!(decided(0, &[]), Decision::Wait, "a node that joined never forms a group");
     }
 
     #[test]
     fn a_wrong_key_or_cluster_is_rejected() {
-        let refused = (at(9), Err(Some(JoinRefusal::OtherKey)));
-        let Decision::TurnAway(why) = decided(3, &[refused]) else { panic!("the node was not rejected") };
+        let rejected = (at(9), Err(Some(JoinRejection::OtherKey)));
+        let Decision::Reject(why) = decided(3, &[rejected]) else { panic!("the node was not rejected") };
         assert!(why.contains("127.0.0.1:9") && why.contains("cluster.key"), "{why}");
-        let other = decided(3, &[(at(9), Ok(GreetingAnswer::OtherCluster))]);
-        assert!(matches!(other, Decision::TurnAway(why) if why.contains("another cluster")));
+        let other = decided(3, &[(at(9), Ok(GreetingResponse::OtherCluster))]);
+        assert!(matches!(other, Decision::Reject(why) if why.contains("another cluster")));
     }
 }

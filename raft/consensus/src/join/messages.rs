@@ -8,7 +8,7 @@ use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 use holdline_storage::SyncedWrites;
 use serde::{Deserialize, Serialize};
 
-use crate::join::JoinRefusal;
+use crate::join::JoinRejection;
 
 /// A request for a node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +20,7 @@ pub(crate) struct JoinGreeting {
 
 /// A node's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum GreetingAnswer {
+pub(crate) enum GreetingResponse {
     /// The node has an empty log.
     Empty {
         node: NodeId,
@@ -39,13 +39,13 @@ pub(crate) enum GreetingAnswer {
 
 /// A request for admission to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct JoinAsk {
+pub(crate) struct JoinRequest {
     /// The cluster that the sender expects, if it knows one.
     pub(crate) cluster: Option<ClusterId>,
     /// The node ID that the sender has or wants, or `None` to have one assigned.
     pub(crate) node: Option<NodeId>,
     /// The sender is a member that lost its data.
-    pub(crate) again: bool,
+    pub(crate) is_rejoin: bool,
     /// The node knows that it once had a store. A newly started leader may have no record of that.
     pub(crate) had_store: bool,
     /// Distinguishes join attempts. Never 0.
@@ -60,9 +60,9 @@ pub(crate) struct JoinAsk {
 
 /// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum JoinAnswer {
+pub(crate) enum JoinResponse {
     /// The node was admitted.
-    Welcome {
+    Admitted {
         /// The cluster's name.
         cluster: String,
         /// The admitted node's ID.
@@ -71,16 +71,16 @@ pub(crate) enum JoinAnswer {
         gossip: Vec<SocketAddr>,
     },
     /// This node is not the leader. Retry at the given address.
-    AskLeader(Option<SocketAddr>),
+    Redirect(Option<SocketAddr>),
     /// A temporary failure. Retry later.
-    Later(String),
+    Retry(String),
     /// A permanent failure.
-    Refused(JoinRefusal),
+    Rejected(JoinRejection),
 }
 
 /// A node's report of how many log writes its store has synced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RecallAsk {
+pub(crate) struct RollbackCheck {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
     pub(crate) synced: SyncedWrites,
@@ -88,11 +88,11 @@ pub(crate) struct RecallAsk {
 
 /// The result of comparing that report with earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RecallAnswer {
+pub(crate) struct RollbackCheckResponse {
     /// The responding node.
     pub(crate) node: NodeId,
     /// The responding node is the leader.
     pub(crate) leads: bool,
     /// The sender once reported more, so its store was rolled back.
-    pub(crate) remembers_more: bool,
+    pub(crate) is_rolled_back: bool,
 }

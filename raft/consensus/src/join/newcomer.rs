@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use holdline_model::{ClusterId, Millis, Name, NodeId, NodeRole};
 
-use crate::join::ask::refusal;
-use crate::join::{JoinAnswer, JoinAsk, JoinClient, JoinRefusal};
+use crate::join::client::rejection;
+use crate::join::{JoinResponse, JoinRequest, JoinClient, JoinRejection};
 
 /// The identity of a node that wants to join.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub struct Joining {
     /// The node ID that the node has or wants, if any.
     pub node: Option<NodeId>,
     /// The node is a member that lost its data.
-    pub again: bool,
+    pub is_rejoin: bool,
     /// The node knows that it once had a store, which was quarantined or rolled back.
     pub had_store: bool,
     /// Distinguishes this join attempt from others. Must not be 0.
@@ -40,11 +40,11 @@ pub struct Joined {
 
 /// The cluster rejected the node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster at {seed} rejected this node: {refusal}")]
+#[error("the cluster at {seed} rejected this node: {rejection}")]
 pub struct JoinError {
     /// The address of the rejecting member.
     pub seed: SocketAddr,
-    pub refusal: JoinRefusal,
+    pub rejection: JoinRejection,
 }
 
 /// Retries until it receives a final response. Cancel-safe: a repeated request gets the same node
@@ -53,43 +53,43 @@ pub struct JoinError {
 /// # Errors
 /// The cluster rejected the node.
 pub async fn join(
-    callers: &JoinClient,
+    join_client: &JoinClient,
     seeds: &[SocketAddr],
     joining: &Joining,
     now: impl Fn() -> Millis + Send,
 ) -> Result<Joined, JoinError> {
     let mut round = 0_u32;
     loop {
-        let mut asked: Vec<SocketAddr> = Vec::new();
+        let mut contacted: Vec<SocketAddr> = Vec::new();
         let mut next: Vec<SocketAddr> = seeds.to_vec();
         let mut why = "no seed address is configured".to_owned();
         // A reason from a member is more useful to log than a failure to reach another one.
-        let mut told = None;
+        let mut member_reason = None;
         while let Some(seed) = next.pop() {
-            if asked.contains(&seed) {
+            if contacted.contains(&seed) {
                 continue;
             }
-            asked.push(seed);
-            let turned_away = |refusal| JoinError { seed, refusal };
-            match callers.join(seed, ask(joining, now())).await {
-                Ok(JoinAnswer::Welcome { cluster, node, gossip }) => {
+            contacted.push(seed);
+            let rejected_by = |rejection| JoinError { seed, rejection };
+            match join_client.join(seed, request(joining, now())).await {
+                Ok(JoinResponse::Admitted { cluster, node, gossip }) => {
                     tracing::info!(event = "join.accepted", %node, %cluster, "this node was admitted to the cluster");
                     return Ok(Joined { cluster, node, gossip });
                 }
-                Ok(JoinAnswer::AskLeader(leader)) => {
+                Ok(JoinResponse::Redirect(leader)) => {
                     why = format!("{seed} is not the leader");
                     next.extend(leader);
                 }
-                Ok(JoinAnswer::Later(text)) => told = Some(format!("{seed}: {text}")),
-                Ok(JoinAnswer::Refused(refusal)) => return Err(turned_away(refusal)),
-                Err(status) => match refusal(&status) {
-                    Some(refusal) => return Err(turned_away(refusal)),
+                Ok(JoinResponse::Retry(text)) => member_reason = Some(format!("{seed}: {text}")),
+                Ok(JoinResponse::Rejected(rejection)) => return Err(rejected_by(rejection)),
+                Err(status) => match rejection(&status) {
+                    Some(rejection) => return Err(rejected_by(rejection)),
                     None => why = format!("{seed}: {}", status.message()),
                 },
             }
         }
         if round.is_multiple_of(LOG_EVERY) {
-            let why = told.unwrap_or(why);
+            let why = member_reason.unwrap_or(why);
             tracing::warn!(event = "join.waiting", %why, "waiting to be admitted to the cluster; retrying");
         }
         round = round.wrapping_add(1);
@@ -97,9 +97,9 @@ pub async fn join(
     }
 }
 
-fn ask(joining: &Joining, at: Millis) -> JoinAsk {
-    let Joining { cluster, node, again, had_store, nonce, rpc, pop, role } = joining.clone();
-    JoinAsk { cluster, node, again, had_store, nonce, rpc, pop, role, at }
+fn request(joining: &Joining, at: Millis) -> JoinRequest {
+    let Joining { cluster, node, is_rejoin, had_store, nonce, rpc, pop, role } = joining.clone();
+    JoinRequest { cluster, node, is_rejoin, had_store, nonce, rpc, pop, role, at }
 }
 
 const PAUSE: Duration = Duration::from_millis(200);

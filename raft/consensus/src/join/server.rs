@@ -7,10 +7,10 @@ use holdline_rpc::certified;
 use tonic::{Request, Response, Status};
 
 use crate::handle::RaftHandle;
-use crate::join::service::door_server;
+use crate::join::service::join_rpc_server;
 use crate::join::{
-    GreetingAnswer, JoinAnswer, JoinAsk, JoinGreeting, JoinRefusal, Participation, RecallAnswer,
-    RecallAsk,
+    GreetingResponse, JoinResponse, JoinRequest, JoinGreeting, JoinRejection, Participation, RollbackCheckResponse,
+    RollbackCheck,
 };
 use crate::lease::Liveness;
 use crate::membership::{ChangeError, admit};
@@ -20,7 +20,7 @@ use crate::types::Member;
 
 /// The join service of one node.
 #[derive(Clone)]
-pub(crate) struct JoinServer {
+pub(crate) struct JoinService {
     pub(crate) cluster: ClusterId,
     pub(crate) name: Arc<str>,
     pub(crate) handle: RaftHandle,
@@ -28,26 +28,26 @@ pub(crate) struct JoinServer {
     pub(crate) wall: WallClock,
     /// This node's store was quarantined. While its log is empty, it must not be counted as a node
     /// that never had one.
-    pub(crate) set_aside: bool,
+    pub(crate) quarantined: bool,
     /// This node started with an empty log.
     pub(crate) is_empty: bool,
 }
 
-impl JoinServer {
-    fn greeted(&self, greeting: &JoinGreeting) -> GreetingAnswer {
+impl JoinService {
+    fn greeted(&self, greeting: &JoinGreeting) -> GreetingResponse {
         if greeting.cluster != self.cluster {
-            return GreetingAnswer::OtherCluster;
+            return GreetingResponse::OtherCluster;
         }
         let node = self.handle.shared.peers.node();
         // The initial members each write the first entry (the membership) on their own. A second
         // entry proves that a majority elected a leader.
         let has_history = self.handle.shared.observer.last_log().is_some_and(|last| last > 0);
         if self.is_outside() || !has_history {
-            return GreetingAnswer::Empty { node };
+            return GreetingResponse::Empty { node };
         }
         let removed_at = self.removed_at(greeting.from);
         let leader = self.handle.shared.leadership.borrow().leader.map(|(_, at)| at);
-        GreetingAnswer::Member { node, leader, removed_at }
+        GreetingResponse::Member { node, leader, removed_at }
     }
 
     /// Returns whether this node has an empty log and has not been admitted yet.
@@ -59,97 +59,97 @@ impl JoinServer {
         self.handle.shared.reader.cluster()?.roster.removed_at(node)
     }
 
-    async fn answer(&self, ask: JoinAsk) -> JoinAnswer {
-        if ask.cluster.is_some_and(|cluster| cluster != self.cluster) {
-            return refused(JoinRefusal::OtherCluster { ours: self.name.to_string() }, &ask);
+    async fn handle_join(&self, request: JoinRequest) -> JoinResponse {
+        if request.cluster.is_some_and(|cluster| cluster != self.cluster) {
+            return reject(JoinRejection::OtherCluster { ours: self.name.to_string() }, &request);
         }
-        if let Some(refusal) = JoinRefusal::of_clock(ask.at, self.wall.now()) {
-            return refused(refusal, &ask);
+        if let Some(rejection) = JoinRejection::of_clock(request.at, self.wall.now()) {
+            return reject(rejection, &request);
         }
         if !self.participation.is_open() {
-            return JoinAnswer::Later("it has not been admitted yet itself".to_owned());
+            return JoinResponse::Retry("it has not been admitted yet itself".to_owned());
         }
         let status = self.handle.status();
         if status.role != Role::Leader {
             let leader = self.handle.shared.leadership.borrow().leader.map(|(_, at)| at);
-            return JoinAnswer::AskLeader(leader);
+            return JoinResponse::Redirect(leader);
         }
-        if !ask.again && self.handle.shared.reader.cluster().is_none() {
-            return JoinAnswer::Later("the cluster has not been formed yet".to_owned());
+        if !request.is_rejoin && self.handle.shared.reader.cluster().is_none() {
+            return JoinResponse::Retry("the cluster has not been formed yet".to_owned());
         }
         // A removed node is rejected whether or not it still has its data.
-        if let Some((node, at)) = ask.node.and_then(|node| Some((node, self.removed_at(node)?))) {
-            return refused(JoinRefusal::Removed { node, at }, &ask);
+        if let Some((node, at)) = request.node.and_then(|node| Some((node, self.removed_at(node)?))) {
+            return reject(JoinRejection::Removed { node, at }, &request);
         }
         let lead = self.handle.lead();
-        let Ok(_turn) = lead.turn() else {
-            return JoinAnswer::Later("another membership change is in progress".to_owned());
+        let Ok(_guard) = lead.try_lock() else {
+            return JoinResponse::Retry("another membership change is in progress".to_owned());
         };
-        let let_in = match ask.again {
-            true => self.again(&ask).await,
-            false => self.newcomer(&ask).await,
+        let let_in = match request.is_rejoin {
+            true => self.readmit(&request).await,
+            false => self.admit_new(&request).await,
         };
         match let_in {
             Ok(node) => {
                 tracing::info!(
-                    event = "member.joined", %node, rpc = %ask.rpc, again = ask.again,
+                    event = "member.joined", %node, rpc = %request.rpc, is_rejoin = request.is_rejoin,
                     "admitted a node"
                 );
                 holdline_metrics::join_requests_total("accepted").increment(1);
                 self.welcome(node)
             }
-            Err(answer) => match answer {
-                JoinAnswer::Refused(refusal) => refused(refusal, &ask),
+            Err(response) => match response {
+                JoinResponse::Rejected(rejection) => reject(rejection, &request),
                 other => other,
             },
         }
     }
 
     /// Admits a node that has never been a member.
-    async fn newcomer(&self, ask: &JoinAsk) -> Result<NodeId, JoinAnswer> {
-        if self.participation.is_closed_to_new() {
+    async fn admit_new(&self, request: &JoinRequest) -> Result<NodeId, JoinResponse> {
+        if self.participation.is_admission_suspended() {
             let why = "a cluster key rotation is in progress: join with the new key when it has finished";
-            return Err(JoinAnswer::Later(why.to_owned()));
+            return Err(JoinResponse::Retry(why.to_owned()));
         }
         let lead = self.handle.lead();
-        lead.check_room().map_err(|error| later(&error))?;
+        lead.check_capacity().map_err(|error| to_response(&error))?;
         let admit_node = AdmitNode {
-            node: ask.node,
-            nonce: ask.nonce.max(1),
-            rpc: ask.rpc,
-            pop: ask.pop.clone(),
-            role: ask.role,
+            node: request.node,
+            nonce: request.nonce.max(1),
+            rpc: request.rpc,
+            pop: request.pop.clone(),
+            role: request.role,
             held: false,
             at: self.wall.now(),
         };
-        let node = admit(&self.handle, admit_node).await.map_err(|error| later(&error))?;
-        let member = Member { rpc: ask.rpc, pop: ask.pop.clone(), role: ask.role };
-        lead.add(node, member).await.map_err(|error| later(&error))?;
+        let node = admit(&self.handle, admit_node).await.map_err(|error| to_response(&error))?;
+        let member = Member { rpc: request.rpc, pop: request.pop.clone(), role: request.role };
+        lead.add(node, member).await.map_err(|error| to_response(&error))?;
         Ok(node)
     }
 
     /// Readmits a member that lost its data.
-    async fn again(&self, ask: &JoinAsk) -> Result<NodeId, JoinAnswer> {
-        let Some(node) = ask.node else {
-            return Err(JoinAnswer::Later("the request has no node ID".to_owned()));
+    async fn readmit(&self, request: &JoinRequest) -> Result<NodeId, JoinResponse> {
+        let Some(node) = request.node else {
+            return Err(JoinResponse::Retry("the request has no node ID".to_owned()));
         };
         let status = self.handle.status();
         let Some(member) = status.members.get(&node) else {
-            return Err(JoinAnswer::Refused(JoinRefusal::Unknown { node }));
+            return Err(JoinResponse::Rejected(JoinRejection::Unknown { node }));
         };
         let rpc = member.rpc;
-        if rpc != ask.rpc {
-            return Err(JoinAnswer::Refused(JoinRefusal::OtherAddress { node, rpc }));
+        if rpc != request.rpc {
+            return Err(JoinResponse::Rejected(JoinRejection::OtherAddress { node, rpc }));
         }
         let shared = &self.handle.shared;
         let raft = shared.observer.metrics();
         if raft.last_applied.is_none_or(|applied| applied.leader_id.term < raft.current_term) {
-            return Err(JoinAnswer::Later("the leader has not caught up yet".to_owned()));
+            return Err(JoinResponse::Retry("the leader has not caught up yet".to_owned()));
         }
         // An initial member that starts late has never participated, so it has forgotten nothing
         // and keeps its vote.
-        let is_known = shared.reader.node(node).is_some() || shared.memory.knows(node);
-        if !is_known && !ask.had_store {
+        let is_known = shared.reader.node(node).is_some() || shared.sync_history.has_reports(node);
+        if !is_known && !request.had_store {
             return Ok(node);
         }
         let contacts = self.handle.contacts();
@@ -158,80 +158,80 @@ impl JoinServer {
             || contact.is_some_and(|it| matches!(it.verdict, Liveness::Alive | Liveness::Stuck))
         {
             // The other process may have died only a moment ago, so this is a temporary failure.
-            return Err(JoinAnswer::Later(JoinRefusal::NodeAlive { node, rpc }.to_string()));
+            return Err(JoinResponse::Retry(JoinRejection::NodeAlive { node, rpc }.to_string()));
         }
-        self.handle.lead().forgive(node).await.map_err(|error| later(&error))?;
+        self.handle.lead().demote_for_rejoin(node).await.map_err(|error| to_response(&error))?;
         Ok(node)
     }
 
-    fn welcome(&self, node: NodeId) -> JoinAnswer {
+    fn welcome(&self, node: NodeId) -> JoinResponse {
         let nodes = self.handle.shared.reader.nodes();
         let present = nodes.iter().filter(|it| it.node != node && it.removed.is_none());
         let gossip = present.map(|record| record.gossip).collect();
-        JoinAnswer::Welcome { cluster: self.name.to_string(), node, gossip }
+        JoinResponse::Admitted { cluster: self.name.to_string(), node, gossip }
     }
 }
 
 /// Converts a failed membership change to a join response.
-fn later(error: &ChangeError) -> JoinAnswer {
-    JoinAnswer::Refused(match *error {
+fn to_response(error: &ChangeError) -> JoinResponse {
+    JoinResponse::Rejected(match *error {
         ChangeError::Rejected(Rejection::NodeUsed { node, highest }) => {
-            JoinRefusal::NodeTaken { node, highest }
+            JoinRejection::NodeTaken { node, highest }
         }
         ChangeError::Rejected(Rejection::AddressTaken { rpc, node }) => {
-            JoinRefusal::AddressTaken { rpc, node }
+            JoinRejection::AddressTaken { rpc, node }
         }
-        ChangeError::TooMany { limit } => JoinRefusal::Full { limit },
+        ChangeError::TooMany { limit } => JoinRejection::Full { limit },
         // The other nodes may come back soon.
-        ChangeError::LosesMajority { after, .. } => {
-            return JoinAnswer::Later(JoinRefusal::Needed { after }.to_string());
+        ChangeError::LosesQuorum { after, .. } => {
+            return JoinResponse::Retry(JoinRejection::Needed { after }.to_string());
         }
-        _ => return JoinAnswer::Later(error.to_string()),
+        _ => return JoinResponse::Retry(error.to_string()),
     })
 }
 
-fn refused(refusal: JoinRefusal, ask: &JoinAsk) -> JoinAnswer {
-    let reason = refusal.as_str();
+fn reject(rejection: JoinRejection, request: &JoinRequest) -> JoinResponse {
+    let reason = rejection.as_str();
     holdline_metrics::join_requests_total(reason).increment(1);
-    tracing::warn!(event = "member.rejected", rpc = %ask.rpc, reason, %refusal, "rejected a join request");
-    JoinAnswer::Refused(refusal)
+    tracing::warn!(event = "member.rejected", rpc = %request.rpc, reason, %rejection, "rejected a join request");
+    JoinResponse::Rejected(rejection)
 }
 
 #[tonic::async_trait]
-impl door_server::Door for JoinServer {
+impl join_rpc_server::JoinRpc for JoinService {
     async fn greet(
         &self,
         request: Request<JoinGreeting>,
-    ) -> Result<Response<GreetingAnswer>, Status> {
-        if self.set_aside && self.is_outside() {
+    ) -> Result<Response<GreetingResponse>, Status> {
+        if self.quarantined && self.is_outside() {
             return Err(Status::unavailable("its store is corrupt and was quarantined"));
         }
         Ok(Response::new(self.greeted(&request.into_inner())))
     }
 
-    async fn recall(&self, request: Request<RecallAsk>) -> Result<Response<RecallAnswer>, Status> {
-        let shown = certified(&request);
-        let RecallAsk { cluster, from, synced } = request.into_inner();
+    async fn check_rollback(&self, request: Request<RollbackCheck>) -> Result<Response<RollbackCheckResponse>, Status> {
+        let identity = certified(&request);
+        let RollbackCheck { cluster, from, synced } = request.into_inner();
         let shared = &self.handle.shared;
-        if cluster != self.cluster || Certified::other_than(shown, from).is_some() {
+        if cluster != self.cluster || Certified::other_than(identity, from).is_some() {
             return Err(Status::permission_denied("the request names another cluster, or does not match its certificate"));
         }
         if shared.peers.is_cut(from) {
             return Err(Status::unavailable("the link is cut"));
         }
-        let remembers_more = shared.memory.remembers_more(from, synced);
+        let is_rolled_back = shared.sync_history.is_rolled_back(from, synced);
         let leads = shared.leadership.borrow().is_me;
-        Ok(Response::new(RecallAnswer { node: shared.peers.node(), leads, remembers_more }))
+        Ok(Response::new(RollbackCheckResponse { node: shared.peers.node(), leads, is_rolled_back }))
     }
 
-    async fn join(&self, request: Request<JoinAsk>) -> Result<Response<JoinAnswer>, Status> {
-        let shown = certified(&request);
-        let ask = request.into_inner();
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let identity = certified(&request);
+        let request = request.into_inner();
         // A node may request only the ID that its certificate names.
-        let other = shown.filter(|shown| ask.node.unwrap_or_default() != shown.0);
+        let other = identity.filter(|identity| request.node.unwrap_or_default() != identity.0);
         if let Some(Certified(node)) = other {
-            return Ok(Response::new(refused(JoinRefusal::OtherCertificate { node }, &ask)));
+            return Ok(Response::new(reject(JoinRejection::OtherCertificate { node }, &request)));
         }
-        Ok(Response::new(self.answer(ask).await))
+        Ok(Response::new(self.handle_join(request).await))
     }
 }

@@ -11,48 +11,48 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock;
 use crate::join::{
-    Dismissal, GreetingAnswer, JoinClient, JoinGreeting, JoinRefusal, Participation,
+    Eviction, GreetingResponse, JoinClient, JoinGreeting, JoinRejection, Participation,
 };
 use crate::leadership::Leadership;
 use crate::lease::Lease;
 
 /// The dependencies of the [`watch`] task.
-pub(crate) struct DoorWatch {
+pub(crate) struct RemovalWatch {
     pub(crate) cluster: ClusterId,
     pub(crate) me: NodeId,
     pub(crate) lease: Lease,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) seeds: Vec<SocketAddr>,
-    pub(crate) callers: JoinClient,
+    pub(crate) join_client: JoinClient,
     pub(crate) participation: Participation,
-    pub(crate) dismissed: watch::Sender<Option<Dismissal>>,
+    pub(crate) evicted: watch::Sender<Option<Eviction>>,
 }
 
 /// Polls the other nodes while this node has no lease, until `cancel` is triggered.
-pub(crate) async fn watch(watch: DoorWatch, cancel: CancellationToken) {
+pub(crate) async fn watch(watch: RemovalWatch, cancel: CancellationToken) {
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
-            () = tokio::time::sleep(EVERY) => {}
+            () = tokio::time::sleep(INTERVAL) => {}
         }
         if !watch.participation.is_open() || watch.lease.is_valid(clock::now()) {
             continue;
         }
-        let asked = watch.ask();
+        let pending = watch.removal_time();
         let removed = tokio::select! {
             () = cancel.cancelled() => return,
-            removed = asked => removed,
+            removed = pending => removed,
         };
         if let Some(at) = removed {
-            let why = JoinRefusal::Removed { node: watch.me, at }.to_string();
-            watch.dismissed.send_replace(Some(Dismissal::TurnedAway(why)));
+            let why = JoinRejection::Removed { node: watch.me, at }.to_string();
+            watch.evicted.send_replace(Some(Eviction::Rejected(why)));
             return;
         }
     }
 }
 
-impl DoorWatch {
-    async fn ask(&self) -> Option<holdline_model::Millis> {
+impl RemovalWatch {
+    async fn removal_time(&self) -> Option<holdline_model::Millis> {
         let members = self.leadership.borrow().members.clone();
         let others = members.iter().filter(|(node, _)| **node != self.me);
         let mut addresses: Vec<SocketAddr> = others.map(|(_, address)| *address).collect();
@@ -61,15 +61,15 @@ impl DoorWatch {
         addresses.dedup();
         let greet = |address| async move {
             let greeting = JoinGreeting { cluster: self.cluster, from: self.me };
-            self.callers.greet(address, greeting).await.ok()
+            self.join_client.greet(address, greeting).await.ok()
         };
-        let answers = join_all(addresses.into_iter().map(greet)).await;
-        answers.into_iter().flatten().find_map(|answer| match answer {
-            GreetingAnswer::Member { removed_at, .. } => removed_at,
-            GreetingAnswer::Empty { .. } | GreetingAnswer::OtherCluster => None,
+        let responses = join_all(addresses.into_iter().map(greet)).await;
+        responses.into_iter().flatten().find_map(|response| match response {
+            GreetingResponse::Member { removed_at, .. } => removed_at,
+            GreetingResponse::Empty { .. } | GreetingResponse::OtherCluster => None,
         })
     }
 }
 
 /// Longer than an election takes.
-const EVERY: Duration = Duration::from_secs(1);
+const INTERVAL: Duration = Duration::from_secs(1);

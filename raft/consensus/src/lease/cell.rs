@@ -85,7 +85,7 @@ impl Lease {
     /// stalled.
     #[must_use]
     pub fn is_declined(&self) -> bool {
-        self.cell.declined.load(Ordering::Acquire) || self.cell.pending.hang()
+        self.cell.declined.load(Ordering::Acquire) || self.cell.pending.is_stalled()
     }
 
     pub(crate) fn set_safe(&self, safe: bool) {
@@ -95,17 +95,17 @@ impl Lease {
     /// Applies a grant that lasts until `until` and was requested at the given clock offsets. Each
     /// grant is valid on its own, so an earlier expiry does not shorten the lease, unless the
     /// machine was paused since the previous grant. Only one task may call this.
-    pub(crate) fn extend(&self, until: Instant, asked: ClockOffsets) {
+    pub(crate) fn extend(&self, until: Instant, at_request: ClockOffsets) {
         let until = self.nanos(until);
-        if asked.shows_a_gap_since(self.granted()) {
+        if at_request.shows_a_gap_since(self.granted()) {
             self.cell.until.store(until, Ordering::Release);
         } else {
             self.cell.until.fetch_max(until, Ordering::AcqRel);
         }
         // Store the offsets last. A concurrent reader may then see a valid lease as expired, but
         // never the reverse.
-        self.cell.boot_ahead.store(asked.boot, Ordering::Release);
-        self.cell.wall_ahead.store(asked.wall, Ordering::Release);
+        self.cell.boot_ahead.store(at_request.boot, Ordering::Release);
+        self.cell.wall_ahead.store(at_request.wall, Ordering::Release);
     }
 
     fn granted(&self) -> ClockOffsets {

@@ -11,7 +11,7 @@ pub(crate) struct CommitMarks(VecDeque<(Instant, u64)>);
 impl CommitMarks {
     /// Records the commit index at `now`. Of the samples older than `within`, only the newest is
     /// kept.
-    pub(crate) fn note(&mut self, now: Instant, committed: u64, within: Duration) {
+    pub(crate) fn record(&mut self, now: Instant, committed: u64, within: Duration) {
         if self.0.back().is_none_or(|(_, last)| *last < committed) {
             self.0.push_back((now, committed));
         }
@@ -40,12 +40,12 @@ mod tests {
         let mut marks = CommitMarks::default();
         assert_eq!(marks.due(at(5_000), second), None);
         for (ms, committed) in [(0, 7), (20, 7), (40, 9), (500, 12)] {
-            marks.note(at(ms), committed, second);
+            marks.record(at(ms), committed, second);
         }
         let due: Vec<_> =
             [999, 1_000, 1_039, 1_040, 1_499, 9_000].map(|ms| marks.due(at(ms), second)).into();
         assert_eq!(due, [None, Some(7), Some(7), Some(9), Some(9), Some(12)]);
-        marks.note(at(9_000), 12, second);
+        marks.record(at(9_000), 12, second);
         assert_eq!(marks.0.len(), 1);
     }
 }

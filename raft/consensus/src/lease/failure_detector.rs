@@ -15,12 +15,12 @@ use crate::lease::{Contact, LeaseTimes, Liveness, LivenessProbe, MaxLease, Probe
 #[derive(Clone, Debug)]
 pub(crate) struct FailureDetector {
     rules: LeaseTimes,
-    longest: MaxLease,
-    notes: Arc<Mutex<ContactNotes>>,
+    max_lease: MaxLease,
+    state: Arc<Mutex<DetectorState>>,
 }
 
 #[derive(Debug, Default)]
-struct ContactNotes {
+struct DetectorState {
     /// The term in which this node leads, and since when, or `None` if it is not the leader. The
     /// time is shifted later by as much as an earlier leader's leases may exceed ours.
     leading: Option<(u64, Instant)>,
@@ -40,7 +40,7 @@ struct ContactNotes {
 #[derive(Clone, Copy, Debug, Default)]
 struct Fenced {
     /// The number of active fences.
-    standing: u32,
+    active: u32,
     /// The index that the node must apply after the last fence is lifted.
     applied: Option<u64>,
 }
@@ -61,8 +61,8 @@ pub struct NodeContact {
 }
 
 impl FailureDetector {
-    pub(crate) fn new(rules: LeaseTimes, longest: MaxLease) -> Self {
-        Self { rules, longest, notes: Arc::default() }
+    pub(crate) fn new(rules: LeaseTimes, max_lease: MaxLease) -> Self {
+        Self { rules, max_lease, state: Arc::default() }
     }
 
     pub(crate) fn rules(&self) -> &LeaseTimes {
@@ -78,38 +78,38 @@ impl FailureDetector {
         last_log: Option<u64>,
         others: impl Iterator<Item = NodeId>,
     ) {
-        let mut notes = self.lock();
-        let same = notes.leading.is_some_and(|(led, _)| led == term);
-        let known = if same { std::mem::take(&mut notes.nodes) } else { BTreeMap::new() };
+        let mut state = self.lock();
+        let same = state.leading.is_some_and(|(led, _)| led == term);
+        let known = if same { std::mem::take(&mut state.nodes) } else { BTreeMap::new() };
         if !same {
-            notes.leading = Some((term, now + self.longest.excess(now)));
-            notes.floor = last_log;
-            notes.committed = CommitMarks::default();
+            state.leading = Some((term, now + self.max_lease.excess(now)));
+            state.floor = last_log;
+            state.committed = CommitMarks::default();
         }
-        notes.nodes = others.map(|n| (n, known.get(&n).copied().unwrap_or_default())).collect();
+        state.nodes = others.map(|n| (n, known.get(&n).copied().unwrap_or_default())).collect();
     }
 
     /// Records that this node is not the leader.
     pub(crate) fn follow(&self) {
-        let mut notes = self.lock();
-        notes.leading = None;
-        notes.nodes = BTreeMap::new();
+        let mut state = self.lock();
+        state.leading = None;
+        state.nodes = BTreeMap::new();
     }
 
     /// Records the current commit index.
     pub(crate) fn committed(&self, index: Option<u64>, now: Instant) {
         let within = self.rules.applies_within();
-        self.lock().committed.note(now, index.unwrap_or(0), within);
+        self.lock().committed.record(now, index.unwrap_or(0), within);
     }
 
     /// Records a lease request from `node`, whose applied index is `applied`. Returns whether the
     /// lease may be granted. If so, the node cannot be declared dead before that lease has ended.
-    pub(crate) fn heard(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
-        let mut notes = self.lock();
-        let may = notes.may_hold(node, applied);
-        let keeps_up = applied >= notes.committed.due(now, self.rules.applies_within());
-        let Some(contact) = notes.nodes.get_mut(&node) else { return false };
-        contact.heard = Some(now);
+    pub(crate) fn on_lease_request(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
+        let mut state = self.lock();
+        let may = state.may_hold(node, applied);
+        let keeps_up = applied >= state.committed.due(now, self.rules.applies_within());
+        let Some(contact) = state.nodes.get_mut(&node) else { return false };
+        contact.last_request = Some(now);
         contact.behind = if keeps_up { None } else { contact.behind.or(Some(now)) };
         may && keeps_up
     }
@@ -117,48 +117,48 @@ impl FailureDetector {
     /// Returns whether the leader itself, `node`, may hold a lease. The same conditions apply as
     /// for followers.
     pub(crate) fn may_lead(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
-        let notes = self.lock();
-        let due = notes.committed.due(now, self.rules.applies_within());
+        let state = self.lock();
+        let due = state.committed.due(now, self.rules.applies_within());
         // A single node has no other node to take over its slots.
-        let keeps_up = applied >= due || notes.nodes.is_empty();
-        notes.leading.is_some() && notes.may_hold(node, applied) && keeps_up
+        let keeps_up = applied >= due || state.nodes.is_empty();
+        state.leading.is_some() && state.may_hold(node, applied) && keeps_up
     }
 
     /// Fences `node`, so that it gets no lease until the fence is lifted, and returns whether it
     /// did. Unless `is_alive` marks a planned move, only a dead or stuck node is fenced.
     pub(crate) fn fence(&self, node: NodeId, is_alive: bool, now: Instant) -> bool {
-        let mut notes = self.lock();
-        let Some((_, since)) = notes.leading else { return false };
-        let contact = notes.nodes.get(&node);
+        let mut state = self.lock();
+        let Some((_, since)) = state.leading else { return false };
+        let contact = state.nodes.get(&node);
         let verdict = contact.map(|it| verdict(&self.rules, since, it, now));
-        if !is_alive && !verdict.is_some_and(Liveness::holds_nothing) {
+        if !is_alive && !verdict.is_some_and(Liveness::lease_expired) {
             return false;
         }
-        let fence = notes.fences.entry(node).or_default();
-        fence.standing = fence.standing.saturating_add(1);
+        let fence = state.fences.entry(node).or_default();
+        fence.active = fence.active.saturating_add(1);
         true
     }
 
     /// Lifts a fence. The node gets a lease once it has applied the entries up to `last_log`.
     pub(crate) fn unfence(&self, node: NodeId, last_log: Option<u64>) {
         if let Some(fence) = self.lock().fences.get_mut(&node) {
-            fence.standing = fence.standing.saturating_sub(1);
+            fence.active = fence.active.saturating_sub(1);
             fence.applied = fence.applied.max(last_log);
         }
     }
 
     /// Returns the nodes that are due for a probe, and marks them as probed.
     pub(crate) fn nodes_to_probe(&self, now: Instant) -> Vec<NodeId> {
-        let mut notes = self.lock();
-        let Some((_, since)) = notes.leading else { return Vec::new() };
+        let mut state = self.lock();
+        let Some((_, since)) = state.leading else { return Vec::new() };
         let pause = self.rules.suspect_after() / 2;
         let mut silent = Vec::new();
-        for (node, contact) in &mut notes.nodes {
+        for (node, contact) in &mut state.nodes {
             let quiet = verdict(&self.rules, since, contact, now) != Liveness::Alive;
-            let asked = contact.probe.is_some_and(|probe| {
+            let is_probed = contact.probe.is_some_and(|probe| {
                 probe.outcome == ProbeOutcome::Waiting || now < probe.sent + pause
             });
-            if quiet && !asked {
+            if quiet && !is_probed {
                 contact.probe = Some(LivenessProbe { sent: now, outcome: ProbeOutcome::Waiting });
                 silent.push(*node);
             }
@@ -168,35 +168,35 @@ impl FailureDetector {
 
     /// Records the outcome of the probe that was sent at `sent`.
     pub(crate) fn probed(&self, node: NodeId, sent: Instant, outcome: ProbeOutcome) {
-        let mut notes = self.lock();
-        let probe = notes.nodes.get_mut(&node).and_then(|contact| contact.probe.as_mut());
+        let mut state = self.lock();
+        let probe = state.nodes.get_mut(&node).and_then(|contact| contact.probe.as_mut());
         if let Some(probe) = probe.filter(|probe| probe.sent == sent) {
             probe.outcome = outcome;
         }
     }
 
     pub(crate) fn contacts(&self, now: Instant) -> Contacts {
-        let notes = self.lock();
-        let Some((_, since)) = notes.leading else {
+        let state = self.lock();
+        let Some((_, since)) = state.leading else {
             return Contacts { leader_since: None, nodes: BTreeMap::new() };
         };
-        let judge = |contact: &Contact| NodeContact {
+        let classify = |contact: &Contact| NodeContact {
             contact: *contact,
             verdict: verdict(&self.rules, since, contact, now),
         };
-        let nodes = notes.nodes.iter().map(|(node, contact)| (*node, judge(contact))).collect();
+        let nodes = state.nodes.iter().map(|(node, contact)| (*node, classify(contact))).collect();
         Contacts { leader_since: Some(since), nodes }
     }
 
-    fn lock(&self) -> MutexGuard<'_, ContactNotes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, DetectorState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ContactNotes {
+impl DetectorState {
     /// Returns whether the node is not fenced and has applied every move of its slots.
     fn may_hold(&self, node: NodeId, applied: Option<u64>) -> bool {
         let fence = self.fences.get(&node).copied().unwrap_or_default();
-        fence.standing == 0 && applied >= self.floor.max(fence.applied)
+        fence.active == 0 && applied >= self.floor.max(fence.applied)
     }
 }

@@ -24,7 +24,7 @@ pub(crate) async fn watch_nodes(
 ) {
     let mut tick = interval(failure_detector.rules().suspect_after() / 8);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut leads = note(&failure_detector, &peers, &observer, &leadership.borrow_and_update());
+    let mut leads = record(&failure_detector, &peers, &observer, &leadership.borrow_and_update());
     // Bounded by the number of members, because a node is not probed again until its last probe has
     // finished.
     let mut probes = FuturesUnordered::new();
@@ -34,7 +34,7 @@ pub(crate) async fn watch_nodes(
                 if changed.is_err() {
                     return;
                 }
-                leads = note(&failure_detector, &peers, &observer, &leadership.borrow_and_update());
+                leads = record(&failure_detector, &peers, &observer, &leadership.borrow_and_update());
             }
             _ = tick.tick(), if leads => {
                 let now = clock::now();
@@ -42,7 +42,7 @@ pub(crate) async fn watch_nodes(
                 for node in failure_detector.nodes_to_probe(now) {
                     let address = leadership.borrow().members.get(&node).copied();
                     let Some(address) = address else { continue };
-                    let client = peers.client(address, Lane::Pulse);
+                    let client = peers.client(address, Lane::Control);
                     probes.push(probe(&failure_detector, &peers, client, node, now));
                 }
             }
@@ -52,7 +52,7 @@ pub(crate) async fn watch_nodes(
     }
 }
 
-fn note(
+fn record(
     failure_detector: &FailureDetector,
     peers: &Peers,
     observer: &RaftObserver,
@@ -78,15 +78,15 @@ async fn probe(
     sent: Instant,
 ) {
     let limit: Duration = failure_detector.rules().suspect_after();
-    let answered = if peers.is_cut(node) {
+    let responded = if peers.is_cut(node) {
         false
     } else {
         matches!(timeout(limit, client.probe(peers.envelope(node, ()))).await, Ok(Ok(_)))
     };
-    let (outcome, word) = match answered {
-        true => (ProbeOutcome::Answered, "ok"),
+    let (outcome, label) = match responded {
+        true => (ProbeOutcome::Responded, "ok"),
         false => (ProbeOutcome::Failed, "failed"),
     };
     failure_detector.probed(node, sent, outcome);
-    holdline_metrics::leader_probes_total(word).increment(1);
+    holdline_metrics::leader_probes_total(label).increment(1);
 }

@@ -31,7 +31,7 @@ pub struct LeaseTimes {
 impl Liveness {
     /// Returns whether the node's lease has certainly expired, so that its slots must be moved.
     #[must_use]
-    pub fn holds_nothing(self) -> bool {
+    pub fn lease_expired(self) -> bool {
         self >= Self::Stuck
     }
 }
@@ -40,7 +40,7 @@ impl Liveness {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
     /// When the last lease request was received.
-    pub heard: Option<Instant>,
+    pub last_request: Option<Instant>,
     /// The last probe.
     pub probe: Option<LivenessProbe>,
     /// Since when every request has been denied because the node's applied index lags.
@@ -60,7 +60,7 @@ pub enum ProbeOutcome {
     /// The probe is still in flight.
     Waiting,
     /// The node responded.
-    Answered,
+    Responded,
     /// The probe failed or timed out.
     Failed,
 }
@@ -99,12 +99,12 @@ pub fn verdict(
     contact: &Contact,
     now: Instant,
 ) -> Liveness {
-    if let Some(behind) = contact.behind.filter(|_| is_heard(rules, contact, now)) {
-        let refused = now.saturating_duration_since(behind.max(leader_since));
-        let stuck = refused >= rules.dead_after();
+    if let Some(behind) = contact.behind.filter(|_| requested_recently(rules, contact, now)) {
+        let denied_for = now.saturating_duration_since(behind.max(leader_since));
+        let stuck = denied_for >= rules.dead_after();
         return if stuck { Liveness::Stuck } else { Liveness::Suspect };
     }
-    let since = contact.heard.map_or(leader_since, |heard| heard.max(leader_since));
+    let since = contact.last_request.map_or(leader_since, |last_request| last_request.max(leader_since));
     let silent = now.saturating_duration_since(since);
     if silent < rules.suspect_after() {
         return Liveness::Alive;
@@ -115,13 +115,13 @@ pub fn verdict(
     let timely = contact.probe.filter(|probe| probe.sent >= since + rules.suspect_after());
     match timely.map(|probe| probe.outcome) {
         Some(ProbeOutcome::Failed) => Liveness::Dead,
-        Some(ProbeOutcome::Answered) if silent >= rules.lease_request_timeout => Liveness::Dead,
-        Some(ProbeOutcome::Answered | ProbeOutcome::Waiting) | None => Liveness::Suspect,
+        Some(ProbeOutcome::Responded) if silent >= rules.lease_request_timeout => Liveness::Dead,
+        Some(ProbeOutcome::Responded | ProbeOutcome::Waiting) | None => Liveness::Suspect,
     }
 }
 
 /// Returns whether the node requested a lease recently.
-fn is_heard(rules: &LeaseTimes, contact: &Contact, now: Instant) -> bool {
-    let silent = contact.heard.map(|heard| now.saturating_duration_since(heard));
+fn requested_recently(rules: &LeaseTimes, contact: &Contact, now: Instant) -> bool {
+    let silent = contact.last_request.map(|last_request| now.saturating_duration_since(last_request));
     silent.is_some_and(|silent| silent < rules.suspect_after())
 }

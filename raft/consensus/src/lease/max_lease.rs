@@ -41,7 +41,7 @@ const HEADER: &str = "holdline-lease-ms";
 
 /// The upper bound on a lease duration. No valid configuration reaches it, and larger reported
 /// values are clamped to it.
-pub(crate) const LONGEST: Duration = Duration::from_secs(60);
+pub(crate) const MAX_LEASE: Duration = Duration::from_secs(60);
 
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 
@@ -49,16 +49,16 @@ const TIDY_EVERY: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct MaxLease {
     own: Duration,
-    kept: NumberFile,
-    notes: Arc<Mutex<LeaseNotes>>,
+    stored: NumberFile,
+    state: Arc<Mutex<MaxLeaseState>>,
 }
 
 #[derive(Debug, Default)]
-struct LeaseNotes {
+struct MaxLeaseState {
     /// Durations longer than our own, with the time at which each is forgotten.
     until: BTreeMap<Duration, Instant>,
     /// The duration stored in the data directory.
-    kept: Duration,
+    stored: Duration,
 }
 
 impl MaxLease {
@@ -66,87 +66,87 @@ impl MaxLease {
     ///
     /// # Errors
     /// The file in the data directory cannot be read or written.
-    pub(crate) fn open(own: Duration, kept: NumberFile, now: Instant) -> io::Result<Self> {
-        let before = kept.read()?.map_or(Duration::ZERO, Duration::from_millis).min(LONGEST);
-        let mut notes = LeaseNotes { until: BTreeMap::new(), kept: before };
+    pub(crate) fn open(own: Duration, stored: NumberFile, now: Instant) -> io::Result<Self> {
+        let before = stored.read()?.map_or(Duration::ZERO, Duration::from_millis).min(MAX_LEASE);
+        let mut state = MaxLeaseState { until: BTreeMap::new(), stored: before };
         if before > own {
-            notes.until.insert(before, now + before);
+            state.until.insert(before, now + before);
         } else if before < own {
-            kept.write(millis::whole(own))?;
-            notes.kept = own;
+            stored.write(millis::whole(own))?;
+            state.stored = own;
         }
-        Ok(Self { own, kept, notes: Arc::new(Mutex::new(notes)) })
+        Ok(Self { own, stored, state: Arc::new(Mutex::new(state)) })
     }
 
     /// Durably records that a leader grants leases of this duration.
     ///
     /// # Errors
     /// The file cannot be written. The leader's message must not be acknowledged then.
-    pub(crate) fn note(&self, lease: Duration, now: Instant) -> io::Result<()> {
+    pub(crate) fn record(&self, lease: Duration, now: Instant) -> io::Result<()> {
         if lease <= self.own {
             return Ok(());
         }
-        let mut notes = self.lock();
-        if lease > notes.kept {
-            self.kept.write(millis::whole(lease))?;
-            notes.kept = lease;
+        let mut state = self.lock();
+        if lease > state.stored {
+            self.stored.write(millis::whole(lease))?;
+            state.stored = lease;
         }
-        let until = notes.until.entry(lease).or_insert(now);
+        let until = state.until.entry(lease).or_insert(now);
         *until = (*until).max(now + lease);
         Ok(())
     }
 
     /// Returns by how much the longest lease that may still be held exceeds our own duration.
     pub(crate) fn excess(&self, now: Instant) -> Duration {
-        let mut notes = self.lock();
-        notes.until.retain(|_, until| *until > now);
-        notes.until.last_key_value().map_or(Duration::ZERO, |(lease, _)| *lease - self.own)
+        let mut state = self.lock();
+        state.until.retain(|_, until| *until > now);
+        state.until.last_key_value().map_or(Duration::ZERO, |(lease, _)| *lease - self.own)
     }
 
     /// Replaces a stored duration that has become obsolete, so that the next start does not wait
     /// for it. May block on the disk.
     fn tidy(&self, now: Instant) -> io::Result<()> {
-        let longest = self.own + self.excess(now);
-        let mut notes = self.lock();
-        if notes.kept > longest && notes.until.is_empty() {
-            self.kept.write(millis::whole(longest))?;
-            notes.kept = longest;
+        let max_lease = self.own + self.excess(now);
+        let mut state = self.lock();
+        if state.stored > max_lease && state.until.is_empty() {
+            self.stored.write(millis::whole(max_lease))?;
+            state.stored = max_lease;
         }
         Ok(())
     }
 
     /// Adds our own lease duration to a request.
-    pub(crate) fn sign(&self, request: &mut MetadataMap) {
+    pub(crate) fn add_to_request(&self, request: &mut MetadataMap) {
         request.insert(HEADER, MetadataValue::from(millis::whole(self.own)));
     }
 
     /// Adds the longest recorded duration to a vote response.
-    pub(crate) fn tell(&self, answer: &mut MetadataMap) {
-        let longest = self.own + self.excess(clock::now());
-        answer.insert(HEADER, MetadataValue::from(millis::whole(longest)));
+    pub(crate) fn add_to_vote(&self, response: &mut MetadataMap) {
+        let max_lease = self.own + self.excess(clock::now());
+        response.insert(HEADER, MetadataValue::from(millis::whole(max_lease)));
     }
 
     /// Records the duration in a message's metadata.
-    pub(crate) fn heard(&self, message: &MetadataMap) -> Result<LeaseHeard, Status> {
-        let heard = LeaseHeard { lease: said(message)?, longest: self.clone() };
-        heard.again()?;
-        Ok(heard)
+    pub(crate) fn record_header(&self, message: &MetadataMap) -> Result<AnnouncedLease, Status> {
+        let announced = AnnouncedLease { lease: parse_header(message)?, max_lease: self.clone() };
+        announced.record()?;
+        Ok(announced)
     }
 
-    fn lock(&self) -> MutexGuard<'_, LeaseNotes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, MaxLeaseState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Periodically replaces an obsolete stored duration, until `cancel` is triggered.
-pub(crate) async fn tidy(longest: MaxLease, tasks: TaskTracker, cancel: CancellationToken) {
+pub(crate) async fn tidy(max_lease: MaxLease, tasks: TaskTracker, cancel: CancellationToken) {
     loop {
         tokio::select! {
             () = sleep(TIDY_EVERY) => {}
             () = cancel.cancelled() => return,
         }
-        let longest = longest.clone();
-        if let Ok(Err(error)) = offload(&tasks, move || longest.tidy(clock::now())).await {
+        let max_lease = max_lease.clone();
+        if let Ok(Err(error)) = offload(&tasks, move || max_lease.tidy(clock::now())).await {
             tracing::warn!(
                 event = "lease.write_failed", %error,
                 "failed to update the stored lease duration; failover after the next start may be slower"
@@ -155,24 +155,24 @@ pub(crate) async fn tidy(longest: MaxLease, tasks: TaskTracker, cancel: Cancella
     }
 }
 
-fn said(message: &MetadataMap) -> Result<Duration, Status> {
+fn parse_header(message: &MetadataMap) -> Result<Duration, Status> {
     let ms = message.get(HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
     let invalid = || Status::invalid_argument(format!("the {HEADER} header is missing or invalid"));
-    Ok(Duration::from_millis(ms.ok_or_else(invalid)?).min(LONGEST))
+    Ok(Duration::from_millis(ms.ok_or_else(invalid)?).min(MAX_LEASE))
 }
 
 /// The lease duration that a stream's metadata announced.
 #[derive(Clone, Debug)]
-pub(crate) struct LeaseHeard {
+pub(crate) struct AnnouncedLease {
     lease: Duration,
-    longest: MaxLease,
+    max_lease: MaxLease,
 }
 
-impl LeaseHeard {
+impl AnnouncedLease {
     /// Records the duration again. Must be called before each message of the stream is
     /// acknowledged.
-    pub(crate) fn again(&self) -> Result<(), Status> {
-        self.longest.note(self.lease, clock::now()).map_err(|error| {
+    pub(crate) fn record(&self) -> Result<(), Status> {
+        self.max_lease.record(self.lease, clock::now()).map_err(|error| {
             tracing::error!(
                 event = "lease.entries_rejected", %error,
                 "rejected the leader's entries: cannot write its lease duration to the data directory"
@@ -188,68 +188,68 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn open(folder: &tempfile::TempDir, own: Duration, now: Instant) -> MaxLease {
-        MaxLease::open(own, NumberFile::new(folder.path(), "LEASE"), now).unwrap()
+    fn open(directory: &tempfile::TempDir, own: Duration, now: Instant) -> MaxLease {
+        MaxLease::open(own, NumberFile::new(directory.path(), "LEASE"), now).unwrap()
     }
 
     #[test]
     fn a_longer_lease_counts_until_it_has_certainly_expired() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let now = clock::now();
-        let longest = open(&folder, 300 * MS, now);
-        longest.note(200 * MS, now).unwrap();
-        assert_eq!(longest.excess(now), Duration::ZERO, "ours is longer");
-        longest.note(700 * MS, now).unwrap();
-        longest.note(500 * MS, now + 400 * MS).unwrap();
-        assert_eq!(longest.excess(now + 699 * MS), 400 * MS);
-        assert_eq!(longest.excess(now + 700 * MS), 200 * MS, "the other leader's lease may still be held");
-        assert_eq!(longest.excess(now + 900 * MS), Duration::ZERO);
+        let max_lease = open(&directory, 300 * MS, now);
+        max_lease.record(200 * MS, now).unwrap();
+        assert_eq!(max_lease.excess(now), Duration::ZERO, "ours is longer");
+        max_lease.record(700 * MS, now).unwrap();
+        max_lease.record(500 * MS, now + 400 * MS).unwrap();
+        assert_eq!(max_lease.excess(now + 699 * MS), 400 * MS);
+        assert_eq!(max_lease.excess(now + 700 * MS), 200 * MS, "the other leader's lease may still be held");
+        assert_eq!(max_lease.excess(now + 900 * MS), Duration::ZERO);
     }
 
     #[test]
     fn recorded_durations_survive_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let now = clock::now();
-        open(&folder, 300 * MS, now).note(700 * MS, now).unwrap();
-        let again = open(&folder, 300 * MS, now);
+        open(&directory, 300 * MS, now).record(700 * MS, now).unwrap();
+        let again = open(&directory, 300 * MS, now);
         assert_eq!(again.excess(now + 699 * MS), 400 * MS);
         again.tidy(now + 699 * MS).unwrap();
-        assert_eq!(open(&folder, 300 * MS, now).excess(now), 400 * MS, "too early to replace it");
+        assert_eq!(open(&directory, 300 * MS, now).excess(now), 400 * MS, "too early to replace it");
         again.tidy(now + 700 * MS).unwrap();
-        assert_eq!(open(&folder, 300 * MS, now).excess(now), Duration::ZERO);
+        assert_eq!(open(&directory, 300 * MS, now).excess(now), Duration::ZERO);
         // The node's own duration was shortened, so leases that it granted earlier may be longer.
-        assert_eq!(open(&folder, 100 * MS, now).excess(now), 200 * MS);
+        assert_eq!(open(&directory, 100 * MS, now).excess(now), 200 * MS);
     }
 
     #[test]
     fn a_duration_that_cannot_be_stored_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let now = clock::now();
-        let longest = open(&folder, 300 * MS, now);
-        std::fs::remove_dir_all(folder.path()).unwrap();
-        assert!(longest.note(300 * MS, now).is_ok(), "nothing needs to be stored");
-        assert!(longest.note(301 * MS, now).is_err());
-        assert_eq!(longest.excess(now), Duration::ZERO);
+        let max_lease = open(&directory, 300 * MS, now);
+        std::fs::remove_dir_all(directory.path()).unwrap();
+        assert!(max_lease.record(300 * MS, now).is_ok(), "nothing needs to be stored");
+        assert!(max_lease.record(301 * MS, now).is_err());
+        assert_eq!(max_lease.excess(now), Duration::ZERO);
     }
 
     #[test]
     fn the_lease_header_is_required_and_bounded() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let now = clock::now();
-        let longest = open(&folder, 300 * MS, now);
+        let max_lease = open(&directory, 300 * MS, now);
         let mut message = MetadataMap::new();
-        assert!(longest.heard(&message).is_err());
+        assert!(max_lease.record_header(&message).is_err());
         message.insert(HEADER, "long".parse().unwrap());
-        assert!(longest.heard(&message).is_err());
-        assert_eq!(longest.excess(now), Duration::ZERO);
+        assert!(max_lease.record_header(&message).is_err());
+        assert_eq!(max_lease.excess(now), Duration::ZERO);
         let other = tempfile::tempdir().unwrap();
-        open(&other, 800 * MS, now).sign(&mut message);
-        longest.heard(&message).unwrap();
-        assert_eq!(longest.excess(now), 500 * MS);
-        let mut answer = MetadataMap::new();
-        longest.tell(&mut answer);
-        assert_eq!(said(&answer).unwrap(), 800 * MS);
+        open(&other, 800 * MS, now).add_to_request(&mut message);
+        max_lease.record_header(&message).unwrap();
+        assert_eq!(max_lease.excess(now), 500 * MS);
+        let mut response = MetadataMap::new();
+        max_lease.add_to_vote(&mut response);
+        assert_eq!(parse_header(&response).unwrap(), 800 * MS);
         message.insert(HEADER, u64::MAX.into());
-        assert_eq!(said(&message).unwrap(), LONGEST);
+        assert_eq!(parse_header(&message).unwrap(), MAX_LEASE);
     }
 }

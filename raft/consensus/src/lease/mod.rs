@@ -46,6 +46,6 @@ pub(crate) use failure_detector::FailureDetector;
 pub use failure_detector::{Contacts, NodeContact};
 pub(crate) use leader::watch_nodes;
 pub use liveness::{Contact, LeaseTimes, Liveness, LivenessProbe, ProbeOutcome, verdict};
-pub(crate) use max_lease::{LONGEST, MaxLease, tidy};
+pub(crate) use max_lease::{MAX_LEASE, MaxLease, tidy};
 pub(crate) use renewal::{grant, renew};
 pub(crate) use resign::resign;

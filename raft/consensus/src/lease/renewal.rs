@@ -15,7 +15,7 @@ use crate::leadership::{Leadership, RaftObserver, quorum_age};
 use crate::lease::{FailureDetector, Lease};
 use crate::network::exchange::ExchangePool;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::{LeaseAnswer, LeaseAsk, LeaseRequest};
+use crate::network::wire::{LeaseResponse, LeaseRenewal, LeaseRequest};
 use crate::placement::ProposalCount;
 use crate::round_trips::LatestRoundTrips;
 
@@ -46,21 +46,21 @@ pub(crate) async fn renew(
             if !lease.is_declined() || leader.members.len() == 1 {
                 own(&lease, &peers, &observer, &failure_detector);
                 let left = lease.valid_until().map(|end| end.duration_since(clock::now()));
-                pause = until_next_look(pause, left.unwrap_or_default());
+                pause = until_next_extension(pause, left.unwrap_or_default());
             }
         } else if let Some((node, address)) = leader.leader.filter(|(id, _)| *id != peers.node()) {
             let applied = observer.applied();
             let stream = streams.entry(address).or_insert_with(LeaseStream::new);
-            let said = LeaseAsk {
+            let report = LeaseRenewal {
                 // Reporting no applied index declines the lease, and the leader soon classifies the
                 // node as stuck.
                 applied: applied.filter(|_| !lease.is_declined()),
                 proposed: proposed.take(),
                 round_trip_us: micros(stream.round_trip.best().unwrap_or_default()),
             };
-            let asked = ask(stream, &lease, &peers, node, address, said);
+            let pending = request_lease(stream, &lease, &peers, node, address, report);
             tokio::select! {
-                granted = asked => pause = until_next(pause, granted),
+                granted = pending => pause = until_next(pause, granted),
                 () = cancel.cancelled() => return,
             }
         }
@@ -81,7 +81,7 @@ fn until_next(renew: Duration, granted: Option<Duration>) -> Duration {
 /// Returns the delay until the leader next extends its own lease, which shrinks with the time
 /// `left`. That lease is shorter than a follower's, so at the normal interval it could expire
 /// although a newer acknowledgement is available.
-fn until_next_look(renew: Duration, left: Duration) -> Duration {
+fn until_next_extension(renew: Duration, left: Duration) -> Duration {
     (left / 4).clamp(renew / 8, renew)
 }
 
@@ -107,7 +107,7 @@ fn own(lease: &Lease, peers: &Peers, observer: &RaftObserver, failure_detector: 
 
 /// The stream to one leader, with its recent round-trip times.
 struct LeaseStream {
-    pool: ExchangePool<LeaseRequest, LeaseAnswer>,
+    pool: ExchangePool<LeaseRequest, LeaseResponse>,
     round_trip: LatestRoundTrips,
 }
 
@@ -121,34 +121,34 @@ fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-async fn ask(
+async fn request_lease(
     stream: &mut LeaseStream,
     lease: &Lease,
     peers: &Peers,
     node: NodeId,
     address: SocketAddr,
-    ask: LeaseAsk,
+    request: LeaseRenewal,
 ) -> Option<Duration> {
     if peers.is_cut(node) {
         return None;
     }
-    let request = peers.envelope(node, ask);
+    let request = peers.envelope(node, request);
     let limit = peers.tuning().lease_renew * 2;
     // Read the clocks before sending, so that the lease starts no later than the request.
     let (ahead, sent) = (ClockOffsets::read(), clock::now());
-    let open = |asked| async move { peers.client(address, Lane::Pulse).leases(asked).await };
-    let asked = stream.pool.ask(request, open);
+    let open = |requests| async move { peers.client(address, Lane::Control).leases(requests).await };
+    let pending = stream.pool.call(request, open);
     let mut granted = None;
-    let outcome = match timeout(limit, asked).await {
-        Ok(Ok(answer)) => match answer {
-            LeaseAnswer::Granted { time, safe } => {
+    let outcome = match timeout(limit, pending).await {
+        Ok(Ok(response)) => match response {
+            LeaseResponse::Granted { time, safe } => {
                 stream.round_trip.took(clock::now().saturating_duration_since(sent));
                 lease.extend(sent + time, ahead);
                 lease.set_safe(safe);
                 granted = Some(time);
                 "granted"
             }
-            LeaseAnswer::Refused => "rejected",
+            LeaseResponse::Rejected => "rejected",
         },
         Ok(Err(_)) => "unreachable",
         Err(_) => "timeout",
@@ -166,11 +166,11 @@ pub(crate) fn grant(
     leads_for: Duration,
     lease: Duration,
     safe: bool,
-) -> LeaseAnswer {
+) -> LeaseResponse {
     let age = acked.and_then(|acked| quorum_age(acked, now, leads_for));
     match age.and_then(|age| lease.checked_sub(age)) {
-        Some(time) if !time.is_zero() => LeaseAnswer::Granted { time, safe },
-        Some(_) | None => LeaseAnswer::Refused,
+        Some(time) if !time.is_zero() => LeaseResponse::Granted { time, safe },
+        Some(_) | None => LeaseResponse::Rejected,
     }
 }
 
@@ -185,7 +185,7 @@ mod tests {
     fn a_grant_is_shortened_by_the_age_of_the_quorum_acknowledgement() {
         let now = clock::now() + Duration::from_secs(1);
         let acked = now - Duration::from_millis(40);
-        let granted = LeaseAnswer::Granted { time: Duration::from_millis(260), safe: true };
+        let granted = LeaseResponse::Granted { time: Duration::from_millis(260), safe: true };
         assert_eq!(grant(Some(acked), now, LEADS_FOR, LEASE, true), granted);
     }
 
@@ -197,7 +197,7 @@ mod tests {
         let mut now = ms(1_000);
         for _ in 0..100 {
             let end = acked(now) + LEADS_FOR;
-            now += until_next_look(ms(90), end - now);
+            now += until_next_extension(ms(90), end - now);
             assert!(now < end, "it expired at {end:?} and was renewed at {now:?}");
         }
     }
@@ -205,8 +205,8 @@ mod tests {
     #[test]
     fn no_lease_is_granted_without_a_quorum() {
         let now = clock::now() + Duration::from_secs(1);
-        assert_eq!(grant(None, now, LEADS_FOR, LEASE, true), LeaseAnswer::Refused);
+        assert_eq!(grant(None, now, LEADS_FOR, LEASE, true), LeaseResponse::Rejected);
         let acked = Some(now - LEADS_FOR);
-        assert_eq!(grant(acked, now, LEADS_FOR, LEASE, true), LeaseAnswer::Refused);
+        assert_eq!(grant(acked, now, LEADS_FOR, LEASE, true), LeaseResponse::Rejected);
     }
 }

@@ -26,7 +26,7 @@ pub(crate) async fn resign(handle: RaftHandle, cancel: CancellationToken) {
             continue;
         }
         let (observer, now) = (&handle.shared.observer, clock::now());
-        marks.note(now, observer.last_log().unwrap_or(0), within);
+        marks.record(now, observer.last_log().unwrap_or(0), within);
         let keeps_up = observer.applied() >= marks.due(now, within);
         if (keeps_up && !handle.shared.lease.is_declined()) || Instant::now() < next_try {
             continue;

@@ -111,9 +111,9 @@ pub enum ChangeError {
         "the change would lose the quorum: it leaves {} voters, {} alive and {} needed \
          (currently {} of {} are alive, and the failure tolerance is {})",
         after.voters, after.alive, after.needed, before.alive, before.voters,
-        before.may_fail().unwrap_or(0)
+        before.failure_tolerance().unwrap_or(0)
     )]
-    LosesMajority {
+    LosesQuorum {
         before: Tolerance,
         after: Tolerance,
     },

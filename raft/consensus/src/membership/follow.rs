@@ -10,7 +10,7 @@ use crate::membership::{ChangeError, ChangedMembership, MemberChange};
 use crate::network::peers::Lane;
 
 impl RaftHandle {
-    /// Changes the membership through the leader. If `gone` is cancelled, a change that has not
+    /// Changes the membership through the leader. If `abandoned` is cancelled, a change that has not
     /// started yet is abandoned; one that has started runs to completion. Not cancel-safe.
     ///
     /// # Errors
@@ -18,27 +18,27 @@ impl RaftHandle {
     pub async fn change_members(
         &self,
         change: MemberChange,
-        gone: &CancellationToken,
+        abandoned: &CancellationToken,
     ) -> Result<ChangedMembership, ChangeError> {
-        let deadline = clock::now() + PATIENCE;
+        let deadline = clock::now() + CHANGE_TIMEOUT;
         let mut leadership = self.shared.leadership.clone();
         loop {
             let seen = leadership.borrow_and_update().clone();
             let left = deadline.saturating_duration_since(clock::now());
             let outcome = match seen.leader {
-                _ if seen.is_me => self.lead().change(change.clone(), gone).await,
+                _ if seen.is_me => self.lead().change(change.clone(), abandoned).await,
                 Some((leader, address)) => {
                     let message = self.shared.peers.envelope(leader, change.clone());
                     let mut client = self.shared.peers.client(address, Lane::Log);
                     // Dropping the request tells the leader that the caller has gone. It still
                     // finishes a change that it has started.
-                    let asked = tokio::time::timeout(left, client.members(message));
-                    let answer = tokio::select! {
-                        answer = asked => answer,
-                        () = gone.cancelled() => return Err(ChangeError::Undecided),
+                    let pending = tokio::time::timeout(left, client.members(message));
+                    let response = tokio::select! {
+                        response = pending => response,
+                        () = abandoned.cancelled() => return Err(ChangeError::Undecided),
                     };
-                    match answer {
-                        Ok(Ok(answer)) => answer.into_inner(),
+                    match response {
+                        Ok(Ok(response)) => response.into_inner(),
                         Ok(Err(status)) => {
                             tracing::debug!(%leader, %status, "failed to send a membership change to the leader");
                             Err(ChangeError::NotLeader)
@@ -48,17 +48,17 @@ impl RaftHandle {
                 }
                 None => Err(ChangeError::NotLeader),
             };
-            let is_over = clock::now() >= deadline || gone.is_cancelled();
+            let is_over = clock::now() >= deadline || abandoned.is_cancelled();
             if outcome != Err(ChangeError::NotLeader) || is_over {
                 return outcome;
             }
             // Wait for a new leader, but only briefly, because the same leader may be worth
             // retrying.
-            let _news = tokio::time::timeout(PAUSE, leadership.changed()).await;
+            let _changed = tokio::time::timeout(PAUSE, leadership.changed()).await;
         }
     }
 }
 
 /// The timeout for a change, including slot moves and a leadership transfer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(100);

@@ -43,21 +43,21 @@ impl RaftHandle {
         change: MemberChange,
     ) -> Result<ChangedMembership, ChangeError> {
         let lead = self.lead();
-        lead.change_in_turn(lead.turn()?, change).await
+        lead.change_locked(lead.try_lock()?, change).await
     }
 }
 
 impl MembershipLeader {
     /// Executes a requested change after those in progress, and validates it against their result.
-    /// The change is abandoned if `gone` is cancelled before it starts.
+    /// The change is abandoned if `abandoned` is cancelled before it starts.
     pub(crate) async fn change(
         &self,
         change: MemberChange,
-        gone: &CancellationToken,
+        abandoned: &CancellationToken,
     ) -> Result<ChangedMembership, ChangeError> {
-        let turn = tokio::time::timeout(TURN_WITHIN, self.shared().changing.lock()).await;
-        let turn = turn.map_err(|_| ChangeError::Busy)?;
-        if gone.is_cancelled() {
+        let guard = tokio::time::timeout(LOCK_TIMEOUT, self.shared().changing.lock()).await;
+        let guard = guard.map_err(|_| ChangeError::Busy)?;
+        if abandoned.is_cancelled() {
             tracing::info!(
                 event = "membership.change_abandoned",
                 ?change,
@@ -65,17 +65,17 @@ impl MembershipLeader {
             );
             return Err(ChangeError::NotLeader);
         }
-        self.change_in_turn(turn, change).await
+        self.change_locked(guard, change).await
     }
 
     /// Executes a change while the membership lock is held.
-    async fn change_in_turn(
+    async fn change_locked(
         &self,
-        _turn: MutexGuard<'_, ()>,
+        _guard: MutexGuard<'_, ()>,
         change: MemberChange,
     ) -> Result<ChangedMembership, ChangeError> {
         let outcome = self.make(change.clone()).await;
-        let word = match &outcome {
+        let label = match &outcome {
             Ok(done) => {
                 tracing::info!(
                     event = "membership.changed", ?change, node = %done.node,
@@ -91,12 +91,12 @@ impl MembershipLeader {
                 "rejected"
             }
         };
-        holdline_metrics::membership_changes_total(word).increment(1);
+        holdline_metrics::membership_changes_total(label).increment(1);
         outcome
     }
 
     /// Takes the membership lock, or fails if another change is in progress.
-    pub(crate) fn turn(&self) -> Result<MutexGuard<'_, ()>, ChangeError> {
+    pub(crate) fn try_lock(&self) -> Result<MutexGuard<'_, ()>, ChangeError> {
         self.shared().changing.try_lock().map_err(|_| ChangeError::Busy)
     }
 
@@ -120,7 +120,7 @@ impl MembershipLeader {
         pop: Name,
         role: NodeRole,
     ) -> Result<ChangedMembership, ChangeError> {
-        self.check_room()?;
+        self.check_capacity()?;
         let at = self.shared().wall.now();
         let admit = AdmitNode { node: None, nonce: 0, rpc, pop, role, held: false, at };
         let node = admit_node(&self.handle, admit).await?;
@@ -132,7 +132,7 @@ impl MembershipLeader {
         if status.voters.contains(&node) {
             return Err(ChangeError::IsVoter { node });
         }
-        self.check_fit(&status, node)?;
+        self.check_eligible(&status, node)?;
         let (before, after) = self.check(Some(node), None)?;
         self.write(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true).await?;
         let is_held = self.state().cluster().is_some_and(|record| record.roster.is_held(node));
@@ -145,8 +145,8 @@ impl MembershipLeader {
     async fn demote(&self, node: NodeId) -> Result<ChangedMembership, ChangeError> {
         self.check_voter(node)?;
         let (before, after) = self.check(None, Some(node))?;
-        self.step_back_if_me(node, None).await?;
-        self.empty(node).await?;
+        self.step_down_if_self(node, None).await?;
+        self.drain_and_wait(node).await?;
         self.hold(node, true).await?;
         let written = self.write(ChangeMembers::RemoveVoters(BTreeSet::from([node])), true).await;
         self.drain(node, false).await?;
@@ -176,8 +176,8 @@ impl MembershipLeader {
         if self.votes().alive.contains(&node) {
             records::check_copies(&self.handle, &status, node).await?;
         }
-        self.step_back_if_me(node, replaced_by).await?;
-        self.empty(node).await?;
+        self.step_down_if_self(node, replaced_by).await?;
+        self.drain_and_wait(node).await?;
         let gone = BTreeSet::from([node]);
         let written = if status.voters.contains(&node) {
             let mut steps: Vec<ChangeRequest> = Vec::new();
@@ -195,7 +195,7 @@ impl MembershipLeader {
             self.drain(node, false).await?;
             return Err(error);
         }
-        self.bury(node, heir).await?;
+        self.record_removal(node, heir).await?;
         Ok(ChangedMembership { node, before, after })
     }
 
@@ -209,7 +209,7 @@ impl MembershipLeader {
         if old_role == NodeRole::Full && new_role == NodeRole::Witness {
             return Err(ChangeError::Witness { node: new });
         }
-        self.check_fit(&status, new)?;
+        self.check_eligible(&status, new)?;
         let heir = (new_role == NodeRole::Full).then_some(new);
         let done = self.remove(old, Some(new), heir).await?;
         Ok(ChangedMembership { node: new, ..done })
@@ -223,7 +223,7 @@ impl MembershipLeader {
             // cannot lead.
             None => {
                 let others = status.members.keys().find(|id| **id != status.node).copied();
-                self.successor(&status).or(others).unwrap_or(status.node)
+                self.next_leader(&status).or(others).unwrap_or(status.node)
             }
         };
         if node == status.node {
@@ -240,7 +240,7 @@ impl MembershipLeader {
     }
 
     /// Records a node's removal, and gives its preferred slots to its successor.
-    pub(crate) async fn bury(&self, node: NodeId, heir: Option<NodeId>) -> Result<(), ChangeError> {
+    pub(crate) async fn record_removal(&self, node: NodeId, heir: Option<NodeId>) -> Result<(), ChangeError> {
         let at = self.shared().wall.now();
         let remove = RemoveNode { node, heir, at };
         self.propose(&Command::RemoveNode(remove)).await.map(drop)
@@ -253,21 +253,21 @@ impl MembershipLeader {
     }
 
     /// Demotes a member that lost its data. It is promoted again when it has caught up.
-    pub(crate) async fn forgive(&self, node: NodeId) -> Result<(), ChangeError> {
+    pub(crate) async fn demote_for_rejoin(&self, node: NodeId) -> Result<(), ChangeError> {
         if !self.status().voters.contains(&node) {
             return Ok(());
         }
         let mut votes = self.votes();
         votes.alive.remove(&node);
         let (before, after) = (votes.tolerance(), votes.after(None, Some(node)).tolerance());
-        if before.may_fail().is_none() || after.may_fail().is_none() {
-            return Err(ChangeError::LosesMajority { before, after });
+        if before.failure_tolerance().is_none() || after.failure_tolerance().is_none() {
+            return Err(ChangeError::LosesQuorum { before, after });
         }
         self.write(ChangeMembers::RemoveVoters(BTreeSet::from([node])), true).await
     }
 
     /// Fails if the cluster already has the maximum number of members.
-    pub(crate) fn check_room(&self) -> Result<(), ChangeError> {
+    pub(crate) fn check_capacity(&self) -> Result<(), ChangeError> {
         let limit = limits::MAX_MEMBERS;
         if self.status().members.len() < limit {
             return Ok(());
@@ -287,7 +287,7 @@ impl MembershipLeader {
     }
 
     /// Fails unless `node` is a member, alive and caught up.
-    fn check_fit(&self, status: &RaftStatus, node: NodeId) -> Result<(), ChangeError> {
+    fn check_eligible(&self, status: &RaftStatus, node: NodeId) -> Result<(), ChangeError> {
         if !status.members.contains_key(&node) {
             return Err(ChangeError::UnknownNode { node });
         }
@@ -314,8 +314,8 @@ impl MembershipLeader {
     ) -> Result<(crate::Tolerance, crate::Tolerance), ChangeError> {
         let votes = self.votes();
         let (before, after) = (votes.tolerance(), votes.after(add, remove).tolerance());
-        if before.may_fail().is_none() || after.may_fail().is_none() || after.voters == 0 {
-            return Err(ChangeError::LosesMajority { before, after });
+        if before.failure_tolerance().is_none() || after.failure_tolerance().is_none() || after.voters == 0 {
+            return Err(ChangeError::LosesQuorum { before, after });
         }
         Ok((before, after))
     }
@@ -364,12 +364,12 @@ impl MembershipLeader {
     }
 
     /// Drains a node, and waits until it owns no slots.
-    async fn empty(&self, node: NodeId) -> Result<(), ChangeError> {
+    async fn drain_and_wait(&self, node: NodeId) -> Result<(), ChangeError> {
         if self.owned(node) == 0 {
             return Ok(());
         }
         self.drain(node, true).await?;
-        let deadline = clock::now() + SLOTS_WITHIN;
+        let deadline = clock::now() + DRAIN_TIMEOUT;
         while self.owned(node) > 0 {
             if clock::now() >= deadline {
                 let slots = self.owned(node);
@@ -405,17 +405,17 @@ impl MembershipLeader {
 
     /// If `node` is this leader, transfers leadership and fails with `NotLeader`, so that the
     /// caller retries at the new leader.
-    async fn step_back_if_me(
+    async fn step_down_if_self(
         &self,
         node: NodeId,
-        rather: Option<NodeId>,
+        preferred: Option<NodeId>,
     ) -> Result<(), ChangeError> {
         let status = self.status();
         if node != status.node {
             return Ok(());
         }
-        let rather = rather.filter(|next| status.voters.contains(next));
-        let next = rather.or_else(|| self.successor(&status)).ok_or(ChangeError::NotLeader)?;
+        let preferred = preferred.filter(|next| status.voters.contains(next));
+        let next = preferred.or_else(|| self.next_leader(&status)).ok_or(ChangeError::NotLeader)?;
         self.hand_over(next).await?;
         Err(ChangeError::NotLeader)
     }
@@ -432,7 +432,7 @@ impl MembershipLeader {
     }
 
     /// Returns the best next leader: a live voter, preferably not a witness, with the least lag.
-    fn successor(&self, status: &RaftStatus) -> Option<NodeId> {
+    fn next_leader(&self, status: &RaftStatus) -> Option<NodeId> {
         let alive = self.votes().alive;
         let may = status.voters.iter().filter(|id| **id != status.node && alive.contains(id));
         let rank = |id: &&NodeId| {
@@ -445,7 +445,7 @@ impl MembershipLeader {
 
     async fn write(&self, change: ChangeRequest, retain: bool) -> Result<(), ChangeError> {
         let write = write(&self.shared().raft, change, retain);
-        match tokio::time::timeout(WRITE_WITHIN, write).await {
+        match tokio::time::timeout(WRITE_TIMEOUT, write).await {
             Ok(outcome) => outcome,
             Err(_) => Err(ChangeError::Undecided),
         }
@@ -469,8 +469,8 @@ impl MembershipLeader {
 }
 
 /// Assigns a node ID.
-pub(crate) async fn admit(handle: &RaftHandle, ask: AdmitNode) -> Result<NodeId, ChangeError> {
-    admit_node(handle, ask).await
+pub(crate) async fn admit(handle: &RaftHandle, request: AdmitNode) -> Result<NodeId, ChangeError> {
+    admit_node(handle, request).await
 }
 
 /// Returns whether a member is close enough to the end of the log to take over calls immediately.
@@ -479,8 +479,8 @@ pub(crate) fn ready(last_log: Option<u64>, applied: Option<u64>) -> bool {
     applied.is_some() && behind <= CAUGHT_UP
 }
 
-async fn admit_node(handle: &RaftHandle, ask: AdmitNode) -> Result<NodeId, ChangeError> {
-    match propose(handle, &Command::AdmitNode(Box::new(ask))).await? {
+async fn admit_node(handle: &RaftHandle, request: AdmitNode) -> Result<NodeId, ChangeError> {
+    match propose(handle, &Command::AdmitNode(Box::new(request))).await? {
         Reply::Node(node) => Ok(node),
         // Apply never gives any other reply to this command.
         _ => Err(ChangeError::Undecided),
@@ -504,11 +504,11 @@ async fn write(
     match raft.change_membership(change, retain).await {
         Ok(_) => Ok(()),
         Err(RaftError::Fatal(_)) => Err(ChangeError::NotLeader),
-        Err(RaftError::APIError(error)) => Err(refused(error)),
+        Err(RaftError::APIError(error)) => Err(from_raft_error(error)),
     }
 }
 
-fn refused(error: ClientWriteError<TypeConfig>) -> ChangeError {
+fn from_raft_error(error: ClientWriteError<TypeConfig>) -> ChangeError {
     match error {
         ClientWriteError::ForwardToLeader(_) => ChangeError::NotLeader,
         ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => {
@@ -534,11 +534,11 @@ fn refused(error: ClientWriteError<TypeConfig>) -> ChangeError {
 pub(crate) const CAUGHT_UP: u64 = 1_000;
 
 /// The timeout for moving a node's slots away.
-const SLOTS_WITHIN: Duration = Duration::from_secs(6);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL: Duration = Duration::from_millis(20);
 
 /// How long a change waits for earlier ones. Shorter than the requester's timeout.
-const TURN_WITHIN: Duration = Duration::from_secs(15);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The timeout for committing a change.
-const WRITE_WITHIN: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);

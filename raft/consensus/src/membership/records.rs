@@ -22,12 +22,12 @@ pub(super) async fn check_copies(
     if handle.shared.reader.format() < Format::RECORDS_APART {
         return Ok(());
     }
-    let asked = status.members.iter().map(async |(id, member)| {
+    let pending = status.members.iter().map(async |(id, member)| {
         let is_near = status.node == *id || status.lag.get(id).is_some_and(|it| *it <= CAUGHT_UP);
         let gaps = if is_near { gaps(handle, *id, member.rpc).await } else { None };
         (*id, gaps.unwrap_or_else(|| vec![CdrRange::ALL]))
     });
-    let mut others = join_all(asked).await;
+    let mut others = join_all(pending).await;
     let own =
         others.iter().position(|(id, _)| *id == node).map(|place| others.swap_remove(place).1);
     let others = others.into_iter().map(|(_, gaps)| gaps);
@@ -60,9 +60,9 @@ async fn gaps(
     if peers.is_cut(node) {
         return None;
     }
-    let mut client = peers.client(address, Lane::Pulse);
-    let answer = timeout(peers.tuning().append_timeout, client.cdr_gaps(peers.envelope(node, ())));
-    Some(answer.await.ok()?.ok()?.into_inner())
+    let mut client = peers.client(address, Lane::Control);
+    let response = timeout(peers.tuning().append_timeout, client.cdr_gaps(peers.envelope(node, ())));
+    Some(response.await.ok()?.ok()?.into_inner())
 }
 
 #[cfg(test)]

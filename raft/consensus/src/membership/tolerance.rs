@@ -26,7 +26,7 @@ pub struct Tolerance {
 impl Tolerance {
     /// Returns how many more voters may fail, or `None` if the quorum is already lost.
     #[must_use]
-    pub fn may_fail(&self) -> Option<u32> {
+    pub fn failure_tolerance(&self) -> Option<u32> {
         self.alive.checked_sub(self.needed)
     }
 }
@@ -62,27 +62,27 @@ mod tests {
         Votes { voters: set(voters), alive: set(alive) }
     }
 
-    fn may_fail(votes: &Votes) -> Option<u32> {
-        votes.tolerance().may_fail()
+    fn failure_tolerance(votes: &Votes) -> Option<u32> {
+        votes.tolerance().failure_tolerance()
     }
 
     #[test]
     fn computes_the_failure_tolerance_before_and_after_a_change() {
         let three = votes(&[1, 2, 3], &[1, 2, 3, 4]);
-        assert_eq!(may_fail(&three), Some(1));
-        assert_eq!(may_fail(&three.after(Some(NodeId(4)), None)), Some(1));
-        assert_eq!(may_fail(&three.after(None, Some(NodeId(3)))), Some(0));
-        assert_eq!(may_fail(&three.after(Some(NodeId(4)), Some(NodeId(3)))), Some(1));
+        assert_eq!(failure_tolerance(&three), Some(1));
+        assert_eq!(failure_tolerance(&three.after(Some(NodeId(4)), None)), Some(1));
+        assert_eq!(failure_tolerance(&three.after(None, Some(NodeId(3)))), Some(0));
+        assert_eq!(failure_tolerance(&three.after(Some(NodeId(4)), Some(NodeId(3)))), Some(1));
     }
 
     #[test]
     fn a_change_that_leaves_too_few_alive_has_no_tolerance() {
         let one_down = votes(&[1, 2, 3], &[1, 2]);
-        assert_eq!(may_fail(&one_down), Some(0));
-        assert_eq!(may_fail(&one_down.after(None, Some(NodeId(2)))), None);
+        assert_eq!(failure_tolerance(&one_down), Some(0));
+        assert_eq!(failure_tolerance(&one_down.after(None, Some(NodeId(2)))), None);
         // Removing the dead voter is allowed, because both remaining voters are alive.
-        assert_eq!(may_fail(&one_down.after(None, Some(NodeId(3)))), Some(0));
+        assert_eq!(failure_tolerance(&one_down.after(None, Some(NodeId(3)))), Some(0));
         let alone = votes(&[1], &[1]);
-        assert_eq!(may_fail(&alone.after(None, Some(NodeId(1)))), None);
+        assert_eq!(failure_tolerance(&alone.after(None, Some(NodeId(1)))), None);
     }
 }

@@ -30,7 +30,7 @@ use tonic::{Status, Streaming};
 
 use crate::clock;
 use crate::network::client::{MemberNetwork, failure};
-use crate::network::delayed_followers::{Followers, UnansweredAppends};
+use crate::network::delayed_followers::{Followers, PendingAppends};
 use crate::network::wire::{Append, AppendOutcome};
 use crate::types::{LogId, TypeConfig};
 
@@ -43,10 +43,10 @@ const COMMIT_HOLD: Duration = Duration::from_millis(10);
 
 /// A follower whose last append had more entries than this is catching up, so its next append is
 /// not delayed.
-const REST_AFTER: usize = 256;
+const CATCH_UP_ENTRIES: usize = 256;
 
 /// How often a delayed stream checks whether a quorum follower is late.
-const LOOK_EVERY: Duration = Duration::from_millis(8);
+const POLL_INTERVAL: Duration = Duration::from_millis(8);
 
 /// Opens the stream. It ends when `input` ends, or when the follower rejects an append or fails to
 /// respond in time.
@@ -58,31 +58,31 @@ where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
     Box::pin(async move {
-        link.rest_after_failure().await;
+        link.back_off().await;
         let opened = connect(link, input).await;
         link.failed_at = opened.as_ref().err().map(|_| clock::now());
-        let (answers, unanswered) = opened?;
+        let (responses, pending) = opened?;
         let limit = link.peers.tuning().append_timeout;
-        Ok(incoming(link, answers, unanswered, limit))
+        Ok(incoming(link, responses, pending, limit))
     })
 }
 
 async fn connect<S>(
     link: &MemberNetwork,
     input: S,
-) -> Result<(Streaming<AppendOutcome>, UnansweredAppends), RPCError<TypeConfig>>
+) -> Result<(Streaming<AppendOutcome>, PendingAppends), RPCError<TypeConfig>>
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
     if link.peers.is_cut(link.target) {
         return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
     }
-    let unanswered = UnansweredAppends::default();
+    let pending = PendingAppends::default();
     let mut client = link.client();
-    let outgoing = outgoing(link, input, unanswered.clone());
+    let outgoing = outgoing(link, input, pending.clone());
     let limit = link.peers.tuning().append_timeout;
     match timeout(limit, client.appends(outgoing)).await {
-        Ok(Ok(answer)) => Ok((answer.into_inner(), unanswered)),
+        Ok(Ok(response)) => Ok((response.into_inner(), pending)),
         Ok(Err(status)) => Err(failure(&status)),
         Err(_) => Err(late(link, limit)),
     }
@@ -94,19 +94,19 @@ struct OutgoingAppends<S> {
     /// A withheld append that carries only a commit index.
     held: Option<AppendRequest>,
     /// The last commit index sent.
-    told: Option<LogId>,
+    sent_commit: Option<LogId>,
     /// Fires when a newer commit index must be sent.
     due: Option<Pin<Box<Sleep>>>,
     /// Entries were sent on this stream, so more are likely to follow.
     had_entries: bool,
     ended: bool,
     /// The end of the delay that applies if the target is a non-quorum follower.
-    rest_until: Option<Instant>,
+    delay_until: Option<Instant>,
 }
 
 /// The inputs that decide whether appends to a follower are delayed.
 #[derive(Clone, Debug)]
-struct AppendPace {
+struct AppendDelay {
     followers: Followers,
     target: NodeId,
     hold: Duration,
@@ -115,49 +115,49 @@ struct AppendPace {
 fn outgoing<S>(
     link: &MemberNetwork,
     input: S,
-    unanswered: UnansweredAppends,
+    pending: PendingAppends,
 ) -> impl Stream<Item = Append> + Send + 'static
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
     let (peers, target) = (link.peers.clone(), link.target);
     let hold = peers.tuning().non_quorum_delay;
-    let pace = AppendPace { followers: peers.followers().clone(), target, hold };
+    let delay = AppendDelay { followers: peers.followers().clone(), target, hold };
     // Boxed because `unfold` moves its state for every append.
-    let start = Box::new((OutgoingAppends::new(input), peers, pace, unanswered));
+    let start = Box::new((OutgoingAppends::new(input), peers, delay, pending));
     stream::unfold(start, move |mut all| async move {
-        let (state, peers, pace, unanswered) = &mut *all;
-        state.rest(pace).await;
+        let (state, peers, delay, pending) = &mut *all;
+        state.wait_for_batch(delay).await;
         let request = state.next().await?;
         let (now, count) = (clock::now(), request.entries.len());
-        unanswered.push(now, count > 0);
-        state.rest_until = (1..=REST_AFTER).contains(&count).then(|| now + pace.hold);
+        pending.push(now, count > 0);
+        state.delay_until = (1..=CATCH_UP_ENTRIES).contains(&count).then(|| now + delay.hold);
         Some((peers.envelope(target, request), all))
     })
 }
 
 impl<S> OutgoingAppends<S> {
     const fn new(input: S) -> Self {
-        let (held, told, due) = (None, None, None);
-        Self { input, held, told, due, had_entries: false, ended: false, rest_until: None }
+        let (held, sent_commit, due) = (None, None, None);
+        Self { input, held, sent_commit, due, had_entries: false, ended: false, delay_until: None }
     }
 
     /// Lets entries accumulate while no quorum depends on this follower. They are then read from
     /// the log in one batch.
-    async fn rest(&mut self, pace: &AppendPace) {
-        let Some(until) = self.rest_until.take() else { return };
+    async fn wait_for_batch(&mut self, delay: &AppendDelay) {
+        let Some(until) = self.delay_until.take() else { return };
         loop {
             let now = clock::now();
             let left = until.saturating_duration_since(now);
             if left.is_zero() {
                 return;
             }
-            if !pace.followers.is_spare(pace.target, now) {
+            if !delay.followers.is_delayed(delay.target, now) {
                 holdline_metrics::raft_appends_expedited_total().increment(1);
                 return;
             }
             // No event signals that a quorum follower is late, so poll for it.
-            let _ = timeout(left.min(LOOK_EVERY), pace.followers.hurried()).await;
+            let _ = timeout(left.min(POLL_INTERVAL), delay.followers.wait_for_change()).await;
         }
     }
 }
@@ -165,8 +165,8 @@ impl<S> OutgoingAppends<S> {
 impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     async fn next(&mut self) -> Option<AppendRequest> {
         let request = self.next_due().await?;
-        if request.leader_commit != self.told {
-            (self.told, self.due) = (request.leader_commit, None);
+        if request.leader_commit != self.sent_commit {
+            (self.sent_commit, self.due) = (request.leader_commit, None);
         }
         self.had_entries |= !request.entries.is_empty();
         Some(request)
@@ -187,13 +187,13 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
                 break;
             };
             self.held = None;
-            if !self.may_keep_commit(&request) {
+            if !self.may_withhold_commit(&request) {
                 return Some(request);
             }
             if request.entries.is_empty() {
                 self.held = Some(request);
             } else {
-                request.leader_commit = self.told;
+                request.leader_commit = self.sent_commit;
                 return Some(request);
             }
         }
@@ -203,10 +203,10 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
     /// Returns whether the request's commit index may be withheld for now. It may not if the
     /// request's last entry is already committed, because openraft would then have no reason to
     /// send another append.
-    fn may_keep_commit(&mut self, request: &AppendRequest) -> bool {
+    fn may_withhold_commit(&mut self, request: &AppendRequest) -> bool {
         let is_last =
             request.entries.last().is_some_and(|it| Some(it.log_id) <= request.leader_commit);
-        if !self.had_entries || is_last || request.leader_commit == self.told {
+        if !self.had_entries || is_last || request.leader_commit == self.sent_commit {
             return false;
         }
         let due = self.due.get_or_insert_with(|| Box::pin(sleep(COMMIT_HOLD)));
@@ -219,43 +219,43 @@ impl<S: Stream<Item = AppendRequest> + Unpin> OutgoingAppends<S> {
 
 fn incoming(
     link: &MemberNetwork,
-    answers: Streaming<AppendOutcome>,
-    unanswered: UnansweredAppends,
+    responses: Streaming<AppendOutcome>,
+    pending: PendingAppends,
     limit: Duration,
 ) -> AppendOutcomes<'_> {
-    let open = link.peers.followers().opened(link.target, &unanswered);
-    let start = Some(Box::new((answers, unanswered, open)));
+    let open = link.peers.followers().opened(link.target, &pending);
+    let start = Some(Box::new((responses, pending, open)));
     Box::pin(stream::unfold(start, move |state| async move {
         let mut state = state?;
-        let (answers, unanswered, _open) = &mut *state;
-        let outcome = answer(link, answers, unanswered, limit).await.transpose()?;
+        let (responses, pending, _open) = &mut *state;
+        let outcome = next_response(link, responses, pending, limit).await.transpose()?;
         let goes_on = matches!(outcome, Ok(Ok(_)));
         Some((outcome, goes_on.then_some(state)))
     }))
 }
 
 /// Returns the next response, or `None` if the stream ended cleanly.
-async fn answer(
+async fn next_response(
     link: &MemberNetwork,
-    answers: &mut Streaming<AppendOutcome>,
-    unanswered: &UnansweredAppends,
+    responses: &mut Streaming<AppendOutcome>,
+    pending: &PendingAppends,
     limit: Duration,
 ) -> Result<Option<StreamAppendResult<TypeConfig>>, RPCError<TypeConfig>> {
     loop {
-        let waited = timeout(limit, answers.message()).await;
+        let waited = timeout(limit, responses.message()).await;
         if link.peers.is_cut(link.target) {
             return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
         }
         match waited {
-            Ok(Ok(answer)) => {
-                link.peers.followers().answered(link.target, unanswered, clock::now());
-                return Ok(answer);
+            Ok(Ok(response)) => {
+                link.peers.followers().acknowledged(link.target, pending, clock::now());
+                return Ok(response);
             }
             Ok(Err(status)) => return Err(failure(&status)),
             // An idle stream is not an error. Fail only if an append has gone unacknowledged for
             // too long.
             Err(_) => {
-                let oldest = unanswered.oldest();
+                let oldest = pending.oldest();
                 if oldest.is_some_and(|sent| clock::now().duration_since(sent) >= limit) {
                     return Err(late(link, limit));
                 }
@@ -280,28 +280,28 @@ pub(super) fn serve(
     open: impl Fn(Append) -> Result<AppendRequest, Status> + Send + 'static,
     incoming: Streaming<Append>,
 ) -> BoxStream<'static, Result<AppendOutcome, Status>> {
-    let refused = Arc::new(Mutex::new(None));
-    let note = Arc::clone(&refused);
-    let requests = stream::unfold(Some((incoming, open, note)), |state| async move {
-        let (mut incoming, open, note) = state?;
-        let refusal = match incoming.message().await {
+    let rejected = Arc::new(Mutex::new(None));
+    let slot = Arc::clone(&rejected);
+    let requests = stream::unfold(Some((incoming, open, slot)), |state| async move {
+        let (mut incoming, open, slot) = state?;
+        let rejection = match incoming.message().await {
             Ok(Some(message)) => match open(message) {
-                Ok(request) => return Some((request, Some((incoming, open, note)))),
+                Ok(request) => return Some((request, Some((incoming, open, slot)))),
                 Err(status) => Some(status),
             },
             Ok(None) | Err(_) => None,
         };
-        *note.lock().unwrap_or_else(PoisonError::into_inner) = refusal;
+        *slot.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
         None
     });
     let outcomes = raft.stream_append(requests).map(|outcome| {
         outcome.map_err(|error| Status::unavailable(format!("the node is stopping: {error}")))
     });
-    let refusal = stream::once(async move {
-        let refusal = refused.lock().unwrap_or_else(PoisonError::into_inner).take();
-        refusal.map(Err)
+    let rejection = stream::once(async move {
+        let rejection = rejected.lock().unwrap_or_else(PoisonError::into_inner).take();
+        rejection.map(Err)
     });
-    outcomes.chain(refusal.filter_map(std::future::ready)).boxed()
+    outcomes.chain(rejection.filter_map(std::future::ready)).boxed()
 }
 
 #[cfg(test)]
@@ -343,7 +343,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn commit_indexes_are_batched_while_entries_flow() {
         let (to, mut outgoing) = start();
-        let mut told = Vec::new();
+        let mut sent_commit = Vec::new();
         for index in 1..=9 {
             if index > 1 {
                 to.unbounded_send(request(0, index)).unwrap();
@@ -351,10 +351,10 @@ mod tests {
             to.unbounded_send(request(1, index)).unwrap();
             let sent = outgoing.next().await.unwrap();
             assert_eq!(sent.entries.len(), 1, "the commit-only append is dropped");
-            told.push(commit(&sent));
+            sent_commit.push(commit(&sent));
             tokio::time::advance(COMMIT_HOLD / 5).await;
         }
-        assert_eq!(told, [1, 1, 1, 1, 5, 5, 5, 5, 9]);
+        assert_eq!(sent_commit, [1, 1, 1, 1, 5, 5, 5, 5, 9]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -383,29 +383,29 @@ mod tests {
 
     /// Returns the delay state for node 3 of three. Node 1 leads, and sent node 2 an append `ago`
     /// that is still unacknowledged.
-    fn pace(ago: Duration) -> (AppendPace, impl Sized) {
+    fn delay(ago: Duration) -> (AppendDelay, impl Sized) {
         let followers = Followers::default();
         followers.lead(NodeId(1), &(1..=3).map(NodeId).collect());
-        let (prompt, spare) = (UnansweredAppends::default(), UnansweredAppends::default());
-        let open = [(2, &prompt), (3, &spare)].map(|(id, it)| followers.opened(NodeId(id), it));
-        prompt.push(clock::now().checked_sub(ago).unwrap(), true);
-        (AppendPace { followers, target: NodeId(3), hold: Duration::from_secs(60) }, open)
+        let (quorum, delayed) = (PendingAppends::default(), PendingAppends::default());
+        let open = [(2, &quorum), (3, &delayed)].map(|(id, it)| followers.opened(NodeId(id), it));
+        quorum.push(clock::now().checked_sub(ago).unwrap(), true);
+        (AppendDelay { followers, target: NodeId(3), hold: Duration::from_secs(60) }, open)
     }
 
     #[tokio::test]
     async fn a_non_quorum_follower_is_delayed_until_a_quorum_follower_is_late_or_gone() {
         let (_to, mut outgoing) = start();
         let minute = Duration::from_secs(60);
-        let (late, _open) = pace(Duration::from_secs(1));
-        outgoing.rest_until = Some(clock::now() + minute);
-        outgoing.rest(&late).await;
-        let (on_time, open) = pace(Duration::ZERO);
-        outgoing.rest_until = Some(clock::now() + minute);
-        let rest = outgoing.rest(&on_time);
-        tokio::pin!(rest);
-        assert!(futures::poll!(&mut rest).is_pending());
+        let (late, _open) = delay(Duration::from_secs(1));
+        outgoing.delay_until = Some(clock::now() + minute);
+        outgoing.wait_for_batch(&late).await;
+        let (on_time, open) = delay(Duration::ZERO);
+        outgoing.delay_until = Some(clock::now() + minute);
+        let wait_for_batch = outgoing.wait_for_batch(&on_time);
+        tokio::pin!(wait_for_batch);
+        assert!(futures::poll!(&mut wait_for_batch).is_pending());
         drop(open);
-        rest.await;
+        wait_for_batch.await;
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ use crate::store::{SnapshotData, Snapshots};
 use crate::types::{Member, Snapshot, TypeConfig, Vote};
 
 /// The responses to a stream of appends.
-type AppendAnswers<'s> =
+type AppendResponses<'s> =
     BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// Creates clients for openraft.
@@ -72,7 +72,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 
     async fn new_heartbeat_client(&mut self, target: NodeId, node: &Member) -> MemberNetwork {
-        self.link(target, node, Lane::Pulse)
+        self.link(target, node, Lane::Control)
     }
 
     async fn new_snapshot_client(&mut self, target: NodeId, node: &Member) -> MemberNetwork {
@@ -100,7 +100,7 @@ impl MemberNetwork {
     }
 
     /// Waits out the `reconnect` delay if the last attempt to open a stream failed.
-    pub(super) async fn rest_after_failure(&self) {
+    pub(super) async fn back_off(&self) {
         let Some(failed_at) = self.failed_at else { return };
         let since = clock::now().saturating_duration_since(failed_at);
         tokio::time::sleep(self.peers.tuning().reconnect.saturating_sub(since)).await;
@@ -117,7 +117,7 @@ impl MemberNetwork {
             return Err(RPCError::Unreachable(Unreachable::from_string("the link is cut")));
         }
         match tokio::time::timeout(limit, call).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
+            Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(failure(&status)),
             Err(_) => Err(RPCError::Timeout(Timeout {
                 action,
@@ -143,11 +143,11 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         };
         let last = rpc.entries.last().map_or(rpc.prev_log_id, |entry| Some(entry.log_id()));
         let message = self.peers.envelope(self.target, rpc);
-        let asked = async {
-            let open = |asked| async { self.client().appends(asked).await };
-            self.single.ask(message, open).await.map(Response::new)
+        let pending = async {
+            let open = |requests| async { self.client().appends(requests).await };
+            self.single.call(message, open).await.map(Response::new)
         };
-        Ok(match self.within(RPCTypes::AppendEntries, limit, asked).await? {
+        Ok(match self.within(RPCTypes::AppendEntries, limit, pending).await? {
             Ok(matching) if matching == last => AppendEntriesResponse::Success,
             Ok(matching) => AppendEntriesResponse::PartialSuccess(matching),
             Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
@@ -159,14 +159,14 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<AppendAnswers<'s>, RPCError<TypeConfig>>>
+    ) -> BoxFuture<'s, Result<AppendResponses<'s>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         match self.lane {
             Lane::Log => append_stream::open(self, input),
             // A heartbeat is a single message and must not wait behind a large append.
-            Lane::Pulse | Lane::Bulk => stream_append_sequential(self, input, option),
+            Lane::Control | Lane::Bulk => stream_append_sequential(self, input, option),
         }
     }
 
@@ -178,10 +178,10 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         let message = self.peers.envelope(self.target, rpc);
         let mut client = self.client();
         let voted = async {
-            let answer = client.vote(message).await?;
+            let response = client.vote(message).await?;
             // Record the voter's longest lease before its vote counts (see `lease::max_lease`).
-            self.peers.longest().heard(answer.metadata())?;
-            Ok(answer)
+            self.peers.max_lease().record_header(response.metadata())?;
+            Ok(response)
         };
         self.within(RPCTypes::Vote, option.soft_ttl(), voted).await
     }
@@ -206,22 +206,22 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
         let mut client = self.client();
         let sent = async {
             let offer = self.peers.envelope(self.target, snapshot_stream::offer(&snapshot));
-            let asked = client.snapshot_offer(offer);
+            let pending = client.snapshot_offer(offer);
             let limit = option.soft_ttl();
-            let wanted = self.within(RPCTypes::InstallSnapshot, limit, asked).await?;
+            let wanted = self.within(RPCTypes::InstallSnapshot, limit, pending).await?;
             let (to, snapshots) = (self.target, &self.snapshots);
             let bytes = snapshot.snapshot.file.as_ref().map_or(0, SnapshotFile::bytes);
-            let takes = snapshot_stream::takes(bytes, self.peers.tuning().snapshot_bytes_per_s);
+            let transfer_time = snapshot_stream::transfer_time(bytes, self.peers.tuning().snapshot_bytes_per_s);
             let frames =
                 snapshot_stream::frames(&self.peers, snapshots, to, vote, snapshot, wanted.from);
             let sent = Box::pin(client.snapshot(frames));
-            let answer = self.within(RPCTypes::InstallSnapshot, limit + takes * 2, sent).await;
+            let response = self.within(RPCTypes::InstallSnapshot, limit + transfer_time * 2, sent).await;
             // The receiver may have rejected the file because our copy is corrupt.
-            answer.inspect_err(|_| snapshots.doubt())
+            response.inspect_err(|_| snapshots.invalidate())
         };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            answer = sent => answer.map_err(StreamingError::from),
+            response = sent => response.map_err(StreamingError::from),
         }
     }
 
@@ -241,7 +241,7 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
     fn backoff(&self) -> Option<Backoff> {
         let first = self.peers.tuning().reconnect;
         Some(match self.lane {
-            Lane::Log | Lane::Pulse => Backoff::new(iter::repeat(first)),
+            Lane::Log | Lane::Control => Backoff::new(iter::repeat(first)),
             Lane::Bulk => Backoff::new(doubling(first)),
         })
     }
@@ -249,11 +249,11 @@ impl RaftNetworkV2<TypeConfig> for MemberNetwork {
 
 /// Returns delays that double, up to [`MAX_SNAPSHOT_BACKOFF`].
 fn doubling(first: Duration) -> impl Iterator<Item = Duration> + Send + 'static {
-    iter::successors(Some(first), |last| Some((*last * 2).min(LONGEST_PAUSE)))
+    iter::successors(Some(first), |last| Some((*last * 2).min(MAX_SNAPSHOT_BACKOFF)))
 }
 
 /// The longest delay between attempts to send a snapshot to an unresponsive node.
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Converts a gRPC status for openraft, which backs off after `Unreachable` and retries a `Network`
 /// error immediately.

@@ -27,7 +27,7 @@ use tokio::sync::Notify;
 pub(crate) struct Followers {
     inner: Arc<Mutex<FollowersState>>,
     /// Notified when the set of quorum followers changes.
-    hurry: Arc<Notify>,
+    roles_changed: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
@@ -37,17 +37,17 @@ struct FollowersState {
     needed: Option<usize>,
     /// The voters other than this node.
     voters: BTreeSet<NodeId>,
-    streams: BTreeMap<NodeId, UnansweredAppends>,
+    streams: BTreeMap<NodeId, PendingAppends>,
     /// The smoothed latency of appends with entries. It outlives the streams.
     latency: BTreeMap<NodeId, Duration>,
     /// An exponentially decaying count of the commands that each follower has proposed.
     proposed: BTreeMap<NodeId, u64>,
-    prompt: BTreeSet<NodeId>,
+    quorum: BTreeSet<NodeId>,
 }
 
 /// The send times of unacknowledged appends, oldest first. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct UnansweredAppends {
+pub(super) struct PendingAppends {
     sent: Arc<Mutex<VecDeque<SentTo>>>,
 }
 
@@ -74,16 +74,16 @@ impl Followers {
     }
 
     /// Registers an open stream to `follower` until the returned guard is dropped.
-    pub(super) fn opened(&self, follower: NodeId, unanswered: &UnansweredAppends) -> OpenFollower {
+    pub(super) fn opened(&self, follower: NodeId, pending: &PendingAppends) -> OpenFollower {
         let mut inner = self.lock();
-        inner.streams.insert(follower, unanswered.clone());
+        inner.streams.insert(follower, pending.clone());
         self.choose(inner);
-        OpenFollower { followers: self.clone(), follower, unanswered: unanswered.clone() }
+        OpenFollower { followers: self.clone(), follower, pending: pending.clone() }
     }
 
     /// Records that the oldest outstanding append to `follower` was acknowledged at `now`.
-    pub(super) fn answered(&self, follower: NodeId, unanswered: &UnansweredAppends, now: Instant) {
-        let Some(sent) = unanswered.pop() else { return };
+    pub(super) fn acknowledged(&self, follower: NodeId, pending: &PendingAppends, now: Instant) {
+        let Some(sent) = pending.pop() else { return };
         if !sent.has_entries {
             return;
         }
@@ -97,35 +97,35 @@ impl Followers {
     }
 
     /// Records how many commands `follower` has proposed since its last report.
-    pub(super) fn told(&self, follower: NodeId, commands: u64) {
+    pub(super) fn record_proposals(&self, follower: NodeId, commands: u64) {
         let mut inner = self.lock();
         let known = inner.proposed.entry(follower).or_default();
         *known = (*known - known.div_ceil(8)).saturating_add(commands);
     }
 
     /// Returns whether appends to `follower` may be delayed.
-    pub(super) fn is_spare(&self, follower: NodeId, now: Instant) -> bool {
+    pub(super) fn is_delayed(&self, follower: NodeId, now: Instant) -> bool {
         let inner = self.lock();
         let Some(needed) = inner.needed else { return false };
         if !inner.voters.contains(&follower) {
             return true;
         }
-        let is_spare = !inner.prompt.contains(&follower) && inner.prompt.len() >= needed;
-        is_spare && inner.prompt.iter().all(|prompt| inner.is_on_time(*prompt, now))
+        let is_delayed = !inner.quorum.contains(&follower) && inner.quorum.len() >= needed;
+        is_delayed && inner.quorum.iter().all(|quorum| inner.is_on_time(*quorum, now))
     }
 
     /// Waits until the set of quorum followers changes. Cancel-safe.
-    pub(super) async fn hurried(&self) {
-        self.hurry.notified().await;
+    pub(super) async fn wait_for_change(&self) {
+        self.roles_changed.notified().await;
     }
 
     fn choose(&self, mut inner: MutexGuard<'_, FollowersState>) {
-        let before = inner.prompt.clone();
+        let before = inner.quorum.clone();
         inner.choose();
-        let changed = before != inner.prompt;
+        let changed = before != inner.quorum;
         drop(inner);
         if changed {
-            self.hurry.notify_waiters();
+            self.roles_changed.notify_waiters();
         }
     }
 
@@ -141,21 +141,21 @@ impl FollowersState {
         let needed = self.needed.unwrap_or(0);
         let (voters, streams) = (&self.voters, &self.streams);
         let can = |node: &NodeId| voters.contains(node) && streams.contains_key(node);
-        self.prompt.retain(can);
+        self.quorum.retain(can);
         let mut others: Vec<_> = voters
             .iter()
             .copied()
-            .filter(|node| can(node) && !self.prompt.contains(node))
+            .filter(|node| can(node) && !self.quorum.contains(node))
             .collect();
         others.sort_by_key(|node| self.latency.get(node).copied().unwrap_or_default());
-        let missing = needed.saturating_sub(self.prompt.len());
-        self.prompt.extend(others.into_iter().take(missing));
+        let missing = needed.saturating_sub(self.quorum.len());
+        self.quorum.extend(others.into_iter().take(missing));
     }
 
     /// Replaces a quorum follower with `follower` if that is much faster, or equally fast and
     /// proposes far more commands. Returns whether it did.
     fn may_replace(&mut self, follower: NodeId) -> bool {
-        if self.prompt.contains(&follower) || !self.voters.contains(&follower) {
+        if self.quorum.contains(&follower) || !self.voters.contains(&follower) {
             return false;
         }
         let latency = |node: &NodeId| self.latency.get(node).copied().unwrap_or_default();
@@ -164,21 +164,21 @@ impl FollowersState {
         let is_idler = |node: &NodeId| {
             latency(&follower) <= latency(node) + MARGIN && proposed(node) < proposed(&follower) / 4
         };
-        let worse = self.prompt.iter().copied().filter(|node| is_outrun(node) || is_idler(node));
+        let worse = self.quorum.iter().copied().filter(|node| is_outrun(node) || is_idler(node));
         let Some(slowest) = worse.max_by_key(latency) else { return false };
-        self.prompt.remove(&slowest);
-        self.prompt.insert(follower);
+        self.quorum.remove(&slowest);
+        self.quorum.insert(follower);
         true
     }
 
     fn is_on_time(&self, node: NodeId, now: Instant) -> bool {
         let usual = self.latency.get(&node).copied().unwrap_or_default();
-        let oldest = self.streams.get(&node).and_then(UnansweredAppends::oldest);
+        let oldest = self.streams.get(&node).and_then(PendingAppends::oldest);
         oldest.is_none_or(|sent| now.saturating_duration_since(sent) < (usual * 4).max(LATE))
     }
 }
 
-impl UnansweredAppends {
+impl PendingAppends {
     pub(super) fn push(&self, at: Instant, has_entries: bool) {
         self.lock().push_back(SentTo { at, has_entries });
     }
@@ -201,7 +201,7 @@ impl UnansweredAppends {
 pub(super) struct OpenFollower {
     followers: Followers,
     follower: NodeId,
-    unanswered: UnansweredAppends,
+    pending: PendingAppends,
 }
 
 impl Drop for OpenFollower {
@@ -209,7 +209,7 @@ impl Drop for OpenFollower {
         let mut inner = self.followers.lock();
         let known = inner.streams.get(&self.follower);
         // A newer stream may have replaced this one.
-        if known.is_some_and(|known| Arc::ptr_eq(&known.sent, &self.unanswered.sent)) {
+        if known.is_some_and(|known| Arc::ptr_eq(&known.sent, &self.pending.sent)) {
             inner.streams.remove(&self.follower);
             self.followers.choose(inner);
         }
@@ -232,7 +232,7 @@ mod tests {
 
     struct Follower {
         id: NodeId,
-        unanswered: UnansweredAppends,
+        pending: PendingAppends,
         open: Option<OpenFollower>,
     }
 
@@ -241,22 +241,22 @@ mod tests {
         let followers = Followers::default();
         followers.lead(NodeId(1), &(1..=size).map(NodeId).collect());
         let open = |id| {
-            let unanswered = UnansweredAppends::default();
-            let open = Some(followers.opened(id, &unanswered));
-            Follower { id, unanswered, open }
+            let pending = PendingAppends::default();
+            let open = Some(followers.opened(id, &pending));
+            Follower { id, pending, open }
         };
         let all = (2..=size).map(NodeId).map(open).collect();
         (followers, all)
     }
 
-    fn answer(followers: &Followers, of: &Follower, sent: Instant, took: Duration) {
-        of.unanswered.push(sent, true);
-        followers.answered(of.id, &of.unanswered, sent + took);
+    fn acknowledge(followers: &Followers, of: &Follower, sent: Instant, took: Duration) {
+        of.pending.push(sent, true);
+        followers.acknowledged(of.id, &of.pending, sent + took);
     }
 
-    fn spare(followers: &Followers, of: &[Follower], now: Instant) -> Vec<u64> {
-        let spare = of.iter().map(|it| it.id).filter(|id| followers.is_spare(*id, now));
-        spare.map(|id| id.0).collect()
+    fn delayed(followers: &Followers, of: &[Follower], now: Instant) -> Vec<u64> {
+        let delayed = of.iter().map(|it| it.id).filter(|id| followers.is_delayed(*id, now));
+        delayed.map(|id| id.0).collect()
     }
 
     #[test]
@@ -264,7 +264,7 @@ mod tests {
         let now = clock::now();
         for (size, expected) in [(2, vec![]), (3, vec![3]), (4, vec![4]), (5, vec![4, 5])] {
             let (followers, all) = led(size);
-            assert_eq!(spare(&followers, &all, now), expected, "{size} nodes");
+            assert_eq!(delayed(&followers, &all, now), expected, "{size} nodes");
         }
     }
 
@@ -272,55 +272,55 @@ mod tests {
     fn no_voter_is_delayed_while_a_quorum_follower_is_late_or_this_node_is_not_the_leader() {
         let (followers, all) = led(3);
         let now = clock::now();
-        all[0].unanswered.push(now, true);
-        assert_eq!(spare(&followers, &all, now + 9 * MS), [3]);
-        assert_eq!(spare(&followers, &all, now + 10 * MS), [0; 0]);
-        followers.answered(all[0].id, &all[0].unanswered, now + 12 * MS);
-        assert_eq!(spare(&followers, &all, now + 12 * MS), [3]);
-        all[0].unanswered.push(now + 12 * MS, true);
-        assert_eq!(spare(&followers, &all, now + 59 * MS), [3], "12 ms is usual");
-        assert_eq!(spare(&followers, &all, now + 60 * MS), [0; 0]);
+        all[0].pending.push(now, true);
+        assert_eq!(delayed(&followers, &all, now + 9 * MS), [3]);
+        assert_eq!(delayed(&followers, &all, now + 10 * MS), [0; 0]);
+        followers.acknowledged(all[0].id, &all[0].pending, now + 12 * MS);
+        assert_eq!(delayed(&followers, &all, now + 12 * MS), [3]);
+        all[0].pending.push(now + 12 * MS, true);
+        assert_eq!(delayed(&followers, &all, now + 59 * MS), [3], "12 ms is usual");
+        assert_eq!(delayed(&followers, &all, now + 60 * MS), [0; 0]);
         followers.follow();
-        assert_eq!(spare(&followers, &all, now), [0; 0]);
+        assert_eq!(delayed(&followers, &all, now), [0; 0]);
     }
 
     #[tokio::test]
     async fn a_quorum_follower_whose_stream_ends_is_replaced_immediately() {
         let (followers, mut all) = led(3);
         let now = clock::now();
-        let hurried = followers.hurried();
-        tokio::pin!(hurried);
-        assert!(futures::poll!(&mut hurried).is_pending());
+        let wait_for_change = followers.wait_for_change();
+        tokio::pin!(wait_for_change);
+        assert!(futures::poll!(&mut wait_for_change).is_pending());
         all[0].open = None;
-        hurried.await;
-        assert_eq!(spare(&followers, &all, now), [2], "3 is now the quorum follower");
-        let _open = followers.opened(NodeId(2), &all[0].unanswered);
-        assert_eq!(spare(&followers, &all, now), [2], "3 keeps that role");
+        wait_for_change.await;
+        assert_eq!(delayed(&followers, &all, now), [2], "3 is now the quorum follower");
+        let _open = followers.opened(NodeId(2), &all[0].pending);
+        assert_eq!(delayed(&followers, &all, now), [2], "3 keeps that role");
         // The end of a stream that was already replaced has no effect.
-        let newer = UnansweredAppends::default();
+        let newer = PendingAppends::default();
         let newer = followers.opened(NodeId(3), &newer);
         all[1].open = None;
-        assert_eq!(spare(&followers, &all, now), [2]);
+        assert_eq!(delayed(&followers, &all, now), [2]);
         drop(newer);
-        assert_eq!(spare(&followers, &all, now), [3]);
+        assert_eq!(delayed(&followers, &all, now), [3]);
     }
 
     #[test]
     fn a_much_faster_follower_replaces_a_quorum_follower() {
         let (followers, all) = led(3);
         let now = clock::now();
-        answer(&followers, &all[0], now, 5 * MS);
-        answer(&followers, &all[1], now, 2 * MS);
-        assert_eq!(spare(&followers, &all, now), [3], "the difference is too small");
+        acknowledge(&followers, &all[0], now, 5 * MS);
+        acknowledge(&followers, &all[1], now, 2 * MS);
+        assert_eq!(delayed(&followers, &all, now), [3], "the difference is too small");
         for _ in 0..40 {
-            answer(&followers, &all[0], now, 60 * MS);
-            answer(&followers, &all[1], now, 20 * MS);
+            acknowledge(&followers, &all[0], now, 60 * MS);
+            acknowledge(&followers, &all[1], now, 20 * MS);
         }
-        assert_eq!(spare(&followers, &all, now), [2]);
+        assert_eq!(delayed(&followers, &all, now), [2]);
         for _ in 0..40 {
-            answer(&followers, &all[0], now, 15 * MS);
+            acknowledge(&followers, &all[0], now, 15 * MS);
         }
-        assert_eq!(spare(&followers, &all, now), [2], "a small difference does not swap them back");
+        assert_eq!(delayed(&followers, &all, now), [2], "a small difference does not swap them back");
     }
 
     #[test]
@@ -328,12 +328,12 @@ mod tests {
         let now = clock::now();
         for (proposed, took, expected) in [(100, MS, 2), (30, MS, 3), (100, 3 * MS, 3)] {
             let (followers, all) = led(3);
-            followers.told(all[0].id, 10);
-            followers.told(all[1].id, proposed);
+            followers.record_proposals(all[0].id, 10);
+            followers.record_proposals(all[1].id, proposed);
             for _ in 0..3 {
-                answer(&followers, &all[0], now, MS);
-                answer(&followers, &all[1], now, took);
-                assert_eq!(spare(&followers, &all, now), [expected], "{proposed}, {took:?}");
+                acknowledge(&followers, &all[0], now, MS);
+                acknowledge(&followers, &all[1], now, took);
+                assert_eq!(delayed(&followers, &all, now), [expected], "{proposed}, {took:?}");
             }
         }
     }
@@ -342,19 +342,19 @@ mod tests {
     fn commit_only_appends_do_not_affect_the_latency_estimate() {
         let (followers, all) = led(3);
         let now = clock::now();
-        answer(&followers, &all[0], now, 5 * MS);
+        acknowledge(&followers, &all[0], now, 5 * MS);
         for _ in 0..40 {
-            all[1].unanswered.push(now, false);
-            followers.answered(all[1].id, &all[1].unanswered, now);
+            all[1].pending.push(now, false);
+            followers.acknowledged(all[1].id, &all[1].pending, now);
         }
-        assert_eq!(spare(&followers, &all, now), [3]);
+        assert_eq!(delayed(&followers, &all, now), [3]);
     }
 
     #[test]
     fn learners_are_delayed() {
         let (followers, _all) = led(3);
-        let learner = UnansweredAppends::default();
+        let learner = PendingAppends::default();
         let _open = followers.opened(NodeId(9), &learner);
-        assert!(followers.is_spare(NodeId(9), clock::now()));
+        assert!(followers.is_delayed(NodeId(9), clock::now()));
     }
 }

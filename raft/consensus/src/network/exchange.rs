@@ -13,76 +13,76 @@ use tonic::{Response, Status, Streaming};
 pub(crate) type ExchangeQueue<Q> = mpsc::Receiver<Q>;
 
 /// A stream that is opened on demand, and reopened after a failure.
-struct AskStream<Q, A> {
+struct ExchangeStream<Q, A> {
     open: Option<OpenStream<Q, A>>,
 }
 
 struct OpenStream<Q, A> {
-    questions: mpsc::Sender<Q>,
-    answers: Streaming<A>,
+    requests: mpsc::Sender<Q>,
+    responses: Streaming<A>,
 }
 
-impl<Q, A> AskStream<Q, A> {
+impl<Q, A> ExchangeStream<Q, A> {
     const fn new() -> Self {
         Self { open: None }
     }
 
     /// Sends a request and waits for its response. Dropping the future closes the stream, so that a
     /// late response cannot be mistaken for the next one.
-    async fn ask<F>(
+    async fn call<F>(
         &mut self,
-        question: Q,
+        request: Q,
         open: impl FnOnce(ExchangeQueue<Q>) -> F,
     ) -> Result<A, Status>
     where
         F: Future<Output = Result<Response<Streaming<A>>, Status>>,
     {
-        let mut stream = match self.send(question) {
+        let mut stream = match self.send(request) {
             Ok(stream) => stream,
-            Err(question) => {
-                let (mut questions, asked) = mpsc::channel(1);
-                questions.try_send(question).map_err(|_| ended())?;
+            Err(request) => {
+                let (mut requests, receiver) = mpsc::channel(1);
+                requests.try_send(request).map_err(|_| ended())?;
                 // Boxed because this future is large and rarely needed, and would otherwise be
                 // copied for every request.
-                OpenStream { questions, answers: Box::pin(open(asked)).await?.into_inner() }
+                OpenStream { requests, responses: Box::pin(open(receiver)).await?.into_inner() }
             }
         };
-        let answer = stream.answers.message().await?.ok_or_else(ended)?;
+        let response = stream.responses.message().await?.ok_or_else(ended)?;
         self.open = Some(stream);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Takes the open stream and sends on it. Returns the request if no usable stream is open.
-    fn send(&mut self, question: Q) -> Result<OpenStream<Q, A>, Q> {
+    fn send(&mut self, request: Q) -> Result<OpenStream<Q, A>, Q> {
         match self.open.take() {
-            Some(mut stream) => match stream.questions.try_send(question) {
+            Some(mut stream) => match stream.requests.try_send(request) {
                 Ok(()) => Ok(stream),
-                Err(refused) => Err(refused.into_inner()),
+                Err(rejected) => Err(rejected.into_inner()),
             },
-            None => Err(question),
+            None => Err(request),
         }
     }
 }
 
 /// Serves the other side: responds to each request in turn, until the stream ends or a request
 /// fails.
-pub(super) fn answers<Q, A, F>(
-    questions: Streaming<Q>,
-    answer: impl Fn(Q) -> F + Send + 'static,
+pub(super) fn serve<Q, A, F>(
+    requests: Streaming<Q>,
+    handler: impl Fn(Q) -> F + Send + 'static,
 ) -> BoxStream<'static, Result<A, Status>>
 where
     Q: Send + 'static,
     A: Send + 'static,
     F: Future<Output = Result<A, Status>> + Send,
 {
-    stream::unfold(Some((questions, answer)), |state| async move {
-        let (mut questions, answer) = state?;
-        let answered = match questions.message().await {
-            Ok(question) => answer(question?).await,
+    stream::unfold(Some((requests, handler)), |state| async move {
+        let (mut requests, handler) = state?;
+        let result = match requests.message().await {
+            Ok(request) => handler(request?).await,
             Err(status) => Err(status),
         };
-        let goes_on = answered.is_ok();
-        Some((answered, goes_on.then_some((questions, answer))))
+        let goes_on = result.is_ok();
+        Some((result, goes_on.then_some((requests, handler))))
     })
     .boxed()
 }
@@ -94,7 +94,7 @@ fn ended() -> Status {
 /// A pool of streams to one node, with one stream for each concurrent request. Clones share the
 /// pool.
 pub(crate) struct ExchangePool<Q, A> {
-    idle: Arc<Mutex<Vec<AskStream<Q, A>>>>,
+    idle: Arc<Mutex<Vec<ExchangeStream<Q, A>>>>,
 }
 
 impl<Q, A> ExchangePool<Q, A> {
@@ -103,21 +103,21 @@ impl<Q, A> ExchangePool<Q, A> {
     }
 
     /// Sends a request on an idle stream, or on a new one if none is idle.
-    pub(crate) async fn ask<F>(
+    pub(crate) async fn call<F>(
         &self,
-        question: Q,
+        request: Q,
         open: impl FnOnce(ExchangeQueue<Q>) -> F,
     ) -> Result<A, Status>
     where
         F: Future<Output = Result<Response<Streaming<A>>, Status>>,
     {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        let mut exchange = idle.unwrap_or_else(AskStream::new);
-        let answer = exchange.ask(question, open).await;
-        if answer.is_ok() {
+        let mut exchange = idle.unwrap_or_else(ExchangeStream::new);
+        let response = exchange.call(request, open).await;
+        if response.is_ok() {
             self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(exchange);
         }
-        answer
+        response
     }
 }
 

@@ -9,38 +9,38 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use holdline_model::{ClusterId, GroupId, NodeId};
-use holdline_rpc::{Connect, SpokenFormat, TokenSigner};
+use holdline_rpc::{Connect, ActiveFormat, RpcCredentials};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::join::service::door_client::DoorClient;
+use crate::join::service::join_rpc_client::JoinRpcClient;
 use crate::lease::MaxLease;
 use crate::network::delayed_followers::Followers;
 use crate::network::exchange::ExchangePool;
 use crate::network::service::raft_client::RaftClient;
-use crate::network::wire::{Envelope, Propose, ProposeAnswer};
+use crate::network::wire::{Envelope, Propose, ProposeResponse};
 use crate::options::{RaftOptions, RaftTuning};
 use crate::time::ClusterTime;
 
 /// Adds this node's credentials and lease duration to every request.
 #[derive(Clone, Debug)]
 pub(crate) struct RpcMetadata {
-    show: TokenSigner,
-    longest: MaxLease,
+    credentials: RpcCredentials,
+    max_lease: MaxLease,
 }
 
 impl Interceptor for RpcMetadata {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let mut request = self.show.call(request)?;
-        self.longest.sign(request.metadata_mut());
+        let mut request = self.credentials.call(request)?;
+        self.max_lease.add_to_request(request.metadata_mut());
         Ok(request)
     }
 }
 
 pub(crate) type MemberClient = RaftClient<InterceptedService<Channel, RpcMetadata>>;
-pub(crate) type MemberDoor = DoorClient<InterceptedService<Channel, RpcMetadata>>;
+pub(crate) type MemberJoinClient = JoinRpcClient<InterceptedService<Channel, RpcMetadata>>;
 
 /// The class of traffic that a channel carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -48,7 +48,7 @@ pub(crate) enum Lane {
     /// Entries, votes and proposals.
     Log,
     /// Heartbeats, leases and probes.
-    Pulse,
+    Control,
     /// Snapshots.
     Bulk,
 }
@@ -64,7 +64,7 @@ struct PeersShared {
     node: NodeId,
     cluster: ClusterId,
     group: GroupId,
-    signs: RpcMetadata,
+    metadata: RpcMetadata,
     tuning: RaftTuning,
     connect: Connect,
     time: ClusterTime,
@@ -72,18 +72,18 @@ struct PeersShared {
     channels: Mutex<HashMap<(SocketAddr, Lane), Channel>>,
     followers: Followers,
     /// One pool for each member.
-    proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeAnswer>>>,
+    proposals: Mutex<HashMap<SocketAddr, ExchangePool<Propose, ProposeResponse>>>,
     #[cfg(test)]
     cut: Mutex<std::collections::HashSet<NodeId>>,
 }
 
 impl Peers {
-    pub(crate) fn new(options: &RaftOptions, spoken: SpokenFormat, longest: MaxLease) -> Self {
+    pub(crate) fn new(options: &RaftOptions, active_format: ActiveFormat, max_lease: MaxLease) -> Self {
         let shared = PeersShared {
             node: options.node,
             cluster: options.cluster,
             group: options.group,
-            signs: RpcMetadata { show: TokenSigner::new(&options.token, spoken), longest },
+            metadata: RpcMetadata { credentials: RpcCredentials::new(&options.secret, active_format), max_lease },
             tuning: options.tuning.clone(),
             connect: options.connect.clone(),
             time: ClusterTime::new(options.wall.clone()),
@@ -105,8 +105,8 @@ impl Peers {
         &self.shared.tuning
     }
 
-    pub(crate) fn longest(&self) -> &MaxLease {
-        &self.shared.signs.longest
+    pub(crate) fn max_lease(&self) -> &MaxLease {
+        &self.shared.metadata.max_lease
     }
 
     pub(crate) fn time(&self) -> &ClusterTime {
@@ -120,14 +120,14 @@ impl Peers {
     /// Returns a client for the node at `address`, without connecting.
     pub(crate) fn client(&self, address: SocketAddr, lane: Lane) -> MemberClient {
         let limit = self.shared.tuning.message_bytes();
-        RaftClient::with_interceptor(self.channel(address, lane), self.shared.signs.clone())
+        RaftClient::with_interceptor(self.channel(address, lane), self.shared.metadata.clone())
             .max_decoding_message_size(limit)
             .max_encoding_message_size(limit)
     }
 
     /// Returns a client for the join service at `address`.
-    pub(crate) fn door(&self, address: SocketAddr) -> MemberDoor {
-        DoorClient::with_interceptor(self.channel(address, Lane::Pulse), self.shared.signs.clone())
+    pub(crate) fn join_client(&self, address: SocketAddr) -> MemberJoinClient {
+        JoinRpcClient::with_interceptor(self.channel(address, Lane::Control), self.shared.metadata.clone())
     }
 
     /// Sends commands to the leader at `address`, and waits for what becomes of them.
@@ -135,13 +135,13 @@ impl Peers {
         &self,
         address: SocketAddr,
         proposal: Propose,
-    ) -> Result<ProposeAnswer, Status> {
+    ) -> Result<ProposeResponse, Status> {
         let pool = {
             let mut all = self.shared.proposals.lock().unwrap_or_else(PoisonError::into_inner);
             all.entry(address).or_insert_with(ExchangePool::new).clone()
         };
-        let open = |asked| async move { self.client(address, Lane::Log).proposals(asked).await };
-        pool.ask(proposal, open).await
+        let open = |requests| async move { self.client(address, Lane::Log).proposals(requests).await };
+        pool.call(proposal, open).await
     }
 
     /// Addresses a message to `to`.

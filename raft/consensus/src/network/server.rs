@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::stream::BoxStream;
 use holdline_model::Certified;
-use holdline_rpc::{ClusterToken, SpokenFormat, TokenCheck, certified};
+use holdline_rpc::{ClusterSecret, ActiveFormat, RpcAuthenticator, certified};
 use openraft::raft;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -18,8 +18,8 @@ use crate::RaftInstance;
 use crate::cdr_gaps;
 use crate::clock;
 use crate::handle::RaftHandle;
-use crate::join::service::door_server::DoorServer;
-use crate::join::{JoinServer, Participation};
+use crate::join::service::join_rpc_server::JoinRpcServer;
+use crate::join::{JoinService, Participation};
 use crate::leadership::RaftObserver;
 use crate::lease::{FailureDetector, grant};
 use crate::membership::ready;
@@ -29,10 +29,10 @@ use crate::network::peers::Peers;
 use crate::network::service::raft_server::{Raft, RaftServer};
 use crate::network::snapshot_stream;
 use crate::network::wire::{
-    self, Append, AppendOutcome, CdrAnswer, CdrAsk, CdrGaps, ChangeAnswer, ChangeAsk, Envelope,
-    LeaseAnswer, LeaseRequest, Probe, ProbeAnswer, Propose, ProposeAnswer, ReadIndexAnswer,
-    SnapshotAnswer, SnapshotFrame, SnapshotOffer, SnapshotWanted, TransferLeader,
-    TransferLeaderAnswer, VoteAnswer,
+    self, Append, AppendOutcome, CdrResponse, CdrRequest, CdrGaps, MembershipResponse, MembershipRequest, Envelope,
+    LeaseResponse, LeaseRequest, Probe, ProbeResponse, Propose, ProposeResponse, ReadIndexResponse,
+    SnapshotResult, SnapshotFrame, SnapshotOffer, SnapshotWanted, TransferLeader,
+    TransferLeaderResult, VoteResult,
 };
 use crate::placement::ProposalOrigins;
 use crate::proposal;
@@ -78,55 +78,55 @@ impl RaftService {
     /// Returns the Raft and join services, both behind authentication.
     pub(crate) fn routes(
         self,
-        door: JoinServer,
-        token: &ClusterToken,
-        spoken: SpokenFormat,
+        join_service: JoinService,
+        secret: &ClusterSecret,
+        active_format: ActiveFormat,
     ) -> Routes {
         let limit = self.peers.tuning().message_bytes();
         let inner =
             RaftServer::new(self).max_decoding_message_size(limit).max_encoding_message_size(limit);
-        let door = DoorServer::new(door).max_decoding_message_size(DOOR_BYTES);
-        let check = TokenCheck::new(token, spoken, "raft");
+        let join_service = JoinRpcServer::new(join_service).max_decoding_message_size(JOIN_MESSAGE_BYTES);
+        let check = RpcAuthenticator::new(secret, active_format, "raft");
         Routes::new(InterceptedService::new(inner, check.clone()))
-            .add_service(InterceptedService::new(door, check))
+            .add_service(InterceptedService::new(join_service, check))
     }
 
-    fn open<T>(&self, shown: Option<Certified>, envelope: Envelope<T>) -> Result<T, Status> {
-        open(&self.peers, &self.participation, shown, envelope)
+    fn open<T>(&self, identity: Option<Certified>, envelope: Envelope<T>) -> Result<T, Status> {
+        open(&self.peers, &self.participation, identity, envelope)
     }
 
     /// Validates a unary request and returns its body.
     fn take<T>(&self, request: Request<Envelope<T>>) -> Result<T, Status> {
-        let shown = certified(&request);
-        self.open(shown, request.into_inner())
+        let identity = certified(&request);
+        self.open(identity, request.into_inner())
     }
 }
 
 impl RaftService {
     async fn propose(
         &self,
-        shown: Option<Certified>,
+        identity: Option<Certified>,
         proposal: Propose,
-    ) -> Result<ProposeAnswer, Status> {
-        let proposal = self.open(shown, proposal)?;
+    ) -> Result<ProposeResponse, Status> {
+        let proposal = self.open(identity, proposal)?;
         if !self.observer.leads() {
-            return Ok(ProposeAnswer::NotLeader);
+            return Ok(ProposeResponse::NotLeader);
         }
         let Ok(_permit) = self.remote.try_acquire() else {
             holdline_metrics::proposal_forwards_rejected_total().increment(1);
-            return Ok(ProposeAnswer::Busy);
+            return Ok(ProposeResponse::Busy);
         };
-        let longest = self.peers.tuning().propose_timeout;
-        Ok(proposal::answer(&self.raft, proposal, longest).await)
+        let limit = self.peers.tuning().propose_timeout;
+        Ok(proposal::write_forwarded(&self.raft, proposal, limit).await)
     }
 
     fn lease(
         &self,
-        shown: Option<Certified>,
+        identity: Option<Certified>,
         request: LeaseRequest,
-    ) -> Result<LeaseAnswer, Status> {
+    ) -> Result<LeaseResponse, Status> {
         let from = request.from;
-        let ask = self.open(shown, request)?;
+        let request = self.open(identity, request)?;
         let acked = self.observer.quorum_acked();
         // A quorum acknowledgement from before this machine was paused is older than the monotonic
         // clock shows.
@@ -134,14 +134,14 @@ impl RaftService {
         let now = clock::now();
         // Record the request before granting it, so that no lease outlasts what the failure
         // detector assumes.
-        if !self.failure_detector.heard(from, ask.applied, now) {
-            return Ok(LeaseAnswer::Refused);
+        if !self.failure_detector.on_lease_request(from, request.applied, now) {
+            return Ok(LeaseResponse::Rejected);
         }
-        self.origins.told(from, ask.proposed, Duration::from_micros(ask.round_trip_us));
-        self.peers.followers().told(from, ask.proposed);
+        self.origins.record_proposals(from, request.proposed, Duration::from_micros(request.round_trip_us));
+        self.peers.followers().record_proposals(from, request.proposed);
         let tuning = self.peers.tuning();
         let votes = self.observer.leadership().voters.contains(&from);
-        let safe = votes && ready(self.observer.last_log(), ask.applied);
+        let safe = votes && ready(self.observer.last_log(), request.applied);
         Ok(grant(acked, now, tuning.election_max, tuning.lease, safe))
     }
 }
@@ -151,10 +151,10 @@ impl RaftService {
 pub(crate) fn open<T>(
     peers: &Peers,
     participation: &Participation,
-    shown: Option<Certified>,
+    identity: Option<Certified>,
     envelope: Envelope<T>,
 ) -> Result<T, Status> {
-    if let Some(node) = Certified::other_than(shown, envelope.from) {
+    if let Some(node) = Certified::other_than(identity, envelope.from) {
         let from = envelope.from;
         holdline_metrics::rpc_rejected_total("raft", "identity").increment(1);
         tracing::warn!(
@@ -187,12 +187,12 @@ fn stopped(error: impl std::error::Error) -> Status {
 /// Rejects a node from another restore generation. Its log would be mistaken for a longer or
 /// shorter copy of ours, and our CDRs for a complete set of its own.
 fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status> {
-    static SAID: Once = Once::new();
+    static LOGGED: Once = Once::new();
     let ours = handle.applied_index().map(generation_of);
     let both = ours.zip(index.map(generation_of));
     let Some((ours, theirs)) = both.filter(|(ours, theirs)| ours != theirs) else { return Ok(()) };
     holdline_metrics::rpc_rejected_total("raft", "generation").increment(1);
-    SAID.call_once(|| {
+    LOGGED.call_once(|| {
         tracing::error!(
             event = "member.generation_mismatch", ours, theirs,
             "rejected a member from another restore generation: restore all nodes from the \
@@ -203,7 +203,7 @@ fn same_generation(handle: &RaftHandle, index: Option<u64>) -> Result<(), Status
 }
 
 /// The size limit for requests to the join service.
-const DOOR_BYTES: usize = 64 << 10;
+const JOIN_MESSAGE_BYTES: usize = 64 << 10;
 
 #[tonic::async_trait]
 impl Raft for RaftService {
@@ -213,17 +213,17 @@ impl Raft for RaftService {
         &self,
         request: Request<Streaming<Append>>,
     ) -> Result<Response<Self::AppendsStream>, Status> {
-        let (peers, participation, shown) =
+        let (peers, participation, identity) =
             (self.peers.clone(), self.participation.clone(), certified(&request));
-        let leases = peers.longest().heard(request.metadata())?;
+        let leases = peers.max_lease().record_header(request.metadata())?;
         let handle = self.handle.clone();
         let open = move |append: Append| {
-            let append = open(&peers, &participation, shown, append)?;
+            let append = open(&peers, &participation, identity, append)?;
             same_generation(
                 &handle,
                 append.leader_commit.or(append.prev_log_id).map(|id| id.index),
             )?;
-            leases.again().map(|()| append)
+            leases.record().map(|()| append)
         };
         Ok(Response::new(append_stream::serve(&self.raft, open, request.into_inner())))
     }
@@ -231,18 +231,18 @@ impl Raft for RaftService {
     async fn vote(
         &self,
         request: Request<wire::VoteMessage>,
-    ) -> Result<Response<VoteAnswer>, Status> {
+    ) -> Result<Response<VoteResult>, Status> {
         let vote = self.take(request)?;
         same_generation(&self.handle, vote.last_log_id.map(|id| id.index))?;
-        let mut answer = self.raft.vote(vote).await.map(Response::new).map_err(stopped)?;
-        self.peers.longest().tell(answer.metadata_mut());
-        Ok(answer)
+        let mut response = self.raft.vote(vote).await.map(Response::new).map_err(stopped)?;
+        self.peers.max_lease().add_to_vote(response.metadata_mut());
+        Ok(response)
     }
 
     async fn pre_vote(
         &self,
         request: Request<wire::VoteMessage>,
-    ) -> Result<Response<VoteAnswer>, Status> {
+    ) -> Result<Response<VoteResult>, Status> {
         let vote = self.take(request)?;
         same_generation(&self.handle, vote.last_log_id.map(|id| id.index))?;
         self.raft.pre_vote(vote).await.map(Response::new).map_err(stopped)
@@ -251,18 +251,18 @@ impl Raft for RaftService {
     async fn snapshot(
         &self,
         request: Request<Streaming<SnapshotFrame>>,
-    ) -> Result<Response<SnapshotAnswer>, Status> {
-        let shown = certified(&request);
-        let leases = self.peers.longest().heard(request.metadata())?;
+    ) -> Result<Response<SnapshotResult>, Status> {
+        let identity = certified(&request);
+        let leases = self.peers.max_lease().record_header(request.metadata())?;
         let mut frames = request.into_inner();
-        let head = self.open(shown, snapshot_stream::head(&mut frames).await?)?;
+        let head = self.open(identity, snapshot_stream::head(&mut frames).await?)?;
         same_generation(&self.handle, head.meta.last_log_id.map(|id| id.index))?;
         let file = snapshot_stream::file(&mut frames, &self.snapshots, &head).await?;
         let snapshot = Snapshot { meta: head.meta, snapshot: SnapshotData { file: Some(file) } };
-        leases.again()?;
-        let answer: raft::SnapshotResponse<TypeConfig> =
+        leases.record()?;
+        let response: raft::SnapshotResponse<TypeConfig> =
             self.raft.install_full_snapshot(head.vote, snapshot).await.map_err(stopped)?;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn snapshot_offer(
@@ -277,53 +277,53 @@ impl Raft for RaftService {
     async fn transfer_leader(
         &self,
         request: Request<TransferLeader>,
-    ) -> Result<Response<TransferLeaderAnswer>, Status> {
+    ) -> Result<Response<TransferLeaderResult>, Status> {
         let transfer = self.take(request)?;
         self.raft.handle_transfer_leader(transfer).await.map(Response::new).map_err(stopped)
     }
 
-    type ProposalsStream = BoxStream<'static, Result<ProposeAnswer, Status>>;
+    type ProposalsStream = BoxStream<'static, Result<ProposeResponse, Status>>;
 
     async fn proposals(
         &self,
         request: Request<Streaming<Propose>>,
     ) -> Result<Response<Self::ProposalsStream>, Status> {
-        let (this, shown) = (Arc::new(self.clone()), certified(&request));
-        let answer = move |proposal| {
+        let (this, identity) = (Arc::new(self.clone()), certified(&request));
+        let handler = move |proposal| {
             let this = Arc::clone(&this);
-            async move { this.propose(shown, proposal).await }
+            async move { this.propose(identity, proposal).await }
         };
-        Ok(Response::new(exchange::answers(request.into_inner(), answer)))
+        Ok(Response::new(exchange::serve(request.into_inner(), handler)))
     }
 
-    type LeasesStream = BoxStream<'static, Result<LeaseAnswer, Status>>;
+    type LeasesStream = BoxStream<'static, Result<LeaseResponse, Status>>;
 
     async fn leases(
         &self,
         request: Request<Streaming<LeaseRequest>>,
     ) -> Result<Response<Self::LeasesStream>, Status> {
-        let (this, shown) = (self.clone(), certified(&request));
-        let answer = move |ask| std::future::ready(this.lease(shown, ask));
-        Ok(Response::new(exchange::answers(request.into_inner(), answer)))
+        let (this, identity) = (self.clone(), certified(&request));
+        let handler = move |request| std::future::ready(this.lease(identity, request));
+        Ok(Response::new(exchange::serve(request.into_inner(), handler)))
     }
 
-    async fn members(&self, request: Request<ChangeAsk>) -> Result<Response<ChangeAnswer>, Status> {
+    async fn members(&self, request: Request<MembershipRequest>) -> Result<Response<MembershipResponse>, Status> {
         let change = self.take(request)?;
         let handle = self.handle.clone();
         // Run the change in its own task, so that once started it completes even if the requester
         // disconnects.
-        let gone = CancellationToken::new();
-        let _told = gone.clone().drop_guard();
-        let made = self.tasks.spawn(async move { handle.lead().change(change, &gone).await });
+        let abandoned = CancellationToken::new();
+        let _cancel_on_drop = abandoned.clone().drop_guard();
+        let made = self.tasks.spawn(async move { handle.lead().change(change, &abandoned).await });
         Ok(Response::new(made.await.map_err(stopped)?))
     }
 
-    async fn cdrs(&self, request: Request<CdrAsk>) -> Result<Response<CdrAnswer>, Status> {
+    async fn cdrs(&self, request: Request<CdrRequest>) -> Result<Response<CdrResponse>, Status> {
         let wire::CdrFetch { range, applied } = self.take(request)?;
         same_generation(&self.handle, Some(applied))?;
         let max_bytes = self.peers.tuning().snapshot_chunk_bytes.get();
-        let lot = cdr_gaps::answer(self.handle.state(), &self.tasks, range, max_bytes).await;
-        lot.map(Response::new)
+        let batch = cdr_gaps::read_batch(self.handle.state(), &self.tasks, range, max_bytes).await;
+        batch.map(Response::new)
     }
 
     async fn cdr_gaps(&self, request: Request<Probe>) -> Result<Response<CdrGaps>, Status> {
@@ -334,15 +334,15 @@ impl Raft for RaftService {
     async fn read_index(
         &self,
         request: Request<wire::ReadIndex>,
-    ) -> Result<Response<ReadIndexAnswer>, Status> {
-        let ask = self.take(request)?;
-        let index = read::here(&self.raft, ask.on_lease).await;
-        Ok(Response::new(index.map_or(ReadIndexAnswer::NotNow, ReadIndexAnswer::At)))
+    ) -> Result<Response<ReadIndexResponse>, Status> {
+        let request = self.take(request)?;
+        let index = read::here(&self.raft, request.on_lease).await;
+        Ok(Response::new(index.map_or(ReadIndexResponse::NotNow, ReadIndexResponse::At)))
     }
 
-    async fn probe(&self, request: Request<Probe>) -> Result<Response<ProbeAnswer>, Status> {
+    async fn probe(&self, request: Request<Probe>) -> Result<Response<ProbeResponse>, Status> {
         self.take(request)?;
-        Ok(Response::new(self.peers.time().tell()))
+        Ok(Response::new(self.peers.time().probe_response()))
     }
 }
 

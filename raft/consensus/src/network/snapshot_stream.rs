@@ -43,8 +43,8 @@ pub(super) fn frames(
     let head = SnapshotHead { vote, meta, bytes, from };
     let head = SnapshotFrame::Head(peers.envelope(to, head));
     let tuning = peers.tuning();
-    let (chunk, pace) = (tuning.snapshot_chunk_bytes.get(), tuning.snapshot_bytes_per_s);
-    stream::once(async { head }).chain(body(snapshots.clone(), file, from, chunk, pace))
+    let (chunk, rate) = (tuning.snapshot_chunk_bytes.get(), tuning.snapshot_bytes_per_s);
+    stream::once(async { head }).chain(body(snapshots.clone(), file, from, chunk, rate))
 }
 
 fn body(
@@ -52,7 +52,7 @@ fn body(
     file: Option<SnapshotFile>,
     from: u64,
     chunk: usize,
-    pace: NonZeroU64,
+    rate: NonZeroU64,
 ) -> impl Stream<Item = SnapshotFrame> + Send {
     let start = file.map(|file| (snapshots, file, from, clock::now()));
     stream::unfold(start, move |state| async move {
@@ -67,7 +67,7 @@ fn body(
             Ok(bytes) => {
                 let length = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
                 let next = offset.saturating_add(length);
-                let due = due.max(clock::now()) + takes(length, pace);
+                let due = due.max(clock::now()) + transfer_time(length, rate);
                 Some((SnapshotFrame::Chunk(bytes), Some((snapshots, file, next, due))))
             }
             Err(error) => {
@@ -79,7 +79,7 @@ fn body(
 }
 
 /// Returns how long it takes to transfer `bytes` at the given rate.
-pub(crate) fn takes(bytes: u64, per_second: NonZeroU64) -> Duration {
+pub(crate) fn transfer_time(bytes: u64, per_second: NonZeroU64) -> Duration {
     let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(per_second.get());
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
@@ -89,15 +89,15 @@ pub(super) async fn wanted(
     snapshots: &Snapshots,
     offered: &SnapshotOffered,
 ) -> Result<u64, Status> {
-    let from = snapshots.has_of(offered.last, offered.bytes);
-    has_room(snapshots, offered.bytes.saturating_sub(from)).await?;
+    let from = snapshots.received_bytes(offered.last, offered.bytes);
+    check_free_space(snapshots, offered.bytes.saturating_sub(from)).await?;
     Ok(from)
 }
 
 /// Fails if `bytes` exceeds the snapshot size limit or the free disk space.
-async fn has_room(snapshots: &Snapshots, bytes: u64) -> Result<(), Status> {
-    let room = snapshots.blocking(move |store, _| store.has_room(bytes)).await;
-    room.map_err(|error| {
+async fn check_free_space(snapshots: &Snapshots, bytes: u64) -> Result<(), Status> {
+    let checked = snapshots.blocking(move |store, _| store.has_room(bytes)).await;
+    checked.map_err(|error| {
         tracing::error!(
             event = "snapshot.no_space", %error, bytes,
             "rejected a snapshot: free up disk space"
@@ -124,7 +124,7 @@ pub(super) async fn file(
     snapshots: &Snapshots,
     head: &SnapshotHead,
 ) -> Result<SnapshotFile, Status> {
-    has_room(snapshots, head.bytes.saturating_sub(head.from)).await?;
+    check_free_space(snapshots, head.bytes.saturating_sub(head.from)).await?;
     let arriving = snapshots.receive(head.meta.last_log_id, head.bytes, head.from).await;
     let mut arriving = arriving.map_err(|error| disk(&error))?;
     loop {
@@ -145,9 +145,9 @@ pub(super) async fn file(
     }
     snapshots
         .blocking(move |_, _| {
-            let SnapshotReception { receiver, turn } = receiving;
+            let SnapshotReception { receiver, exclusive } = receiving;
             let file = receiver.finish();
-            drop(turn);
+            drop(exclusive);
             file
         })
         .await
@@ -196,14 +196,14 @@ mod tests {
     const GROUP: GroupId = GroupId(0);
     const CHUNK: usize = 16;
 
-    fn snapshots(folder: &TempDir) -> Snapshots {
-        let store = SnapshotStore::open(folder.path()).unwrap();
+    fn snapshots(directory: &TempDir) -> Snapshots {
+        let store = SnapshotStore::open(directory.path()).unwrap();
         Snapshots::new(store, GROUP, TaskTracker::new())
     }
 
     /// Returns a snapshot file, and a function that builds its header for a given start offset.
-    fn built(folder: &TempDir) -> (SnapshotFile, impl Fn(u64) -> SnapshotHead + use<>) {
-        let store = SnapshotStore::open(folder.path()).unwrap();
+    fn built(directory: &TempDir) -> (SnapshotFile, impl Fn(u64) -> SnapshotHead + use<>) {
+        let store = SnapshotStore::open(directory.path()).unwrap();
         let state = StateStore::open(Arc::new(MemoryEngine::new()), GROUP, &store).unwrap();
         let last = LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, 7);
         state.batch().commit(&to_bytes(&last).unwrap()).unwrap();
@@ -223,8 +223,8 @@ mod tests {
         file: &SnapshotFile,
         from: u64,
     ) -> impl Stream<Item = Result<SnapshotFrame, Status>> + Send + use<> {
-        let pace = NonZeroU64::MAX;
-        body(snapshots.clone(), Some(file.clone()), from, CHUNK, pace).map(Ok)
+        let rate = NonZeroU64::MAX;
+        body(snapshots.clone(), Some(file.clone()), from, CHUNK, rate).map(Ok)
     }
 
     #[tokio::test]
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn transfer_time_follows_the_rate_limit() {
-        let pace = NonZeroU64::new(1_000_000).unwrap();
-        assert_eq!(takes(250_000, pace), Duration::from_millis(250));
+        let rate = NonZeroU64::new(1_000_000).unwrap();
+        assert_eq!(transfer_time(250_000, rate), Duration::from_millis(250));
     }
 }

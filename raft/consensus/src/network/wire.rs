@@ -27,20 +27,20 @@ pub(crate) struct Envelope<T> {
 pub(crate) type Append = Envelope<raft::AppendEntriesRequest<TypeConfig>>;
 pub(crate) type AppendOutcome = raft::StreamAppendResult<TypeConfig>;
 pub(crate) type VoteMessage = Envelope<raft::VoteRequest<TypeConfig>>;
-pub(crate) type VoteAnswer = raft::VoteResponse<TypeConfig>;
+pub(crate) type VoteResult = raft::VoteResponse<TypeConfig>;
 pub(crate) type TransferLeader = Envelope<raft::TransferLeaderRequest<TypeConfig>>;
-pub(crate) type TransferLeaderAnswer = raft::TransferLeaderResponse<TypeConfig>;
+pub(crate) type TransferLeaderResult = raft::TransferLeaderResponse<TypeConfig>;
 pub(crate) type SnapshotOffer = Envelope<SnapshotOffered>;
-pub(crate) type SnapshotAnswer = raft::SnapshotResponse<TypeConfig>;
+pub(crate) type SnapshotResult = raft::SnapshotResponse<TypeConfig>;
 pub(crate) type Propose = Envelope<Proposal>;
-pub(crate) type LeaseRequest = Envelope<LeaseAsk>;
+pub(crate) type LeaseRequest = Envelope<LeaseRenewal>;
 pub(crate) type Probe = Envelope<()>;
-pub(crate) type ChangeAsk = Envelope<MemberChange>;
-pub(crate) type ChangeAnswer = Result<ChangedMembership, ChangeError>;
-pub(crate) type CdrAsk = Envelope<CdrFetch>;
-pub(crate) type CdrAnswer = Option<CdrLot>;
+pub(crate) type MembershipRequest = Envelope<MemberChange>;
+pub(crate) type MembershipResponse = Result<ChangedMembership, ChangeError>;
+pub(crate) type CdrRequest = Envelope<CdrFetch>;
+pub(crate) type CdrResponse = Option<CdrLot>;
 pub(crate) type CdrGaps = Vec<CdrRange>;
-pub(crate) type ReadIndex = Envelope<ReadIndexAsk>;
+pub(crate) type ReadIndex = Envelope<ReadIndexRequest>;
 
 /// A frame of a snapshot transfer: one `Head`, then chunks, then `End`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ pub(crate) struct Proposal {
 
 /// The leader's response to a [`Proposal`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ProposeAnswer {
+pub(crate) enum ProposeResponse {
     /// One reply for each command. `None` or a missing element means that the command must be
     /// retried.
     Decided(Vec<Option<Reply>>),
@@ -102,7 +102,7 @@ pub(crate) enum ProposeAnswer {
 
 /// A request to renew the sender's lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LeaseAsk {
+pub(crate) struct LeaseRenewal {
     /// The sender's applied index, or `None` if it has applied nothing or declines a lease.
     pub(crate) applied: Option<u64>,
     /// The number of commands that the sender has proposed since its last request.
@@ -113,7 +113,7 @@ pub(crate) struct LeaseAsk {
 
 /// The leader's response to a lease request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum LeaseAnswer {
+pub(crate) enum LeaseResponse {
     Granted {
         /// The lease duration, counted from when the request was *sent*.
         time: Duration,
@@ -122,12 +122,12 @@ pub(crate) enum LeaseAnswer {
     },
     /// This node is not the leader or has not reached a quorum recently, or the requester is fenced
     /// or has not applied the entries that a lease requires.
-    Refused,
+    Rejected,
 }
 
 /// The response to a probe, with the responder's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ProbeAnswer {
+pub(crate) struct ProbeResponse {
     /// How sure the node is of the cluster time.
     pub(crate) certainty: TimeCertainty,
     /// The cluster time according to the node.
@@ -135,7 +135,7 @@ pub(crate) struct ProbeAnswer {
     /// The node's system clock.
     pub(crate) machine: Millis,
     /// See [`crate::Timekeeper::set`].
-    pub(crate) leapt_ms: u64,
+    pub(crate) stepped_ms: u64,
 }
 
 /// A request for the first CDRs of a range.
@@ -148,14 +148,14 @@ pub(crate) struct CdrFetch {
 
 /// A request for the index that a read must wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReadIndexAsk {
+pub(crate) struct ReadIndexRequest {
     /// Rely on the leader's lease instead of confirming leadership with a quorum.
     pub(crate) on_lease: bool,
 }
 
 /// The response to a read index request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ReadIndexAnswer {
+pub(crate) enum ReadIndexResponse {
     /// The requester must apply this index before it reads.
     At(u64),
     /// This node is not the leader, or could not confirm its leadership.

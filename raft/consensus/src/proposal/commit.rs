@@ -61,7 +61,7 @@ impl Decider {
                 () = cancel.cancelled() => CommitAttempt::Stopped,
             };
             batch = match attempt {
-                CommitAttempt::Decided(replies) => tell(batch, replies).await,
+                CommitAttempt::Decided(replies) => complete(batch, replies).await,
                 CommitAttempt::Unknown => batch,
                 CommitAttempt::Stopped => give_up(batch, |_| Some(UnknownOutcome::Stopped)).await,
             };
@@ -119,12 +119,12 @@ async fn drop_overdue(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
 }
 
 /// Delivers the available replies, and returns the remaining proposals in order.
-async fn tell(batch: Vec<PendingProposal>, replies: Vec<Option<Reply>>) -> Vec<PendingProposal> {
+async fn complete(batch: Vec<PendingProposal>, replies: Vec<Option<Reply>>) -> Vec<PendingProposal> {
     let mut replies = replies.into_iter();
     let mut rest = Vec::new();
     for pending in batch {
         match replies.next().flatten() {
-            Some(reply) => pending.tell(Ok(reply)).await,
+            Some(reply) => pending.complete(Ok(reply)).await,
             None => rest.push(pending),
         }
     }
@@ -139,7 +139,7 @@ async fn give_up(
     let mut rest = Vec::new();
     for pending in batch {
         match why(&pending) {
-            Some(why) => pending.tell(Err(why)).await,
+            Some(why) => pending.complete(Err(why)).await,
             None => rest.push(pending),
         }
     }

@@ -23,6 +23,6 @@ mod reply;
 mod to_leader;
 mod writer;
 
-pub(crate) use from_peer::answer;
+pub(crate) use from_peer::write_forwarded;
 pub(crate) use queue::Proposals;
 pub use reply::{DecidedProposal, ProposeError, ReplyTo, SubmitError, UnknownOutcome};

@@ -86,7 +86,7 @@ impl Proposals {
     }
 
     fn push(&self, pending: PendingProposal) -> Result<(), SubmitError> {
-        self.queue.try_send(pending).map_err(|refused| match refused {
+        self.queue.try_send(pending).map_err(|rejected| match rejected {
             mpsc::error::TrySendError::Full(_) => {
                 holdline_metrics::proposal_queue_full_total().increment(1);
                 SubmitError::QueueFull { limit: self.limit }
@@ -98,7 +98,7 @@ impl Proposals {
 
 impl PendingProposal {
     /// Delivers the outcome to the proposer.
-    pub(super) async fn tell(self, outcome: Result<Reply, UnknownOutcome>) {
+    pub(super) async fn complete(self, outcome: Result<Reply, UnknownOutcome>) {
         let waited = clock::now().saturating_duration_since(self.submitted);
         match &outcome {
             Ok(_) => holdline_metrics::commit_duration_seconds().record(waited),

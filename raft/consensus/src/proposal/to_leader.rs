@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use crate::millis;
 use crate::network::peers::Peers;
-use crate::network::wire::{Proposal, ProposeAnswer};
+use crate::network::wire::{Proposal, ProposeResponse};
 use crate::proposal::commit::CommitAttempt;
 use crate::types::CommandBatch;
 
@@ -25,11 +25,11 @@ pub(super) async fn send(
     }
     let proposal = Proposal { budget_ms: millis::whole(limit), commands: batch.commands };
     let call = peers.propose(address, peers.envelope(leader, proposal));
-    let (attempt, word) = match timeout(limit, call).await {
-        Ok(Ok(answer)) => match answer {
-            ProposeAnswer::Decided(replies) => (CommitAttempt::Decided(replies), "decided"),
-            ProposeAnswer::NotLeader => (CommitAttempt::Unknown, "not_leader"),
-            ProposeAnswer::Busy => (CommitAttempt::Unknown, "busy"),
+    let (attempt, label) = match timeout(limit, call).await {
+        Ok(Ok(response)) => match response {
+            ProposeResponse::Decided(replies) => (CommitAttempt::Decided(replies), "decided"),
+            ProposeResponse::NotLeader => (CommitAttempt::Unknown, "not_leader"),
+            ProposeResponse::Busy => (CommitAttempt::Unknown, "busy"),
         },
         Ok(Err(status)) => {
             tracing::debug!(%leader, %status, "failed to forward a batch of proposals to the leader");
@@ -37,6 +37,6 @@ pub(super) async fn send(
         }
         Err(_) => (CommitAttempt::Unknown, "timeout"),
     };
-    holdline_metrics::proposal_forwards_total(word).increment(1);
+    holdline_metrics::proposal_forwards_total(label).increment(1);
     attempt
 }

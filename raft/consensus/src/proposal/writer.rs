@@ -61,7 +61,7 @@ impl ProposalWriter {
         }
         waiting.close();
         for pending in self.next.into_iter().chain(std::iter::from_fn(|| waiting.try_recv().ok())) {
-            pending.tell(Err(UnknownOutcome::Stopped)).await;
+            pending.complete(Err(UnknownOutcome::Stopped)).await;
         }
         while writes.next().await.is_some() {}
     }

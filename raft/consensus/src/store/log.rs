@@ -70,7 +70,7 @@ impl LogStorage {
         change: impl FnOnce(&LogStore, OnDurable) -> Result<(), LogError>,
     ) -> io::Result<()> {
         let (done, durable) = oneshot::channel();
-        let on_durable = self.pending.begun(move |outcome| {
+        let on_durable = self.pending.register(move |outcome| {
             // The receiver is gone only if the node is stopping.
             let _ = done.send(outcome);
         });
@@ -174,7 +174,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         let entries = entries.into_iter().map(encode).collect::<io::Result<Vec<(u64, Bytes)>>>()?;
         let on_durable = self
             .pending
-            .begun(move |outcome| callback.io_completed(outcome.map_err(io::Error::other)));
+            .register(move |outcome| callback.io_completed(outcome.map_err(io::Error::other)));
         self.reader.log.append(entries, on_durable).map_err(io::Error::other)
     }
 
@@ -308,10 +308,10 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     #[expect(clippy::await_holding_lock, reason = "holding the lock simulates a busy disk")]
     async fn purging_neither_waits_for_a_slow_flush_nor_overtakes_it() {
-        let folder = tempfile::TempDir::new().unwrap();
+        let directory = tempfile::TempDir::new().unwrap();
         let flushes = Arc::new(Mutex::new(()));
         let engine = Arc::new(SlowToFlush(MemoryEngine::new(), Arc::clone(&flushes)));
-        let snapshots = SnapshotStore::open(folder.path()).unwrap();
+        let snapshots = SnapshotStore::open(directory.path()).unwrap();
         let state = StateStore::open(engine.clone(), GroupId(0), &snapshots).unwrap();
         let log = LogStore::open(engine, GroupId(0), LogOptions::default()).unwrap();
         let id = |index| LogId::new(LeaderId { term: 1, node_id: NodeId(1) }, index);

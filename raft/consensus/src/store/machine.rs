@@ -207,6 +207,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             event = "snapshot.damaged",
             "the newest snapshot is corrupt; building a new one"
         );
-        self.snapshots.build_if_room(&self.state).await
+        self.snapshots.build_if_space(&self.state).await
     }
 }

@@ -21,16 +21,16 @@ const ENTRY_BYTES: usize = 64 << 10;
 
 impl NewestEntries {
     pub(super) fn push(&self, entry: LogEntry, bytes: usize) {
-        let mut kept = self.lock();
-        let next = kept.back().and_then(|(last, _)| last.log_id.index.checked_add(1));
+        let mut cached = self.lock();
+        let next = cached.back().and_then(|(last, _)| last.log_id.index.checked_add(1));
         if next != Some(entry.log_id.index) {
-            kept.clear();
+            cached.clear();
         }
-        if kept.len() == ENTRIES {
-            kept.pop_front();
+        if cached.len() == ENTRIES {
+            cached.pop_front();
         }
         if bytes <= ENTRY_BYTES {
-            kept.push_back((entry, bytes));
+            cached.push_back((entry, bytes));
         }
     }
 
@@ -41,11 +41,11 @@ impl NewestEntries {
 
     /// Returns the entries of `range` if all are cached and together fit into `max_bytes`.
     pub(super) fn read(&self, range: &Range<u64>, max_bytes: usize) -> Option<Vec<LogEntry>> {
-        let kept = self.lock();
-        let first = kept.front()?.0.log_id.index;
+        let cached = self.lock();
+        let first = cached.front()?.0.log_id.index;
         let place = |index: u64| usize::try_from(index.checked_sub(first)?).ok();
         let (from, to) = (place(range.start)?, place(range.end)?);
-        let wanted = (from <= to && to <= kept.len()).then(|| kept.range(from..to))?;
+        let wanted = (from <= to && to <= cached.len()).then(|| cached.range(from..to))?;
         let bytes: usize = wanted.clone().map(|(_, bytes)| bytes).sum();
         (bytes <= max_bytes).then(|| wanted.map(|(entry, _)| entry.clone()).collect())
     }

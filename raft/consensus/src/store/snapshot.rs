@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::store::mark::from_bytes;
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::{aside, offload};
+use crate::{low_priority, offload};
 
 /// A verified snapshot file. openraft may also request a snapshot of the empty state, which has no
 /// file and is never sent or installed.
@@ -29,7 +29,7 @@ pub(crate) struct SnapshotData {
 pub(crate) struct Snapshots {
     store: SnapshotStore,
     group: GroupId,
-    turn: Arc<Mutex<()>>,
+    exclusive: Arc<Mutex<()>>,
     /// The newest snapshot, fully verified when it was built or first read.
     newest: Arc<std::sync::Mutex<Option<SnapshotFile>>>,
     /// The data of the last interrupted transfer.
@@ -43,7 +43,7 @@ pub(crate) struct Snapshots {
 #[derive(Debug)]
 pub(crate) struct SnapshotReception {
     pub(crate) receiver: SnapshotReceiver,
-    pub(crate) turn: OwnedMutexGuard<()>,
+    pub(crate) exclusive: OwnedMutexGuard<()>,
 }
 
 /// Identifies a snapshot by its last entry and its size.
@@ -77,21 +77,21 @@ impl ArrivingSnapshot {
 
 impl Drop for ArrivingSnapshot {
     fn drop(&mut self) {
-        let Some(SnapshotReception { receiver, turn }) = self.receiving.take() else { return };
+        let Some(SnapshotReception { receiver, exclusive }) = self.receiving.take() else { return };
         let mut partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
         *partial = Some(PartialSnapshot { which: self.which, receiver });
-        drop(turn);
+        drop(exclusive);
     }
 }
 
 impl Snapshots {
     pub(crate) fn new(store: SnapshotStore, group: GroupId, tasks: TaskTracker) -> Self {
-        let (turn, newest, partial, missing_bytes) = Default::default();
-        Self { store, group, turn, newest, partial, missing_bytes, tasks }
+        let (exclusive, newest, partial, missing_bytes) = Default::default();
+        Self { store, group, exclusive, newest, partial, missing_bytes, tasks }
     }
 
     /// Returns how many bytes of this snapshot were received in an earlier attempt.
-    pub(crate) fn has_of(&self, last: Option<LogId>, bytes: u64) -> u64 {
+    pub(crate) fn received_bytes(&self, last: Option<LogId>, bytes: u64) -> u64 {
         let partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
         let same = partial.as_ref().filter(|partial| partial.which == (last, bytes));
         same.map_or(0, |partial| partial.receiver.received())
@@ -105,19 +105,19 @@ impl Snapshots {
         bytes: u64,
         from: u64,
     ) -> io::Result<ArrivingSnapshot> {
-        let turn = Arc::clone(&self.turn).lock_owned().await;
+        let exclusive = Arc::clone(&self.exclusive).lock_owned().await;
         let which = (last, bytes);
-        let kept = self.partial.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let kept = kept.filter(|it| it.which == which && it.receiver.received() == from);
-        let receiver = match kept {
-            Some(kept) => {
+        let partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let partial = partial.filter(|it| it.which == which && it.receiver.received() == from);
+        let receiver = match partial {
+            Some(partial) => {
                 tracing::info!(
                     event = "snapshot.resumed",
                     from,
                     bytes,
                     "resuming an interrupted snapshot transfer"
                 );
-                kept.receiver
+                partial.receiver
             }
             None if from > 0 => {
                 return Err(io::Error::other("the partially received snapshot is gone: restart the transfer"));
@@ -127,7 +127,7 @@ impl Snapshots {
         let partial = Arc::clone(&self.partial);
         Ok(ArrivingSnapshot {
             which,
-            receiving: Some(SnapshotReception { receiver, turn }),
+            receiving: Some(SnapshotReception { receiver, exclusive }),
             partial,
         })
     }
@@ -144,7 +144,7 @@ impl Snapshots {
     }
 
     /// Forgets the cached snapshot, so that it is verified again before it is next sent.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn invalidate(&self) {
         *self.newest() = None;
     }
 
@@ -166,7 +166,7 @@ impl Snapshots {
     pub(super) async fn build(&self, state: &Arc<StateStore>) -> io::Result<Snapshot> {
         loop {
             let error = match self.build_now(state).await {
-                Err(error) if is_of_room(&error) => error,
+                Err(error) if is_out_of_space(&error) => error,
                 built => {
                     self.missing_bytes.store(0, Ordering::Relaxed);
                     return built;
@@ -181,23 +181,23 @@ impl Snapshots {
                 "not enough disk space for a snapshot, so the Raft log keeps growing: free up disk space"
             );
             holdline_metrics::snapshots_postponed_total().increment(1);
-            tokio::time::sleep(AGAIN_AFTER).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Builds a snapshot now, or returns `None` if there is not enough disk space.
-    pub(super) async fn build_if_room(
+    pub(super) async fn build_if_space(
         &self,
         state: &Arc<StateStore>,
     ) -> io::Result<Option<Snapshot>> {
         match self.build_now(state).await {
-            Err(error) if is_of_room(&error) => Ok(None),
+            Err(error) if is_out_of_space(&error) => Ok(None),
             built => built.map(Some),
         }
     }
 
     async fn build_now(&self, state: &Arc<StateStore>) -> io::Result<Snapshot> {
-        let _turn = self.turn.lock().await;
+        let _guard = self.exclusive.lock().await;
         if state.applied().is_none() {
             return Ok(Snapshot {
                 meta: SnapshotMeta::default(),
@@ -207,7 +207,7 @@ impl Snapshots {
         state.write_out().map_err(io::Error::other)?;
         let state = Arc::clone(state);
         let store = self.store.clone();
-        let built = aside(&self.tasks, move || state.build_snapshot(&store)).await?;
+        let built = low_priority(&self.tasks, move || state.build_snapshot(&store)).await?;
         let file = built.map_err(io::Error::other)?;
         *self.newest() = Some(file.clone());
         tracing::info!(
@@ -227,7 +227,7 @@ impl Snapshots {
         let Some(file) = snapshot.file else {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the snapshot is empty"));
         };
-        let _turn = self.turn.lock().await;
+        let _guard = self.exclusive.lock().await;
         let state = Arc::clone(state);
         tracing::info!(
             event = "snapshot.installed",
@@ -235,14 +235,14 @@ impl Snapshots {
             records = file.records(),
             "installing a snapshot"
         );
-        self.doubt();
+        self.invalidate();
         let (store, group) = (self.store.clone(), self.group);
         let install = move || {
             let own = file.path().parent() == Some(store.folder());
             let file = if own { file } else { adopt(&store, group, &file)? };
             state.install_snapshot(&store, &file)
         };
-        aside(&self.tasks, install).await?.map_err(io::Error::other)
+        low_priority(&self.tasks, install).await?.map_err(io::Error::other)
     }
 
     /// Runs blocking disk work on a blocking thread.
@@ -311,10 +311,10 @@ fn snapshot(file: SnapshotFile) -> io::Result<Snapshot> {
 }
 
 /// Returns whether the error was caused by a lack of disk space.
-fn is_of_room(error: &io::Error) -> bool {
+fn is_out_of_space(error: &io::Error) -> bool {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<SnapshotError>());
     inner.is_some_and(SnapshotError::is_of_room)
 }
 
 /// The delay before retrying a snapshot that did not fit on the disk.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);

@@ -15,7 +15,7 @@ pub(crate) struct PendingSyncs(Arc<Mutex<VecDeque<Instant>>>);
 
 impl PendingSyncs {
     /// Registers a write, which counts as pending until the returned callback is called.
-    pub(crate) fn begun(
+    pub(crate) fn register(
         &self,
         then: impl FnOnce(Result<(), LogError>) + Send + 'static,
     ) -> OnDurable {
@@ -28,9 +28,9 @@ impl PendingSyncs {
     }
 
     /// Returns whether the oldest pending write has exceeded [`STALL_THRESHOLD`].
-    pub(crate) fn hang(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         let oldest = self.lock().front().copied();
-        oldest.is_some_and(|since| clock::now().saturating_duration_since(since) > LONG)
+        oldest.is_some_and(|since| clock::now().saturating_duration_since(since) > STALL_THRESHOLD)
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<Instant>> {
@@ -39,4 +39,4 @@ impl PendingSyncs {
 }
 
 /// A disk that is merely slow takes a few tenths of a second.
-const LONG: Duration = Duration::from_secs(1);
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);

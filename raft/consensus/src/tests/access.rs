@@ -1,20 +1,20 @@
 //! Authentication and addressing of RPCs.
 
 use holdline_model::{Certified, ClusterId, NodeId};
-use holdline_rpc::SpokenFormat;
+use holdline_rpc::ActiveFormat;
 use holdline_storage::NumberFile;
 use tonic::Code;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, patient};
+use super::cluster::{Cluster, Kind, slow_tuning};
 use crate::join::Participation;
 use crate::lease::MaxLease;
 use crate::network::peers::{Lane, Peers};
 use crate::network::server::open;
 
-fn noted(options: &crate::RaftOptions) -> MaxLease {
-    let folder = tempfile::tempdir().unwrap();
-    let kept = NumberFile::new(folder.path(), "LEASE");
+fn max_lease(options: &crate::RaftOptions) -> MaxLease {
+    let directory = tempfile::tempdir().unwrap();
+    let kept = NumberFile::new(directory.path(), "LEASE");
     MaxLease::open(options.tuning.lease, kept, crate::clock::now()).unwrap()
 }
 
@@ -26,8 +26,8 @@ async fn probed(
 ) -> Code {
     let mut options = cluster.options(NodeId(2));
     change(&mut options);
-    let peers = Peers::new(&options, SpokenFormat::default(), noted(&options));
-    let mut client = peers.client(cluster.members[&NodeId(1)].rpc, Lane::Pulse);
+    let peers = Peers::new(&options, ActiveFormat::default(), max_lease(&options));
+    let mut client = peers.client(cluster.members[&NodeId(1)].rpc, Lane::Control);
     match client.probe(peers.envelope(to, ())).await {
         Ok(_) => Code::Ok,
         Err(status) => status.code(),
@@ -36,11 +36,11 @@ async fn probed(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_serves_only_its_own_cluster_with_the_right_secret() {
-    let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
     let me = NodeId(1);
     assert_eq!(probed(&cluster, |_| {}, me).await, Code::Ok);
     let other = "ff".repeat(16).parse().unwrap();
-    assert_eq!(probed(&cluster, |options| options.token = other, me).await, Code::Unauthenticated);
+    assert_eq!(probed(&cluster, |options| options.secret = other, me).await, Code::Unauthenticated);
     let strange = ClusterId(calls::CLUSTER.0 + 1);
     let code = probed(&cluster, |options| options.cluster = strange, me).await;
     assert_eq!(code, Code::FailedPrecondition);
@@ -51,18 +51,18 @@ async fn a_node_serves_only_its_own_cluster_with_the_right_secret() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sender_must_match_its_certificate() {
-    let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
     let [me, other] = [1, 2].map(|id| {
         let options = cluster.options(NodeId(id));
-        Peers::new(&options, SpokenFormat::default(), noted(&options))
+        Peers::new(&options, ActiveFormat::default(), max_lease(&options))
     });
     let participation = Participation::default();
     participation.open();
-    let told = |shown| open(&me, &participation, shown, other.envelope(NodeId(1), ()));
-    assert!(told(None).is_ok(), "without certificates, the secret suffices");
-    assert!(told(Some(Certified(NodeId(2)))).is_ok());
-    let refused = told(Some(Certified(NodeId(3)))).unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
-    let said = "the message claims to be from node 2, but the certificate is for node 3";
-    assert_eq!(refused.message(), said);
+    let open_as = |identity| open(&me, &participation, identity, other.envelope(NodeId(1), ()));
+    assert!(open_as(None).is_ok(), "without certificates, the secret suffices");
+    assert!(open_as(Some(Certified(NodeId(2)))).is_ok());
+    let rejected = open_as(Some(Certified(NodeId(3)))).unwrap_err();
+    assert_eq!(rejected.code(), Code::PermissionDenied);
+    let expected = "the message claims to be from node 2, but the certificate is for node 3";
+    assert_eq!(rejected.message(), expected);
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, Reply};
-use holdline_rpc::{ClusterToken, Connect};
+use holdline_rpc::{ClusterSecret, Connect};
 use holdline_storage::engine::DiskFault;
 use holdline_storage::{
     Engine, LogOptions, LogStore, MemoryEngine, NumberFile, RocksEngine, RocksOptions,
@@ -20,7 +20,7 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
 use super::calls;
-use super::times::{Shown, TestClock};
+use super::times::{SharedClock, TestClock};
 use crate::RaftHandle;
 use crate::clock;
 use crate::node::{RaftNode, Storage};
@@ -29,9 +29,9 @@ use crate::store::AppliedEffect;
 use crate::types::Member;
 
 pub(super) const GROUP: GroupId = GroupId(1);
-pub(super) const TOKEN: &str = "00112233445566778899aabbccddeeff";
+pub(super) const SECRET: &str = "00112233445566778899aabbccddeeff";
 /// The timeout for any condition that a test waits for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The storage engine of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(super) struct Cluster {
 
 /// The data that survives a node's death.
 struct Disk {
-    folder: TempDir,
+    directory: TempDir,
     memory: MemoryEngine,
     /// Has no strong reference once the most recently opened database is closed.
     open: Weak<()>,
@@ -70,7 +70,7 @@ impl Disk {
         let is_open = Arc::new(());
         self.open = Arc::downgrade(&is_open);
         let engine =
-            RocksEngine::open(&self.folder.path().join("db"), &RocksOptions::default()).unwrap();
+            RocksEngine::open(&self.directory.path().join("db"), &RocksOptions::default()).unwrap();
         // The callback, and with it `is_open`, is dropped when the database is closed.
         engine.telling(Box::new(move |_| assert!(Arc::strong_count(&is_open) > 0)))
     }
@@ -80,7 +80,7 @@ impl Disk {
     fn wait_until_closed(&self) -> bool {
         let started = clock::now();
         while self.open.strong_count() > 0 {
-            if clock::now() - started > PATIENCE {
+            if clock::now() - started > TIMEOUT {
                 return false;
             }
             std::thread::sleep(Duration::from_millis(1));
@@ -128,7 +128,7 @@ impl Cluster {
             .collect();
         drop(listeners);
         let disk = || Disk {
-            folder: TempDir::new().unwrap(),
+            directory: TempDir::new().unwrap(),
             memory: MemoryEngine::new(),
             open: Weak::new(),
         };
@@ -176,10 +176,10 @@ impl Cluster {
             Kind::Memory => Arc::new(disk.memory.clone()),
             Kind::Rocks => Arc::new(disk.open()),
         };
-        let snapshots = SnapshotStore::open(&disk.folder.path().join("snapshots")).unwrap();
+        let snapshots = SnapshotStore::open(&disk.directory.path().join("snapshots")).unwrap();
         let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots).unwrap();
         let log = LogStore::open(engine, GROUP, LogOptions::default()).unwrap();
-        let lease = NumberFile::new(disk.folder.path(), "LEASE");
+        let lease = NumberFile::new(disk.directory.path(), "LEASE");
         let storage = Storage { log, state, snapshots, lease };
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
         let options = self.options(id);
@@ -212,12 +212,12 @@ impl Cluster {
             member: self.members.get(&node).cloned().unwrap_or_default(),
             seeds: Vec::new(),
             is_new: false,
-            set_aside: false,
+            quarantined: false,
             wall: match self.clocks.get(&node) {
-                Some(clock) => WallClock::new(Shown(Arc::clone(clock))),
+                Some(clock) => WallClock::new(SharedClock(Arc::clone(clock))),
                 None => WallClock::new(|| Millis(1_000_000)),
             },
-            token: TOKEN.parse::<ClusterToken>().unwrap(),
+            secret: SECRET.parse::<ClusterSecret>().unwrap(),
             tuning: self.tuning.clone(),
             connect: Connect::default(),
         }
@@ -326,21 +326,21 @@ impl Drop for Cluster {
     }
 }
 
-/// Polls until `look` returns a value, and panics after [`TIMEOUT`].
-pub(super) async fn eventually<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+/// Polls until `check` returns a value, and panics after [`TIMEOUT`].
+pub(super) async fn eventually<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
     let started = clock::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = check() {
             return found;
         }
-        assert!(clock::now() - started < PATIENCE, "timed out after {PATIENCE:?} waiting for {what}");
+        assert!(clock::now() - started < TIMEOUT, "timed out after {TIMEOUT:?} waiting for {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }
 
 /// Returns timeouts that are long enough for a two-core machine running three nodes and other
 /// tests.
-pub(super) fn patient() -> RaftTuning {
+pub(super) fn slow_tuning() -> RaftTuning {
     let factor = 4;
     let tuning = RaftTuning::default();
     RaftTuning {
@@ -352,7 +352,7 @@ pub(super) fn patient() -> RaftTuning {
         lease_renew: tuning.lease_renew * factor,
         lease_margin: tuning.lease_margin * factor,
         lease_request_timeout: tuning.lease_request_timeout * factor,
-        propose_timeout: PATIENCE,
+        propose_timeout: TIMEOUT,
         ..tuning
     }
 }
@@ -363,7 +363,7 @@ async fn serve(address: SocketAddr, routes: tonic::service::Routes) {
         // The previous instance of the node may not have closed the port yet.
         match tokio::net::TcpListener::bind(address).await {
             Ok(listener) => break listener,
-            Err(error) => assert!(clock::now() - started < PATIENCE, "{address}: {error}"),
+            Err(error) => assert!(clock::now() - started < TIMEOUT, "{address}: {error}"),
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     };

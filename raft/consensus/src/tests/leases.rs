@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, patient};
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::{Liveness, clock};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_of_a_healthy_cluster_holds_its_lease() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     for id in cluster.running() {
         let lease = cluster.handle(id).lease();
         let first = eventually("a lease", || lease.valid_until()).await;
@@ -33,7 +33,7 @@ async fn every_node_of_a_healthy_cluster_holds_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_follower_loses_its_lease_before_it_is_declared_dead() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     let lease = cluster.handle(follower).lease();
@@ -67,10 +67,10 @@ async fn a_partitioned_follower_loses_its_lease_before_it_is_declared_dead() {
 /// three times as long as the leader's.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     cluster.kill(follower);
-    cluster.tuning = patient().scaled_to(patient().longest_round_trip() * 3);
+    cluster.tuning = slow_tuning().scaled_to(slow_tuning().longest_round_trip() * 3);
     cluster.boot(follower);
     let handle = cluster.handle(leader);
     let verdict = || handle.contacts().nodes.get(&follower).map(|contact| contact.verdict);
@@ -86,7 +86,7 @@ async fn a_follower_with_longer_timeouts_is_not_considered_silent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let old = cluster.leader().await;
     let lease = cluster.handle(old).lease();
     eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
@@ -103,8 +103,8 @@ async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
         dead.then_some(())
     })
     .await;
-    let judged = cluster.handle(old).contacts().nodes;
-    assert!(judged.values().all(|node| node.verdict != Liveness::Dead), "{judged:?}");
+    let verdicts = cluster.handle(old).contacts().nodes;
+    assert!(verdicts.values().all(|node| node.verdict != Liveness::Dead), "{verdicts:?}");
     cluster.isolate(old, false);
     eventually("the old leader to follow", || {
         let seen = cluster.handle(old).leadership().borrow().clone();
@@ -116,7 +116,7 @@ async fn a_partitioned_leader_loses_its_lease_and_declares_no_node_dead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let lease = cluster.handle(follower).lease();
     eventually("a lease", || lease.is_valid(clock::now()).then_some(())).await;
@@ -137,7 +137,7 @@ async fn a_node_that_does_not_apply_committed_entries_becomes_stuck() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fenced_live_node_gets_a_lease_again_when_the_fence_is_lifted() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let leader = cluster.leader().await;
     for node in cluster.running() {
         let lease = cluster.handle(node).lease();

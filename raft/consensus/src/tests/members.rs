@@ -4,12 +4,12 @@ use futures::future::join_all;
 use holdline_model::NodeRole;
 use tokio_util::sync::CancellationToken;
 
-use super::cluster::{Cluster, Kind, patient};
+use super::cluster::{Cluster, Kind, slow_tuning};
 use crate::{ChangeError, MemberChange};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_waits_for_the_one_before_it() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let handle = cluster.handle(cluster.leader().await);
     let expect = |port| {
         let rpc = ([127, 0, 0, 1], port).into();
@@ -24,20 +24,20 @@ async fn a_change_waits_for_the_one_before_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_change_is_not_started() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let handle = cluster.handle(cluster.leader().await);
     let lead = handle.lead();
-    let turn = lead.turn().unwrap();
-    let gone = CancellationToken::new();
+    let guard = lead.try_lock().unwrap();
+    let abandoned = CancellationToken::new();
     let rpc = ([127, 0, 0, 1], 1).into();
     let change = MemberChange::Expect { rpc, pop: "test".into(), role: NodeRole::Full };
-    let asked = handle.change_members(change, &gone);
+    let pending = handle.change_members(change, &abandoned);
     let given_up = async {
         tokio::task::yield_now().await;
-        gone.cancel();
-        drop(turn);
+        abandoned.cancel();
+        drop(guard);
     };
-    let (outcome, ()) = tokio::join!(asked, given_up);
+    let (outcome, ()) = tokio::join!(pending, given_up);
     assert_eq!(outcome, Err(ChangeError::NotLeader));
     let roster = handle.state().cluster().unwrap().roster;
     assert!(roster.entries.iter().all(|entry| entry.rpc != rpc), "{roster:?}");
@@ -45,7 +45,7 @@ async fn an_abandoned_change_is_not_started() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leadership_transfer_on_a_single_node_returns_immediately() {
-    let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
     let leader = cluster.leader().await;
     let change = MemberChange::Transfer { to: None };
     let changed = cluster.handle(leader).change_members_now(change).await.unwrap();
@@ -54,12 +54,12 @@ async fn a_leadership_transfer_on_a_single_node_returns_immediately() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_immediate_change_fails_instead_of_waiting_for_another() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let handle = cluster.handle(cluster.leader().await);
     let lead = handle.lead();
-    let turn = lead.turn().unwrap();
+    let guard = lead.try_lock().unwrap();
     let change = MemberChange::Transfer { to: None };
     assert_eq!(handle.change_members_now(change.clone()).await, Err(ChangeError::Busy));
-    drop(turn);
+    drop(guard);
     handle.change_members_now(change).await.unwrap();
 }

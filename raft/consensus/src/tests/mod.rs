@@ -15,7 +15,7 @@ mod placement;
 mod proposing;
 mod reads;
 mod restart;
-mod set_back;
+mod rollback;
 mod snapshots;
 mod suite;
 mod times;

@@ -12,7 +12,7 @@ use crate::lease::{
     Contact, FailureDetector, Lease, LeaseTimes, Liveness, LivenessProbe, MaxLease, ProbeOutcome,
     grant, verdict,
 };
-use crate::network::wire::LeaseAnswer;
+use crate::network::wire::LeaseResponse;
 use crate::options::RaftTuning;
 use crate::store::PendingSyncs;
 
@@ -66,12 +66,12 @@ fn handle(requests: &[Request], elected: u64, old_lease: u64, base: Instant) -> 
         let acked = if by_old { Some(acked.min(elected - 1)) } else { Some(acked) };
         let acked = acked.filter(|acked| by_old || *acked >= elected).map(at);
         let tuning = if by_old { &old } else { &new };
-        let answer = grant(acked, at(received), tuning.election_max, tuning.lease, true);
-        let ends = match answer {
-            LeaseAnswer::Granted { time, .. } => {
+        let response = grant(acked, at(received), tuning.election_max, tuning.lease, true);
+        let ends = match response {
+            LeaseResponse::Granted { time, .. } => {
                 Some(sent + u64::try_from(time.as_millis()).unwrap())
             }
-            LeaseAnswer::Refused => None,
+            LeaseResponse::Rejected => None,
         };
         all.push(Handled { sent, received, by_old, ends });
     }
@@ -86,19 +86,19 @@ fn rules() -> LeaseTimes {
 
 /// Returns the extra wait of a leader that has recorded a lease duration of `old_lease`.
 fn excess(old_lease: u64) -> u64 {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let now = clock::now();
-    let longest =
-        MaxLease::open(rules().lease, NumberFile::new(folder.path(), "LEASE"), now).unwrap();
-    longest.note(Duration::from_millis(old_lease), now).unwrap();
-    u64::try_from(longest.excess(now).as_millis()).unwrap()
+    let max_lease =
+        MaxLease::open(rules().lease, NumberFile::new(directory.path(), "LEASE"), now).unwrap();
+    max_lease.record(Duration::from_millis(old_lease), now).unwrap();
+    u64::try_from(max_lease.excess(now).as_millis()).unwrap()
 }
 
 /// Returns the worst case for safety: the probe failed at the earliest possible moment.
-fn worst(rules: &LeaseTimes, heard: Option<Instant>, since: Instant) -> Contact {
-    let sent = heard.map_or(since, |heard| heard.max(since)) + rules.suspect_after();
+fn worst(rules: &LeaseTimes, last_request: Option<Instant>, since: Instant) -> Contact {
+    let sent = last_request.map_or(since, |last_request| last_request.max(since)) + rules.suspect_after();
     Contact {
-        heard,
+        last_request,
         behind: None,
         probe: Some(LivenessProbe { sent, outcome: ProbeOutcome::Failed }),
     }
@@ -117,12 +117,12 @@ fn first_dead(handled: &[Handled], old: bool, leader: &Leader, base: Instant) ->
     let Leader { rules, elected, since } = leader;
     let since = at(*since);
     (*elected..elected + 8_000).find(|now| {
-        let heard = handled
+        let last_request = handled
             .iter()
             .filter(|one| one.by_old == old && one.received >= *elected && one.received <= *now)
             .map(|one| at(one.received))
             .max();
-        verdict(rules, since, &worst(rules, heard, since), at(*now)) == Liveness::Dead
+        verdict(rules, since, &worst(rules, last_request, since), at(*now)) == Liveness::Dead
     })
 }
 
@@ -167,22 +167,22 @@ proptest! {
     ) {
         let base = clock::now();
         let at = |ms: u64| base + Duration::from_millis(ms);
-        let folder = tempfile::tempdir().unwrap();
-        let kept = NumberFile::new(folder.path(), "LEASE");
+        let directory = tempfile::tempdir().unwrap();
+        let kept = NumberFile::new(directory.path(), "LEASE");
         let failure_detector = FailureDetector::new(rules(), MaxLease::open(rules().lease, kept, base).unwrap());
         failure_detector.lead(3, at(0), Some(10), [NODE].into_iter());
-        prop_assert!(!failure_detector.heard(NODE, Some(9), at(1)), "it has not applied the entries of earlier terms");
-        prop_assert!(failure_detector.heard(NODE, Some(10), at(2)));
-        let asked = 2 + 150;
-        prop_assert_eq!(failure_detector.nodes_to_probe(at(asked)), vec![NODE]);
-        failure_detector.probed(NODE, at(asked), ProbeOutcome::Failed);
+        prop_assert!(!failure_detector.on_lease_request(NODE, Some(9), at(1)), "it has not applied the entries of earlier terms");
+        prop_assert!(failure_detector.on_lease_request(NODE, Some(10), at(2)));
+        let probed_at = 2 + 150;
+        prop_assert_eq!(failure_detector.nodes_to_probe(at(probed_at)), vec![NODE]);
+        failure_detector.probed(NODE, at(probed_at), ProbeOutcome::Failed);
         let now = at(2 + silent);
         let fenced = failure_detector.fence(NODE, false, now);
         prop_assert_eq!(fenced, silent >= 350, "silent for {} ms", silent);
         if fenced {
-            prop_assert!(!failure_detector.heard(NODE, Some(1_000), now), "the fence is active");
+            prop_assert!(!failure_detector.on_lease_request(NODE, Some(1_000), now), "the fence is active");
             failure_detector.unfence(NODE, Some(20));
-            prop_assert_eq!(failure_detector.heard(NODE, Some(applied), now), applied >= 20);
+            prop_assert_eq!(failure_detector.on_lease_request(NODE, Some(applied), now), applied >= 20);
         }
     }
 }
@@ -192,22 +192,22 @@ fn verdicts_follow_silence_and_probes() {
     let base = clock::now();
     let at = |ms: u64| base + Duration::from_millis(ms);
     let probe = |sent, outcome| Some(LivenessProbe { sent: at(sent), outcome });
-    let judge = |probe, now| {
-        let contact = Contact { heard: Some(at(100)), behind: None, probe };
+    let classify = |probe, now| {
+        let contact = Contact { last_request: Some(at(100)), behind: None, probe };
         verdict(&rules(), at(0), &contact, at(now))
     };
-    assert_eq!(judge(None, 249), Liveness::Alive);
-    assert_eq!(judge(None, 250), Liveness::Suspect);
-    assert_eq!(judge(probe(250, ProbeOutcome::Failed), 449), Liveness::Suspect);
-    assert_eq!(judge(probe(250, ProbeOutcome::Failed), 450), Liveness::Dead);
+    assert_eq!(classify(None, 249), Liveness::Alive);
+    assert_eq!(classify(None, 250), Liveness::Suspect);
+    assert_eq!(classify(probe(250, ProbeOutcome::Failed), 449), Liveness::Suspect);
+    assert_eq!(classify(probe(250, ProbeOutcome::Failed), 450), Liveness::Dead);
     // The leader itself was paused: there is no probe, or it predates the silence, or it is still
     // in flight.
-    assert_eq!(judge(None, 1_900), Liveness::Suspect);
-    assert_eq!(judge(probe(90, ProbeOutcome::Failed), 1_900), Liveness::Suspect);
-    assert_eq!(judge(probe(1_890, ProbeOutcome::Waiting), 1_900), Liveness::Suspect);
+    assert_eq!(classify(None, 1_900), Liveness::Suspect);
+    assert_eq!(classify(probe(90, ProbeOutcome::Failed), 1_900), Liveness::Suspect);
+    assert_eq!(classify(probe(1_890, ProbeOutcome::Waiting), 1_900), Liveness::Suspect);
     // The node responds to probes, but its lease requests do not arrive.
-    assert_eq!(judge(probe(250, ProbeOutcome::Answered), 2_099), Liveness::Suspect);
-    assert_eq!(judge(probe(250, ProbeOutcome::Answered), 2_100), Liveness::Dead);
+    assert_eq!(classify(probe(250, ProbeOutcome::Responded), 2_099), Liveness::Suspect);
+    assert_eq!(classify(probe(250, ProbeOutcome::Responded), 2_100), Liveness::Dead);
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, patient};
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::{RaftTuning, clock};
 
 fn tuning(above: Duration) -> RaftTuning {
     let (leader_affinity_delay, lease_renew) = (Duration::from_millis(400), Duration::from_millis(20));
-    RaftTuning { leader_affinity_min_rtt: above, leader_affinity_delay, lease_renew, ..patient() }
+    RaftTuning { leader_affinity_min_rtt: above, leader_affinity_delay, lease_renew, ..slow_tuning() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,7 +21,7 @@ async fn leadership_follows_the_calls() {
     let mut number = 0;
     let started = clock::now();
     while !handle.leadership().borrow().is_me {
-        assert!(clock::now() - started < super::cluster::PATIENCE, "leadership did not move");
+        assert!(clock::now() - started < super::cluster::TIMEOUT, "leadership did not move");
         let some = (number..number + 50).map(calls::admit).collect::<Vec<_>>();
         let all = some.iter().map(|admit| handle.propose(admit));
         assert!(futures::future::join_all(all).await.into_iter().all(|reply| reply.is_ok()));

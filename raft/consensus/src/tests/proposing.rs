@@ -7,11 +7,11 @@ use holdline_storage::CdrQuery;
 use tokio::sync::mpsc;
 
 use super::calls;
-use super::cluster::{Cluster, Kind, PATIENCE, eventually, patient};
+use super::cluster::{Cluster, Kind, TIMEOUT, eventually, slow_tuning};
 use crate::{AppliedEffect, RaftTuning, ReplyTo, SubmitError};
 
 async fn follower_and_leader_can_propose(kind: Kind) {
-    let cluster = Cluster::formed(kind, 3, patient()).await;
+    let cluster = Cluster::formed(kind, 3, slow_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     assert_eq!(cluster.handle(leader).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
@@ -47,7 +47,7 @@ async fn a_follower_and_the_leader_can_propose_on_rocksdb() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_node_is_a_cluster() {
-    let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
     let leader = cluster.leader().await;
     assert_eq!(cluster.handle(leader).propose(&calls::admit(1)).await.unwrap(), Reply::Done);
     let lease = cluster.handle(leader).lease();
@@ -60,7 +60,7 @@ async fn a_single_node_is_a_cluster() {
 async fn proposals_in_flight_survive_the_leaders_death() {
     const CALLS: u64 = 300;
     const AGAIN: u64 = u64::MAX;
-    let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
     // The capacity exceeds the number of outcomes.
@@ -76,7 +76,7 @@ async fn proposals_in_flight_survive_the_leaders_death() {
     let mut again = None;
     // Like a real call, propose the next command when the previous one has a reply.
     while replies.len() < usize::try_from(CALLS * 2).unwrap() + 1 {
-        let next = tokio::time::timeout(PATIENCE, decided.recv()).await.unwrap().unwrap();
+        let next = tokio::time::timeout(TIMEOUT, decided.recv()).await.unwrap().unwrap();
         let (token, reply) = (next.token, next.outcome.unwrap());
         assert_eq!(replies.insert(token, reply), None, "two outcomes of {token}");
         if token < CALLS {
@@ -119,9 +119,9 @@ fn cdr_of(reply: &Reply) -> CdrId {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
     let tuning = RaftTuning {
-        propose_timeout: patient().election_max * 2,
+        propose_timeout: slow_tuning().election_max * 2,
         propose_queue: std::num::NonZeroUsize::new(8).unwrap(),
-        ..patient()
+        ..slow_tuning()
     };
     let mut cluster = Cluster::formed(Kind::Memory, 3, tuning).await;
     let leader = cluster.leader().await;
@@ -131,7 +131,7 @@ async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
     cluster.kill(rest);
     let (to, mut decided) = mpsc::channel(10_000);
     let mut accepted = 0_u64;
-    let refused = loop {
+    let rejected = loop {
         let reply_to = ReplyTo { token: accepted, to: to.clone() };
         match cluster.handle(last).submit(&calls::admit(accepted), reply_to) {
             Ok(()) => accepted += 1,
@@ -139,23 +139,23 @@ async fn without_a_quorum_proposals_time_out_and_a_full_queue_rejects() {
         }
         assert!(accepted < 1_000);
     };
-    assert!(matches!(refused, SubmitError::QueueFull { limit } if limit > 0), "{refused}");
+    assert!(matches!(rejected, SubmitError::QueueFull { limit } if limit > 0), "{rejected}");
     drop(to);
-    let mut told = 0;
-    while let Ok(Some(one)) = tokio::time::timeout(PATIENCE, decided.recv()).await {
+    let mut outcomes = 0;
+    while let Ok(Some(one)) = tokio::time::timeout(TIMEOUT, decided.recv()).await {
         assert!(matches!(one.outcome, Err(crate::UnknownOutcome::TimedOut { .. })), "{one:?}");
-        told += 1;
+        outcomes += 1;
     }
-    assert_eq!(told, accepted);
+    assert_eq!(outcomes, accepted);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_is_transferred_when_the_leader_stops() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let leader = cluster.leader().await;
     let follower = cluster.follower().await;
-    let refused = cluster.handle(follower).transfer_leader(follower).await;
-    assert!(matches!(refused, Err(crate::TransferError::NotLeader { .. })), "{refused:?}");
+    let rejected = cluster.handle(follower).transfer_leader(follower).await;
+    assert!(matches!(rejected, Err(crate::TransferError::NotLeader { .. })), "{rejected:?}");
     cluster.handle(leader).transfer_leader(follower).await.unwrap();
     assert_eq!(cluster.leader().await, follower);
     cluster.stop(follower).await;

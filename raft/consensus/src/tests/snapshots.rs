@@ -6,7 +6,7 @@ use holdline_model::{Cdr, Command, Format, Millis, NodeId, SetFormat};
 use holdline_storage::{CdrQuery, CdrRange, CdrReadError};
 
 use super::calls;
-use super::cluster::{Cluster, Kind, eventually, patient};
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::{AppliedEffect, RaftTuning, cdr_gaps};
 
 async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
@@ -14,7 +14,7 @@ async fn a_lagging_follower_gets_a_snapshot(kind: Kind) {
         snapshot_threshold: 50,
         trailing_logs: 5,
         snapshot_chunk_bytes: std::num::NonZeroUsize::new(1_000).unwrap(),
-        ..patient()
+        ..slow_tuning()
     };
     let mut cluster = Cluster::formed(kind, 3, tuning).await;
     let leader = cluster.leader().await;
@@ -70,7 +70,7 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
         trailing_logs: 5,
         snapshot_chunk_bytes: NonZeroUsize::new(1_000).unwrap(),
         snapshot_bytes_per_s: NonZeroU64::new(60_000).unwrap(),
-        ..patient()
+        ..slow_tuning()
     };
     let mut cluster = Cluster::formed(kind, 3, tuning).await;
     let set = Command::SetFormat(SetFormat { format: Format::RECORDS_APART, at: Millis(1) });
@@ -92,8 +92,8 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
     cluster.boot(follower);
     let gaps = |cluster: &Cluster| cluster.handle(follower).state().cdr_gaps();
     let first = eventually("a gap", || gaps(&cluster).first().copied()).await;
-    let refused = records(&cluster, follower);
-    assert!(matches!(refused, Ok(ref some) if some.len() < 30) || refused.is_err(), "{refused:?}");
+    let rejected = records(&cluster, follower);
+    assert!(matches!(rejected, Ok(ref some) if some.len() < 30) || rejected.is_err(), "{rejected:?}");
     let is_shorter = || gaps(&cluster).first().is_some_and(|gap| gap.from > first.from);
     eventually("some records", || is_shorter().then_some(())).await;
     // It participates while it fetches.
@@ -121,11 +121,11 @@ async fn a_node_fetches_the_records_that_it_lacks_on_rocksdb() {
 /// would be closed with CDRs missing.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_another_generation_serves_no_cdrs() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
-    let (leader, asker) = (cluster.leader().await, cluster.handle(cluster.follower().await));
-    let address = asker.status().members[&leader].rpc;
-    let ask = |applied| cdr_gaps::ask(&asker.shared.peers, leader, address, CdrRange::ALL, applied);
-    ask(1).await.unwrap();
-    let refused = ask(2_000_000_000_001).await.unwrap_err();
-    assert_eq!(refused.message(), "this node is in generation 0, not 2");
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
+    let (leader, requester) = (cluster.leader().await, cluster.handle(cluster.follower().await));
+    let address = requester.status().members[&leader].rpc;
+    let fetch = |applied| cdr_gaps::fetch(&requester.shared.peers, leader, address, CdrRange::ALL, applied);
+    fetch(1).await.unwrap();
+    let rejected = fetch(2_000_000_000_001).await.unwrap_err();
+    assert_eq!(rejected.message(), "this node is in generation 0, not 2");
 }

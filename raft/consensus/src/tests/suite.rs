@@ -26,10 +26,10 @@ where
     E: Engine + 'static,
 {
     async fn build(&self) -> Result<(TempDir, LogStorage, StateMachine), StorageError<TypeConfig>> {
-        let folder = TempDir::new().unwrap();
-        let engine: Arc<dyn Engine> = Arc::new(self.0(&folder));
+        let directory = TempDir::new().unwrap();
+        let engine: Arc<dyn Engine> = Arc::new(self.0(&directory));
         let group = GroupId(1);
-        let snapshots = SnapshotStore::open(&folder.path().join("snapshots")).unwrap();
+        let snapshots = SnapshotStore::open(&directory.path().join("snapshots")).unwrap();
         let state = Arc::new(StateStore::open(Arc::clone(&engine), group, &snapshots).unwrap());
         let log = LogStore::open(engine, group, LogOptions::default()).unwrap();
         // The suite purges entries that it never applies, which a real node does not do.
@@ -39,7 +39,7 @@ where
         let (applied, _) = mpsc::channel(1);
         let live = Arc::new(AtomicBool::new(false));
         let machine = StateMachine::new(Arc::clone(&state), snapshots, applied, live);
-        Ok((folder, LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()), machine))
+        Ok((directory, LogStorage::new(log, state, 4 << 20, tasks, PendingSyncs::default()), machine))
     }
 }
 
@@ -50,8 +50,8 @@ async fn openraft_suite_passes_on_the_memory_engine() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn openraft_suite_passes_on_rocksdb() {
-    let open = |folder: &TempDir| {
-        RocksEngine::open(&folder.path().join("db"), &RocksOptions::default()).unwrap()
+    let open = |directory: &TempDir| {
+        RocksEngine::open(&directory.path().join("db"), &RocksOptions::default()).unwrap()
     };
     Suite::test_all(EmptyStorage(open)).await.unwrap();
 }

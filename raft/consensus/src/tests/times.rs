@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use holdline_model::{Millis, NodeId};
 
-use super::cluster::{Cluster, Kind, eventually, patient};
+use super::cluster::{Cluster, Kind, eventually, slow_tuning};
 use crate::clock;
 use crate::options::Timekeeper;
 
@@ -17,16 +17,16 @@ pub(super) struct TestClock {
     off_ms: i64,
     base: Instant,
     set_ms: AtomicI64,
-    leapt_ms: AtomicU64,
+    stepped_ms: AtomicU64,
 }
 
 impl TestClock {
     pub(super) fn new(base: Instant, off_ms: i64) -> Arc<Self> {
         let set_ms = AtomicI64::new(off_ms);
-        Arc::new(Self { off_ms, base, set_ms, leapt_ms: AtomicU64::new(0) })
+        Arc::new(Self { off_ms, base, set_ms, stepped_ms: AtomicU64::new(0) })
     }
 
-    fn shows(&self, off_ms: i64) -> Millis {
+    fn reading(&self, off_ms: i64) -> Millis {
         let elapsed = clock::now().saturating_duration_since(self.base);
         Millis(
             (TRUE_MS + u64::try_from(elapsed.as_millis()).unwrap()).saturating_add_signed(off_ms),
@@ -35,21 +35,21 @@ impl TestClock {
 }
 
 #[derive(Debug)]
-pub(super) struct Shown(pub(super) Arc<TestClock>);
+pub(super) struct SharedClock(pub(super) Arc<TestClock>);
 
-impl Timekeeper for Shown {
+impl Timekeeper for SharedClock {
     fn now(&self) -> Millis {
-        self.0.shows(self.0.set_ms.load(Ordering::SeqCst))
+        self.0.reading(self.0.set_ms.load(Ordering::SeqCst))
     }
 
     fn machine(&self) -> Millis {
-        self.0.shows(self.0.off_ms)
+        self.0.reading(self.0.off_ms)
     }
 
-    fn set(&self, now: Millis, leapt_ms: u64) {
-        let off = i64::try_from(now.0).unwrap() - i64::try_from(self.0.shows(0).0).unwrap();
+    fn set(&self, now: Millis, stepped_ms: u64) {
+        let off = i64::try_from(now.0).unwrap() - i64::try_from(self.0.reading(0).0).unwrap();
         self.0.set_ms.store(off, Ordering::SeqCst);
-        self.0.leapt_ms.store(leapt_ms, Ordering::SeqCst);
+        self.0.stepped_ms.store(stepped_ms, Ordering::SeqCst);
     }
 
     fn steer(&self, by_ms: i64) {
@@ -77,7 +77,7 @@ async fn after_a_full_restart_one_wrong_clock_is_corrected_before_its_node_gets_
     for off in [HOUR_MS, -HOUR_MS] {
         let base = clock::now();
         let right = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
-        let mut cluster = Cluster::with_clocks(Kind::Memory, patient(), right.into()).await;
+        let mut cluster = Cluster::with_clocks(Kind::Memory, slow_tuning(), right.into()).await;
         all_right(&cluster).await;
         for id in [1, 2, 3].map(NodeId) {
             cluster.kill(id);
@@ -94,7 +94,7 @@ async fn after_a_full_restart_one_wrong_clock_is_corrected_before_its_node_gets_
 async fn a_node_with_a_wrong_clock_keeps_the_cluster_time_even_as_leader() {
     let base = clock::now();
     let clocks = [1, 2, 3].map(|id| (NodeId(id), TestClock::new(base, 0)));
-    let mut cluster = Cluster::with_clocks(Kind::Memory, patient(), clocks.into()).await;
+    let mut cluster = Cluster::with_clocks(Kind::Memory, slow_tuning(), clocks.into()).await;
     all_right(&cluster).await;
     let off = cluster.follower().await;
     cluster.kill(off);

@@ -13,8 +13,8 @@ use openraft::impls::leader_id_adv::LeaderId;
 use tokio::time::timeout;
 
 use super::calls;
-use super::cluster::{Cluster, GROUP, Kind, PATIENCE, patient};
-use crate::network::wire::{Proposal, ProposeAnswer};
+use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, slow_tuning};
+use crate::network::wire::{Proposal, ProposeResponse};
 use crate::store::mark::to_bytes;
 use crate::types::{LogEntry, LogId};
 use crate::{CommandBatch, Replay};
@@ -28,14 +28,14 @@ fn admit(number: u64) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_undecodable_entry_stops_the_node_without_being_applied() {
-    let cluster = Cluster::formed(Kind::Memory, 1, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 1, slow_tuning()).await;
     let node = cluster.handle(cluster.leader().await);
     let before = node.applied_index().unwrap();
     // Writing to openraft directly bypasses the leader's validation.
     let batch = CommandBatch { commands: vec![admit(1), Bytes::from_static(MALFORMED)] };
-    let written = timeout(PATIENCE, node.shared.raft.client_write(batch)).await.unwrap();
+    let written = timeout(TIMEOUT, node.shared.raft.client_write(batch)).await.unwrap();
     assert!(written.is_err(), "{written:?}");
-    let stopped = timeout(PATIENCE, node.fatal()).await.unwrap().to_string();
+    let stopped = timeout(TIMEOUT, node.fatal()).await.unwrap().to_string();
     let expected = format!("cannot decode Raft log entry {}: command 1", before + 1);
     assert!(stopped.contains(&expected) && stopped.contains("upgrade this node"), "{stopped}");
     assert_eq!(node.applied_index(), Some(before));
@@ -44,13 +44,13 @@ async fn an_undecodable_entry_stops_the_node_without_being_applied() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_rejects_a_malformed_proposal_from_a_peer() {
-    let cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let peers = &cluster.handle(follower).shared.peers;
     let commands = vec![admit(1), Bytes::from_static(MALFORMED)];
     let proposal = peers.envelope(leader, Proposal { budget_ms: 10_000, commands });
     let response = peers.propose(cluster.members[&leader].rpc, proposal).await.unwrap();
-    let ProposeAnswer::Decided(replies) = response else { panic!("{response:?}") };
+    let ProposeResponse::Decided(replies) = response else { panic!("{response:?}") };
     let what = "the encoding of a command".to_owned();
     assert_eq!(replies, [None, Some(Reply::Rejected(Rejection::OutOfBounds { what }))]);
     assert_eq!(cluster.handle(follower).propose(&calls::admit(2)).await.unwrap(), Reply::Done);

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum TimeCertainty {
     /// The node has just started and has only its system clock.
-    Nothing,
+    Unknown,
     /// The node was synchronised, but may have been paused since.
-    Doubtful,
+    Suspect,
     /// The node is synchronised.
     Certain,
 }
@@ -16,13 +16,13 @@ pub(crate) enum TimeCertainty {
 /// A node's clocks, as offsets from this node's clock in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeReport {
-    pub(crate) knows: TimeCertainty,
+    pub(crate) certainty: TimeCertainty,
     /// The cluster time according to that node.
     pub(crate) now: i64,
     /// That node's system clock.
     pub(crate) machine: i64,
     /// See [`crate::Timekeeper::set`].
-    pub(crate) leapt_ms: u64,
+    pub(crate) stepped_ms: u64,
 }
 
 /// The correction to apply to this node's clock.
@@ -30,7 +30,7 @@ pub(crate) struct TimeReport {
 pub(crate) struct AgreedTime {
     /// How far to set the clock forward, in milliseconds.
     pub(crate) by_ms: i64,
-    pub(crate) leapt_ms: u64,
+    pub(crate) stepped_ms: u64,
 }
 
 /// The context of one round of time requests.
@@ -49,36 +49,36 @@ pub(crate) struct TimePoll {
 /// any formerly synchronised voter then wins, because a paused node is behind. After a restart of
 /// all nodes, the median system clock wins, ignoring clocks that are earlier than the last
 /// persisted time.
-pub(crate) fn agree(told: &[TimeReport], asked: TimePoll) -> Option<AgreedTime> {
-    let of = |knows| told.iter().filter(move |it| it.knows == knows);
+pub(crate) fn agree(reported: &[TimeReport], poll: TimePoll) -> Option<AgreedTime> {
+    let of = |certainty| reported.iter().filter(move |it| it.certainty == certainty);
     let mut certain: Vec<_> = of(TimeCertainty::Certain).collect();
     certain.sort_unstable_by_key(|it| it.now);
     if let Some(it) = certain.get(certain.len() / 2) {
-        return Some(AgreedTime { by_ms: it.now, leapt_ms: it.leapt_ms });
+        return Some(AgreedTime { by_ms: it.now, stepped_ms: it.stepped_ms });
     }
-    if told.len() * 2 <= asked.voters {
+    if reported.len() * 2 <= poll.voters {
         return None;
     }
-    if let Some(it) = of(TimeCertainty::Doubtful).max_by_key(|it| it.now) {
-        return Some(AgreedTime { by_ms: it.now, leapt_ms: it.leapt_ms });
+    if let Some(it) = of(TimeCertainty::Suspect).max_by_key(|it| it.now) {
+        return Some(AgreedTime { by_ms: it.now, stepped_ms: it.stepped_ms });
     }
-    let mut machines: Vec<i64> = told.iter().map(|it| it.machine).collect();
+    let mut machines: Vec<i64> = reported.iter().map(|it| it.machine).collect();
     machines.sort_unstable();
     let spread = machines.last()?.saturating_sub(*machines.first()?);
-    if spread > OFF_MS && told.len() < asked.voters && !asked.is_late {
+    if spread > OFF_MS && reported.len() < poll.voters && !poll.is_late {
         return None;
     }
-    let last = asked.last.unwrap_or(i64::MIN);
+    let last = poll.last.unwrap_or(i64::MIN);
     let behind = machines.partition_point(|at| *at < last.saturating_sub(OFF_MS));
     let possible = machines.get(behind..).filter(|left| !left.is_empty()).unwrap_or(&machines);
     let by_ms = *possible.get((possible.len() - 1) / 2)?;
-    let leapt = asked.last.map_or(0, |last| by_ms.saturating_sub(last));
-    let leapt_ms = u64::try_from(leapt).unwrap_or(0);
-    Some(AgreedTime { by_ms, leapt_ms: if leapt_ms > LEAP_MS { leapt_ms } else { 0 } })
+    let stepped = poll.last.map_or(0, |last| by_ms.saturating_sub(last));
+    let stepped_ms = u64::try_from(stepped).unwrap_or(0);
+    Some(AgreedTime { by_ms, stepped_ms: if stepped_ms > STEP_MS { stepped_ms } else { 0 } })
 }
 
 /// Returns the median of the system clocks, towards which the leader slews the cluster time.
-pub(crate) fn middle(mut machines: Vec<i64>) -> i64 {
+pub(crate) fn median(mut machines: Vec<i64>) -> i64 {
     machines.sort_unstable();
     machines.get(machines.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
@@ -88,7 +88,7 @@ pub(crate) const OFF_MS: i64 = 1_000;
 
 /// A gap of up to this length between the last persisted time and a restart is not reported as a
 /// step.
-const LEAP_MS: u64 = 600_000;
+const STEP_MS: u64 = 600_000;
 
 #[cfg(test)]
 mod tests {
@@ -97,18 +97,18 @@ mod tests {
     const HOUR: i64 = 3_600_000;
     const ALL: TimePoll = TimePoll { voters: 3, last: Some(-60_000), is_late: false };
 
-    fn told(knows: TimeCertainty, ahead: i64) -> TimeReport {
-        TimeReport { knows, now: ahead, machine: ahead, leapt_ms: 0 }
+    fn reported(certainty: TimeCertainty, ahead: i64) -> TimeReport {
+        TimeReport { certainty, now: ahead, machine: ahead, stepped_ms: 0 }
     }
 
-    fn by(told: &[TimeReport], asked: TimePoll) -> Option<i64> {
-        agree(told, asked).map(|agreed| agreed.by_ms)
+    fn by(reported: &[TimeReport], poll: TimePoll) -> Option<i64> {
+        agree(reported, poll).map(|agreed| agreed.by_ms)
     }
 
     #[test]
     fn a_synchronised_voter_overrides_the_system_clocks() {
-        let off = told(TimeCertainty::Nothing, 0);
-        let right = told(TimeCertainty::Certain, -HOUR);
+        let off = reported(TimeCertainty::Unknown, 0);
+        let right = reported(TimeCertainty::Certain, -HOUR);
         assert_eq!(by(&[off, right], ALL), Some(-HOUR));
         assert_eq!(
             by(&[right], TimePoll { voters: 5, ..ALL }),
@@ -116,27 +116,27 @@ mod tests {
             "one synchronised voter is enough"
         );
         // A voter that was paused and has not noticed yet is behind.
-        assert_eq!(by(&[told(TimeCertainty::Certain, -2 * HOUR), right, off], ALL), Some(-HOUR));
+        assert_eq!(by(&[reported(TimeCertainty::Certain, -2 * HOUR), right, off], ALL), Some(-HOUR));
     }
 
     #[test]
     fn there_is_no_agreement_without_a_majority() {
-        assert_eq!(by(&[told(TimeCertainty::Nothing, 0)], ALL), None);
-        assert_eq!(by(&[told(TimeCertainty::Doubtful, 0)], ALL), None);
+        assert_eq!(by(&[reported(TimeCertainty::Unknown, 0)], ALL), None);
+        assert_eq!(by(&[reported(TimeCertainty::Suspect, 0)], ALL), None);
         assert_eq!(by(&[], TimePoll { voters: 0, ..ALL }), None);
     }
 
     #[test]
     fn among_possibly_paused_voters_the_latest_time_wins() {
-        let all = [0, 3_000, -7].map(|at| told(TimeCertainty::Doubtful, at));
+        let all = [0, 3_000, -7].map(|at| reported(TimeCertainty::Suspect, at));
         assert_eq!(by(&all, ALL), Some(3_000));
-        assert_eq!(by(&[all[0], told(TimeCertainty::Nothing, HOUR)], ALL), Some(0));
+        assert_eq!(by(&[all[0], reported(TimeCertainty::Unknown, HOUR)], ALL), Some(0));
     }
 
     #[test]
     fn one_wrong_clock_is_outvoted_after_a_full_restart() {
         for (wrong, right) in [(HOUR, 0), (-HOUR, 0), (90 * 24 * HOUR, 5)] {
-            let [wrong, right] = [wrong, right].map(|at| told(TimeCertainty::Nothing, at));
+            let [wrong, right] = [wrong, right].map(|at| reported(TimeCertainty::Unknown, at));
             assert_eq!(by(&[wrong, right, right], ALL), Some(right.now));
             assert_eq!(by(&[wrong, right], ALL), None, "waits for the third voter");
             assert_eq!(by(&[wrong, right], TimePoll { is_late: true, ..ALL }), Some(right.now));
@@ -146,11 +146,11 @@ mod tests {
     #[test]
     fn a_step_since_the_last_entry_is_reported() {
         let alone =
-            |ahead| agree(&[told(TimeCertainty::Nothing, ahead)], TimePoll { voters: 1, ..ALL });
-        assert_eq!(alone(0), Some(AgreedTime { by_ms: 0, leapt_ms: 0 }));
-        let leapt_ms = 3_660_000;
-        assert_eq!(alone(HOUR), Some(AgreedTime { by_ms: HOUR, leapt_ms }));
-        let behind = Some(AgreedTime { by_ms: -HOUR, leapt_ms: 0 });
+            |ahead| agree(&[reported(TimeCertainty::Unknown, ahead)], TimePoll { voters: 1, ..ALL });
+        assert_eq!(alone(0), Some(AgreedTime { by_ms: 0, stepped_ms: 0 }));
+        let stepped_ms = 3_660_000;
+        assert_eq!(alone(HOUR), Some(AgreedTime { by_ms: HOUR, stepped_ms }));
+        let behind = Some(AgreedTime { by_ms: -HOUR, stepped_ms: 0 });
         assert_eq!(alone(-HOUR), behind, "there is no other clock to use");
     }
 }

@@ -23,41 +23,41 @@ use tokio::time::timeout;
 use crate::clock::{self, AwakeSince};
 use crate::leadership::Leadership;
 use crate::network::peers::{Lane, Peers};
-use crate::network::wire::ProbeAnswer;
+use crate::network::wire::ProbeResponse;
 use crate::options::WallClock;
 pub(crate) use agree::{TimeCertainty, TimeReport};
-use agree::{AgreedTime, OFF_MS, TimePoll, agree, middle};
+use agree::{AgreedTime, OFF_MS, TimePoll, agree, median};
 
 /// This node's knowledge of the cluster time. Clones share state.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterTime {
     wall: WallClock,
     awake: AwakeSince,
-    notes: Arc<Mutex<TimeState>>,
+    state: Arc<Mutex<TimeState>>,
 }
 
 #[derive(Debug)]
 struct TimeState {
-    knows: TimeCertainty,
+    certainty: TimeCertainty,
     /// When the clock was last set.
     set: Instant,
-    leapt_ms: u64,
+    stepped_ms: u64,
     /// When the current series of unsuccessful synchronisation attempts started.
-    asking: Option<Instant>,
+    unsynced_since: Option<Instant>,
     /// The wrong system clock has already been logged.
     warned: bool,
 }
 
 impl ClusterTime {
     pub(crate) fn new(wall: WallClock) -> Self {
-        let notes = TimeState {
-            knows: TimeCertainty::Nothing,
+        let state = TimeState {
+            certainty: TimeCertainty::Unknown,
             set: clock::now(),
-            leapt_ms: 0,
-            asking: None,
+            stepped_ms: 0,
+            unsynced_since: None,
             warned: false,
         };
-        Self { wall, awake: AwakeSince::new(), notes: Arc::new(Mutex::new(notes)) }
+        Self { wall, awake: AwakeSince::new(), state: Arc::new(Mutex::new(state)) }
     }
 
     /// Returns the monotonic time since which this machine has not been paused.
@@ -71,48 +71,48 @@ impl ClusterTime {
     }
 
     /// Forces a resynchronisation, because this node may have been paused without noticing.
-    fn doubt(&self) {
-        let mut notes = self.lock();
-        notes.knows = notes.knows.min(TimeCertainty::Doubtful);
+    fn mark_suspect(&self) {
+        let mut state = self.lock();
+        state.certainty = state.certainty.min(TimeCertainty::Suspect);
     }
 
     fn knowledge(&self) -> (TimeCertainty, u64) {
         let awake = self.awake.since();
-        let mut notes = self.lock();
-        if awake > notes.set {
-            notes.knows = notes.knows.min(TimeCertainty::Doubtful);
+        let mut state = self.lock();
+        if awake > state.set {
+            state.certainty = state.certainty.min(TimeCertainty::Suspect);
         }
-        (notes.knows, notes.leapt_ms)
+        (state.certainty, state.stepped_ms)
     }
 
     /// Returns this node's clocks, as the response to a probe.
-    pub(crate) fn tell(&self) -> ProbeAnswer {
-        let (certainty, leapt_ms) = self.knowledge();
-        let (now, machine) = (self.wall.now(), self.wall.keeper().machine());
-        ProbeAnswer { certainty, now, machine, leapt_ms }
+    pub(crate) fn probe_response(&self) -> ProbeResponse {
+        let (certainty, stepped_ms) = self.knowledge();
+        let (now, machine) = (self.wall.now(), self.wall.timekeeper().machine());
+        ProbeResponse { certainty, now, machine, stepped_ms }
     }
 
     /// Converts a probe response to offsets, compensating for half of the round-trip time `took`.
-    pub(crate) fn heard(&self, answer: &ProbeAnswer, took: Duration) -> TimeReport {
-        let ProbeAnswer { certainty: knows, now, machine, leapt_ms } = *answer;
+    pub(crate) fn to_report(&self, response: &ProbeResponse, took: Duration) -> TimeReport {
+        let ProbeResponse { certainty, now, machine, stepped_ms } = *response;
         let ours = self.wall.now();
         let way_ms = i64::try_from(took.as_millis() / 2).unwrap_or(0);
         let ahead = |theirs| ahead(theirs, ours).saturating_add(way_ms);
-        TimeReport { knows, now: ahead(now), machine: ahead(machine), leapt_ms }
+        TimeReport { certainty, now: ahead(now), machine: ahead(machine), stepped_ms }
     }
 
     /// Returns how far the system clock is ahead of the cluster time.
     fn machine(&self) -> i64 {
-        ahead(self.wall.keeper().machine(), self.wall.now())
+        ahead(self.wall.timekeeper().machine(), self.wall.now())
     }
 
     fn own(&self) -> TimeReport {
-        let (knows, leapt_ms) = self.knowledge();
-        TimeReport { knows, now: 0, machine: self.machine(), leapt_ms }
+        let (certainty, stepped_ms) = self.knowledge();
+        TimeReport { certainty, now: 0, machine: self.machine(), stepped_ms }
     }
 
     /// Polls the voters and sets this node's clock from their reports. Returns whether the node is
-    /// now synchronised. The clock is not set back by more than a second while `acts` returns true,
+    /// now synchronised. The clock is not moved backwards by more than a second while `acts` returns true,
     /// that is, while the node holds a lease.
     pub(crate) async fn settle(
         &self,
@@ -122,31 +122,31 @@ impl ClusterTime {
     ) -> bool {
         let me = peers.node();
         let voters = &leadership.voters;
-        let mut told: Vec<TimeReport> =
+        let mut reported: Vec<TimeReport> =
             voters.contains(&me).then(|| self.own()).into_iter().collect();
         let others = voters.iter().filter(|node| **node != me);
         let others = others.filter_map(|node| Some((*node, *leadership.members.get(node)?)));
-        let mut asked: FuturesUnordered<_> =
-            others.map(|(node, address)| ask(peers, node, address)).collect();
+        let mut poll: FuturesUnordered<_> =
+            others.map(|(node, address)| probe(peers, node, address)).collect();
         let limit = peers.tuning().lease_renew * 2;
         // One synchronised voter is enough, so stop at the first.
-        let answers = async {
-            while let Some(answer) = asked.next().await {
-                told.extend(answer.map(|(it, _)| it));
-                if told.last().is_some_and(|it| it.knows == TimeCertainty::Certain) {
+        let responses = async {
+            while let Some(response) = poll.next().await {
+                reported.extend(response.map(|(it, _)| it));
+                if reported.last().is_some_and(|it| it.certainty == TimeCertainty::Certain) {
                     break;
                 }
             }
         };
-        let _late = timeout(limit, answers).await;
-        let since = *self.lock().asking.get_or_insert_with(clock::now);
-        let last = self.wall.keeper().last();
-        let asked = TimePoll {
+        let _late = timeout(limit, responses).await;
+        let since = *self.lock().unsynced_since.get_or_insert_with(clock::now);
+        let last = self.wall.timekeeper().last();
+        let poll = TimePoll {
             voters: voters.len(),
             last: (last.0 > 0).then(|| ahead(last, self.wall.now())),
-            is_late: clock::now().saturating_duration_since(since) > PATIENCE,
+            is_late: clock::now().saturating_duration_since(since) > VOTER_TIMEOUT,
         };
-        let Some(agreed) = agree(&told, asked) else { return false };
+        let Some(agreed) = agree(&reported, poll) else { return false };
         if agreed.by_ms < -OFF_MS && acts() {
             return false;
         }
@@ -155,9 +155,9 @@ impl ClusterTime {
     }
 
     fn set(&self, agreed: AgreedTime) {
-        let AgreedTime { by_ms, leapt_ms } = agreed;
+        let AgreedTime { by_ms, stepped_ms } = agreed;
         let now = Millis(self.wall.now().0.saturating_add_signed(by_ms));
-        self.wall.keeper().set(now, leapt_ms);
+        self.wall.timekeeper().set(now, stepped_ms);
         if by_ms.abs() > OFF_MS {
             tracing::warn!(
                 event = "clock.adjusted",
@@ -165,18 +165,18 @@ impl ClusterTime {
                 "stepped this node's clock to the cluster time"
             );
         }
-        let mut notes = self.lock();
-        if leapt_ms > notes.leapt_ms {
+        let mut state = self.lock();
+        if stepped_ms > state.stepped_ms {
             tracing::warn!(
                 event = "clock.stepped",
-                leapt_ms,
+                stepped_ms,
                 "the time has jumped since the last log entry, so retention is extended by \
                  the same amount; if the system clocks are wrong, synchronize them (NTP) and \
                  restart"
             );
         }
-        (notes.knows, notes.leapt_ms, notes.asking) = (TimeCertainty::Certain, leapt_ms, None);
-        notes.set = clock::now();
+        (state.certainty, state.stepped_ms, state.unsynced_since) = (TimeCertainty::Certain, stepped_ms, None);
+        state.set = clock::now();
     }
 
     /// Adjusts the clock after a round of probes. A follower tracks the leader, and the leader
@@ -184,55 +184,55 @@ impl ClusterTime {
     pub(crate) fn follow(
         &self,
         leadership: &Leadership,
-        heard: &BTreeMap<NodeId, (TimeReport, Duration)>,
+        reports: &BTreeMap<NodeId, (TimeReport, Duration)>,
     ) {
         let own = self.own();
-        if own.knows != TimeCertainty::Certain {
+        if own.certainty != TimeCertainty::Certain {
             return;
         }
-        self.look_at_machine(own.machine);
+        self.check_system_clock(own.machine);
         if leadership.is_me {
             let voters: &BTreeSet<NodeId> = &leadership.voters;
-            let others = heard.iter().filter(|(node, _)| voters.contains(node));
-            let machines = others.map(|(_, (told, _))| told.machine).chain([own.machine]).collect();
-            self.wall.keeper().steer(middle(machines).clamp(-SLEW_MS, SLEW_MS));
+            let others = reports.iter().filter(|(node, _)| voters.contains(node));
+            let machines = others.map(|(_, (reported, _))| reported.machine).chain([own.machine]).collect();
+            self.wall.timekeeper().steer(median(machines).clamp(-SLEW_MS, SLEW_MS));
             return;
         }
-        let Some((told, took)) = leadership.leader.and_then(|(leader, _)| heard.get(&leader))
+        let Some((reported, took)) = leadership.leader.and_then(|(leader, _)| reports.get(&leader))
         else {
             return;
         };
         let unsure_ms = i64::try_from(took.as_millis() / 2).unwrap_or(i64::MAX).saturating_add(1);
-        match told.now {
-            _ if told.knows != TimeCertainty::Certain => {}
-            off if off.abs() > OFF_MS => self.doubt(),
-            off if off.abs() > unsure_ms => self.wall.keeper().steer(off),
+        match reported.now {
+            _ if reported.certainty != TimeCertainty::Certain => {}
+            off if off.abs() > OFF_MS => self.mark_suspect(),
+            off if off.abs() > unsure_ms => self.wall.timekeeper().steer(off),
             _ => {}
         }
     }
 
-    fn look_at_machine(&self, off_ms: i64) {
+    fn check_system_clock(&self, off_ms: i64) {
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
         holdline_metrics::clock_offset_seconds().set(off_ms as f64 / 1_000.0);
         let is_off = off_ms.abs() > OFF_MS;
-        let mut notes = self.lock();
-        if is_off && !notes.warned {
+        let mut state = self.lock();
+        if is_off && !state.warned {
             tracing::warn!(
                 event = "clock.skewed",
                 off_ms,
                 "the system clock is wrong, so the cluster time is used instead: synchronize it (NTP)"
             );
         }
-        notes.warned = is_off;
+        state.warned = is_off;
     }
 
     fn lock(&self) -> MutexGuard<'_, TimeState> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Probes one node, and returns its clocks and the round-trip time.
-pub(crate) async fn ask(
+pub(crate) async fn probe(
     peers: &Peers,
     node: NodeId,
     address: SocketAddr,
@@ -240,11 +240,11 @@ pub(crate) async fn ask(
     if peers.is_cut(node) {
         return None;
     }
-    let mut client = peers.client(address, Lane::Pulse);
+    let mut client = peers.client(address, Lane::Control);
     let sent = clock::now();
-    let answer = client.probe(peers.envelope(node, ())).await.ok()?;
+    let response = client.probe(peers.envelope(node, ())).await.ok()?;
     let took = clock::now().saturating_duration_since(sent);
-    Some((peers.time().heard(answer.get_ref(), took), took))
+    Some((peers.time().to_report(response.get_ref(), took), took))
 }
 
 fn ahead(theirs: Millis, ours: Millis) -> i64 {
@@ -256,4 +256,4 @@ fn ahead(theirs: Millis, ours: Millis) -> i64 {
 const SLEW_MS: i64 = 2;
 
 /// How long to wait for a voter whose clock could settle a disagreement.
-const PATIENCE: Duration = Duration::from_secs(2);
+const VOTER_TIMEOUT: Duration = Duration::from_secs(2);

@@ -83,10 +83,10 @@ pub(super) fn run(
     let restored = put_in_place(engine, &folder, &header, &config, secrets, generation)?;
     folder.finish().map_err(BackupCommandError::Folder)?;
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
-    let Restored { calls_ended, slots_dealt, index } = restored;
+    let Restored { calls_ended, slots_reassigned, index } = restored;
     output.line(&format!(
         "{} holds the state of cluster {} as of {}: {records} records, {calls_ended} calls ended, \
-         {slots_dealt} slots dealt out anew",
+         {slots_reassigned} slots dealt out anew",
         config.node.data_dir.display(),
         header.facts.cluster,
         time::format(header.facts.at),

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const OPTIONS: PlanOptions = PlanOptions { hand_back_after: Duration::from_millis(1000) };
+const OPTIONS: PlanOptions = PlanOptions { failback_delay: Duration::from_millis(1000) };
 
 fn slot(slot: u16, home: u64, owner: u64) -> SlotRecord {
     SlotRecord {
@@ -17,7 +17,7 @@ fn slot(slot: u16, home: u64, owner: u64) -> SlotRecord {
 }
 
 /// Returns slots assigned round-robin. `owners` lists pairs of preferred owner and current owner.
-fn dealt(count: u16, owners: &[(u64, u64)]) -> Vec<SlotRecord> {
+fn round_robin(count: u16, owners: &[(u64, u64)]) -> Vec<SlotRecord> {
     let turns = owners.iter().cycle();
     (0..count).zip(turns).map(|(number, (home, owner))| slot(number, *home, *owner)).collect()
 }
@@ -57,13 +57,13 @@ fn make(slots: &mut [SlotRecord], transfers: &[(TransferReason, Vec<SlotMove>)])
 
 #[test]
 fn nothing_moves_in_a_healthy_cluster() {
-    let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
+    let slots = round_robin(6, &[(1, 1), (2, 2), (3, 3)]);
     assert_eq!(moves(&slots, &[up(1), up(2), up(3)]), []);
 }
 
 #[test]
 fn slots_of_a_dead_node_go_to_one_survivor_with_their_expected_epochs() {
-    let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
+    let slots = round_robin(6, &[(1, 1), (2, 2), (3, 3)]);
     let nodes = [up(1), dead(2), up(3)];
     let expected = [
         SlotMove { slot: SlotId(1), expected: Epoch(11), to: NodeId(1) },
@@ -82,7 +82,7 @@ fn the_survivor_with_the_fewest_slots_is_chosen() {
 
 #[test]
 fn slots_of_two_dead_nodes_go_to_different_survivors() {
-    let slots = dealt(10, &[(1, 1), (2, 2), (3, 3), (4, 4), (5, 5)]);
+    let slots = round_robin(10, &[(1, 1), (2, 2), (3, 3), (4, 4), (5, 5)]);
     let got = moves(&slots, &[up(1), up(2), dead(3), up(4), dead(5)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(2, 1), (7, 1), (4, 2), (9, 2)])]);
 }
@@ -97,7 +97,7 @@ fn a_survivor_in_the_same_pop_is_preferred_to_one_with_fewer_slots() {
 
 #[test]
 fn a_node_that_is_behind_or_draining_gets_slots_only_if_there_is_no_other() {
-    let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
+    let slots = round_robin(6, &[(1, 1), (2, 2), (3, 3)]);
     let behind = NodeState { caught_up: false, ..up(1) };
     let draining = NodeState { draining: true, ..up(1) };
     let to = |one: &NodeState, three: NodeState| {
@@ -113,16 +113,16 @@ fn a_node_that_is_behind_or_draining_gets_slots_only_if_there_is_no_other() {
 
 #[test]
 fn a_suspect_node_keeps_its_slots_and_gains_none() {
-    let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
+    let slots = round_robin(6, &[(1, 1), (2, 2), (3, 3)]);
     let suspect = NodeState { verdict: Presence::Suspect, ..up(2) };
     assert_eq!(moves(&slots, &[up(1), suspect.clone(), up(3)]), []);
-    let got = moves(&dealt(4, &[(1, 1), (2, 4)]), &[up(1), suspect, up(3), dead(4), up(5)]);
+    let got = moves(&round_robin(4, &[(1, 1), (2, 4)]), &[up(1), suspect, up(3), dead(4), up(5)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(1, 3), (3, 3)])]);
 }
 
 #[test]
 fn nothing_moves_without_a_quorum() {
-    let slots = dealt(6, &[(1, 1), (2, 2), (3, 3)]);
+    let slots = round_robin(6, &[(1, 1), (2, 2), (3, 3)]);
     assert_eq!(moves(&slots, &[up(1), dead(2), dead(3)]), []);
     let suspect = NodeState { verdict: Presence::Suspect, ..up(3) };
     assert_eq!(moves(&slots, &[up(1), dead(2), suspect]), []);
@@ -132,31 +132,31 @@ fn nothing_moves_without_a_quorum() {
 
 #[test]
 fn an_owner_that_is_no_longer_a_member_counts_as_dead() {
-    let slots = dealt(4, &[(1, 1), (9, 9)]);
+    let slots = round_robin(4, &[(1, 1), (9, 9)]);
     let got = moves(&slots, &[up(1), up(2)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(1, 2), (3, 2)])]);
 }
 
 #[test]
 fn slots_fail_back_only_when_the_preferred_owner_is_settled() {
-    let slots = dealt(6, &[(1, 1), (2, 1), (3, 3)]);
+    let slots = round_robin(6, &[(1, 1), (2, 1), (3, 3)]);
     let with = |home: NodeState| moves(&slots, &[up(1), home, up(3)]);
     assert_eq!(with(up(2)), [(TransferReason::HandBack, vec![(1, 2), (4, 2)])]);
-    for unfit in [
+    for unsettled in [
         NodeState { up_for_ms: 999, ..up(2) },
         NodeState { caught_up: false, ..up(2) },
         NodeState { draining: true, ..up(2) },
         NodeState { verdict: Presence::Suspect, ..up(2) },
         dead(2),
     ] {
-        assert_eq!(with(unfit.clone()), [], "{unfit:?}");
+        assert_eq!(with(unsettled.clone()), [], "{unsettled:?}");
     }
     assert_eq!(with(NodeState { up_for_ms: 1000, ..up(2) }).len(), 1);
 }
 
 #[test]
 fn a_drain_moves_each_group_of_slots_to_one_healthy_survivor() {
-    let slots = dealt(6, &[(1, 1), (2, 2), (3, 1)]);
+    let slots = round_robin(6, &[(1, 1), (2, 2), (3, 1)]);
     let draining = NodeState { draining: true, ..up(1) };
     let got = moves(&slots, &[draining.clone(), up(2), up(3)]);
     // Node 3 is settled, so its slots fail back. Those of node 1 then go to the node with the
@@ -174,7 +174,7 @@ fn a_drain_moves_each_group_of_slots_to_one_healthy_survivor() {
 
 #[test]
 fn a_flapping_preferred_owner_is_skipped_when_the_current_owner_dies() {
-    let slots = dealt(4, &[(1, 3), (2, 2)]);
+    let slots = round_robin(4, &[(1, 3), (2, 2)]);
     let flapping = NodeState { up_for_ms: 10, ..up(1) };
     let got = moves(&slots, &[flapping.clone(), up(2), dead(3)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(0, 2), (2, 2)])]);
@@ -187,10 +187,10 @@ fn a_flapping_preferred_owner_is_skipped_when_the_current_owner_dies() {
 #[test]
 fn an_ineligible_node_gains_no_slots_and_loses_its_own() {
     let witness = || NodeState { may_own: false, ..up(2) };
-    let slots = dealt(4, &[(1, 1), (3, 3)]);
+    let slots = round_robin(4, &[(1, 1), (3, 3)]);
     let got = moves(&slots, &[up(1), witness(), dead(3)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(1, 1), (3, 1)])]);
-    let slots = dealt(4, &[(1, 1), (2, 2)]);
+    let slots = round_robin(4, &[(1, 1), (2, 2)]);
     let got = moves(&slots, &[up(1), witness(), up(3)]);
     assert_eq!(got, [(TransferReason::Drain, vec![(1, 3), (3, 3)])]);
 }
@@ -198,7 +198,7 @@ fn an_ineligible_node_gains_no_slots_and_loses_its_own() {
 #[test]
 fn only_voters_count_towards_the_quorum() {
     let learner = |node| NodeState { voter: false, may_own: false, ..dead(node) };
-    let slots = dealt(4, &[(1, 1), (2, 2)]);
+    let slots = round_robin(4, &[(1, 1), (2, 2)]);
     let got = moves(&slots, &[up(1), dead(2), up(3), learner(4), learner(5)]);
     assert_eq!(got, [(TransferReason::Failure, vec![(1, 3), (3, 3)])]);
     let alive = |node| NodeState { voter: false, may_own: false, ..up(node) };
@@ -315,7 +315,7 @@ proptest! {
     /// No slot fails back to a node while it flaps, and all do once it is stable.
     #[test]
     fn slots_do_not_fail_back_to_a_flapping_node(ups in prop::collection::vec(0u64..1000, 1..20)) {
-        let mut slots = dealt(12, &[(1, 1), (2, 2), (3, 3)]);
+        let mut slots = round_robin(12, &[(1, 1), (2, 2), (3, 3)]);
         let mut round = |first: NodeState| {
             let transfers = plan(&slots, &[first, up(2), up(3)], &OPTIONS);
             make(&mut slots, &transfers);

@@ -63,7 +63,7 @@ impl NodeShared<'_> {
             of_node: Arc::new(self.config().clone()),
             locator: self.locator.clone(),
             protection: Arc::clone(&self.protection),
-            heard: seen.broadcast.heard(),
+            heard: seen.broadcast.remote(),
             changes: MemberChanges::default(),
             figures: Arc::clone(&self.figures),
             fit: self.fit.clone(),

@@ -16,14 +16,14 @@ use tonic::{Request, Status};
 
 /// The secret that all nodes of a cluster share, in hexadecimal. `Debug` does not print it.
 #[derive(Clone, PartialEq, Eq)]
-pub struct ClusterToken(Arc<str>);
+pub struct ClusterSecret(Arc<str>);
 
 /// The text is not a valid cluster secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a cluster secret must be {MIN_DIGITS} to {MAX_DIGITS} hexadecimal digits; this one has {length} characters"
 )]
-pub struct InvalidToken {
+pub struct InvalidSecret {
     /// The length of the rejected text, in bytes.
     pub length: usize,
 }
@@ -38,21 +38,21 @@ const FORMAT_HEADER: &str = "holdline-format";
 /// Carries the newest format version that the sender supports.
 const READS_HEADER: &str = "holdline-reads-format";
 /// The prefix of the error message for incompatible format versions.
-pub const FORMAT_REFUSED: &str = "incompatible format versions";
+pub const FORMAT_MISMATCH: &str = "incompatible format versions";
 
-impl FromStr for ClusterToken {
-    type Err = InvalidToken;
+impl FromStr for ClusterSecret {
+    type Err = InvalidSecret;
 
-    fn from_str(text: &str) -> Result<Self, InvalidToken> {
+    fn from_str(text: &str) -> Result<Self, InvalidSecret> {
         let fits = (MIN_DIGITS..=MAX_DIGITS).contains(&text.len());
         if fits && text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
             return Ok(Self(text.to_ascii_lowercase().into()));
         }
-        Err(InvalidToken { length: text.len() })
+        Err(InvalidSecret { length: text.len() })
     }
 }
 
-impl fmt::Debug for ClusterToken {
+impl fmt::Debug for ClusterSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClusterToken(…)")
     }
@@ -60,23 +60,23 @@ impl fmt::Debug for ClusterToken {
 
 /// Provides the current format version of this node's replicated state.
 #[derive(Clone)]
-pub struct SpokenFormat(Arc<dyn Fn() -> Format + Send + Sync>);
+pub struct ActiveFormat(Arc<dyn Fn() -> Format + Send + Sync>);
 
-impl SpokenFormat {
+impl ActiveFormat {
     /// Wraps `format`, which is called for every RPC and must not block.
     pub fn new(format: impl Fn() -> Format + Send + Sync + 'static) -> Self {
         Self(Arc::new(format))
     }
 }
 
-impl Default for SpokenFormat {
+impl Default for ActiveFormat {
     /// Reports the oldest format, as a node without state does.
     fn default() -> Self {
         Self::new(|| Format::OLDEST)
     }
 }
 
-impl fmt::Debug for SpokenFormat {
+impl fmt::Debug for ActiveFormat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Spoken").field(&(self.0)()).finish()
     }
@@ -84,27 +84,27 @@ impl fmt::Debug for SpokenFormat {
 
 /// Adds the cluster secret and this node's format versions to every outgoing request.
 #[derive(Clone, Debug)]
-pub struct TokenSigner {
+pub struct RpcCredentials {
     value: MetadataValue<Ascii>,
-    spoken: SpokenFormat,
+    active_format: ActiveFormat,
 }
 
-impl TokenSigner {
+impl RpcCredentials {
     /// Returns an interceptor that sends `secret` and the given format version.
     #[must_use]
-    pub fn new(token: &ClusterToken, spoken: SpokenFormat) -> Self {
-        let mut value = MetadataValue::try_from(format!("{SCHEME}{}", token.0))
+    pub fn new(secret: &ClusterSecret, active_format: ActiveFormat) -> Self {
+        let mut value = MetadataValue::try_from(format!("{SCHEME}{}", secret.0))
             .expect("hexadecimal digits are a valid header value");
         value.set_sensitive(true);
-        Self { value, spoken }
+        Self { value, active_format }
     }
 }
 
-impl Interceptor for TokenSigner {
+impl Interceptor for RpcCredentials {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         request.metadata_mut().insert(HEADER, self.value.clone());
-        let spoken = MetadataValue::from(u16::from((self.spoken.0)().0));
-        request.metadata_mut().insert(FORMAT_HEADER, spoken);
+        let active_format = MetadataValue::from(u16::from((self.active_format.0)().0));
+        request.metadata_mut().insert(FORMAT_HEADER, active_format);
         let reads = MetadataValue::from(u16::from(Format::NEWEST.0));
         request.metadata_mut().insert(READS_HEADER, reads);
         Ok(request)
@@ -114,52 +114,52 @@ impl Interceptor for TokenSigner {
 /// Rejects requests that lack the cluster secret or come from a node with no format version in
 /// common with this one.
 #[derive(Clone, Debug)]
-pub struct TokenCheck {
-    token: ClusterToken,
-    spoken: SpokenFormat,
+pub struct RpcAuthenticator {
+    secret: ClusterSecret,
+    active_format: ActiveFormat,
     service: &'static str,
 }
 
-impl TokenCheck {
+impl RpcAuthenticator {
     /// Creates the check. `service` labels its rejections in `holdline_rpc_rejected_total`.
     #[must_use]
-    pub fn new(token: &ClusterToken, spoken: SpokenFormat, service: &'static str) -> Self {
-        Self { token: token.clone(), spoken, service }
+    pub fn new(secret: &ClusterSecret, active_format: ActiveFormat, service: &'static str) -> Self {
+        Self { secret: secret.clone(), active_format, service }
     }
 
-    fn is_right(&self, request: &Request<()>) -> bool {
+    fn has_secret(&self, request: &Request<()>) -> bool {
         let value = request.metadata().get(HEADER).map(MetadataValue::as_encoded_bytes);
-        let Some(shown) = value.and_then(|value| value.strip_prefix(SCHEME.as_bytes())) else {
+        let Some(presented) = value.and_then(|value| value.strip_prefix(SCHEME.as_bytes())) else {
             return false;
         };
         // Compare in constant time, so that timing does not reveal the secret.
-        shown.ct_eq(self.token.0.as_bytes()).into()
+        presented.ct_eq(self.secret.0.as_bytes()).into()
     }
 }
 
 /// Returns the reason why the caller's format versions are incompatible with ours, if they are.
-fn contradiction(request: &Request<()>, ours: Format) -> Option<String> {
+fn format_mismatch(request: &Request<()>, ours: Format) -> Option<String> {
     let header = |name| request.metadata().get(name)?.to_str().ok()?.parse().ok().map(Format);
-    let (Some(spoken), Some(reads)) = (header(FORMAT_HEADER), header(READS_HEADER)) else {
+    let (Some(active_format), Some(reads)) = (header(FORMAT_HEADER), header(READS_HEADER)) else {
         return Some(format!("the {FORMAT_HEADER} or {READS_HEADER} header is missing or invalid"));
     };
-    if Format::known(spoken.0.into()).is_none() {
+    if Format::known(active_format.0.into()).is_none() {
         let (oldest, newest) = (Format::OLDEST, Format::NEWEST);
-        return Some(format!("the caller uses format {spoken}, but this node supports only {oldest} to {newest}"));
+        return Some(format!("the caller uses format {active_format}, but this node supports only {oldest} to {newest}"));
     }
     (reads < ours).then(|| {
         format!("the caller supports formats up to {reads}, but this cluster uses {ours}: upgrade the caller")
     })
 }
 
-impl Interceptor for TokenCheck {
+impl Interceptor for RpcAuthenticator {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        if self.is_right(&request) {
-            let Some(why) = contradiction(&request, (self.spoken.0)()) else {
+        if self.has_secret(&request) {
+            let Some(why) = format_mismatch(&request, (self.active_format.0)()) else {
                 return Ok(request);
             };
             holdline_metrics::rpc_rejected_total(self.service, "format").increment(1);
-            return Err(Status::failed_precondition(format!("{FORMAT_REFUSED}: {why}")));
+            return Err(Status::failed_precondition(format!("{FORMAT_MISMATCH}: {why}")));
         }
         holdline_metrics::rpc_rejected_total(self.service, "secret").increment(1);
         Err(Status::unauthenticated("the request does not carry this cluster's secret"))
@@ -170,9 +170,9 @@ impl Interceptor for TokenCheck {
 mod tests {
     use super::*;
 
-    const TOKEN: &str = "000102030405060708090a0b0c0d0e0f";
+    const SECRET: &str = "000102030405060708090a0b0c0d0e0f";
 
-    fn shown(value: &str) -> Request<()> {
+    fn presented(value: &str) -> Request<()> {
         let mut request = Request::new(());
         request.metadata_mut().insert(HEADER, value.parse().unwrap());
         request
@@ -180,38 +180,38 @@ mod tests {
 
     #[test]
     fn a_secret_must_be_long_and_hexadecimal() {
-        assert!(TOKEN.parse::<ClusterToken>().is_ok());
-        assert_eq!("00".parse::<ClusterToken>(), Err(InvalidToken { length: 2 }));
-        let other = TOKEN.replace('0', "g");
-        assert_eq!(other.parse::<ClusterToken>(), Err(InvalidToken { length: 32 }));
+        assert!(SECRET.parse::<ClusterSecret>().is_ok());
+        assert_eq!("00".parse::<ClusterSecret>(), Err(InvalidSecret { length: 2 }));
+        let other = SECRET.replace('0', "g");
+        assert_eq!(other.parse::<ClusterSecret>(), Err(InvalidSecret { length: 32 }));
     }
 
     #[test]
     fn debug_output_hides_the_secret() {
-        let text = format!("{:?}", TOKEN.parse::<ClusterToken>().unwrap());
+        let text = format!("{:?}", SECRET.parse::<ClusterSecret>().unwrap());
         assert!(!text.contains("0a0b"), "{text}");
     }
 
     #[test]
     fn rejects_a_missing_wrong_or_truncated_secret() {
-        let token: ClusterToken = TOKEN.parse().unwrap();
-        let check = TokenCheck::new(&token, SpokenFormat::default(), "raft");
-        assert!(check.is_right(&shown(&format!("Bearer {TOKEN}"))));
-        assert!(!check.is_right(&Request::new(())));
-        assert!(!check.is_right(&shown(TOKEN)));
-        assert!(!check.is_right(&shown(&format!("Bearer {}", &TOKEN[..30]))));
-        assert!(!check.is_right(&shown(&format!("Bearer {}", TOKEN.replace('e', "f")))));
+        let secret: ClusterSecret = SECRET.parse().unwrap();
+        let check = RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft");
+        assert!(check.has_secret(&presented(&format!("Bearer {SECRET}"))));
+        assert!(!check.has_secret(&Request::new(())));
+        assert!(!check.has_secret(&presented(SECRET)));
+        assert!(!check.has_secret(&presented(&format!("Bearer {}", &SECRET[..30]))));
+        assert!(!check.has_secret(&presented(&format!("Bearer {}", SECRET.replace('e', "f")))));
     }
 
     #[test]
     fn reports_incompatible_format_versions() {
-        let why = |spoken: &str, reads: Option<&str>, ours: u8| {
+        let why = |active_format: &str, reads: Option<&str>, ours: u8| {
             let mut request = Request::new(());
-            request.metadata_mut().insert(FORMAT_HEADER, spoken.parse().unwrap());
+            request.metadata_mut().insert(FORMAT_HEADER, active_format.parse().unwrap());
             if let Some(reads) = reads {
                 request.metadata_mut().insert(READS_HEADER, reads.parse().unwrap());
             }
-            contradiction(&request, Format(ours))
+            format_mismatch(&request, Format(ours))
         };
         assert!(why("2", None, 2).is_some(), "both headers are required");
         assert_eq!(why("2", Some("3"), 3), None, "the caller has not applied the upgrade yet");
@@ -228,21 +228,21 @@ mod tests {
 
     #[test]
     fn rejects_a_caller_with_an_unsupported_format() {
-        let token: ClusterToken = TOKEN.parse().unwrap();
+        let secret: ClusterSecret = SECRET.parse().unwrap();
         let mut request =
-            TokenSigner::new(&token, SpokenFormat::default()).call(Request::new(())).unwrap();
+            RpcCredentials::new(&secret, ActiveFormat::default()).call(Request::new(())).unwrap();
         request.metadata_mut().insert(FORMAT_HEADER, "9".parse().unwrap());
-        let refused =
-            TokenCheck::new(&token, SpokenFormat::default(), "raft").call(request).unwrap_err();
+        let rejected =
+            RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).unwrap_err();
         let text = "incompatible format versions: the caller uses format 9, but this node supports only 2 to ";
-        assert!(refused.message().starts_with(text), "{}", refused.message());
+        assert!(rejected.message().starts_with(text), "{}", rejected.message());
     }
 
     #[test]
     fn accepts_a_request_with_our_credentials() {
-        let token: ClusterToken = TOKEN.to_ascii_uppercase().parse().unwrap();
+        let secret: ClusterSecret = SECRET.to_ascii_uppercase().parse().unwrap();
         let request =
-            TokenSigner::new(&token, SpokenFormat::default()).call(Request::new(())).unwrap();
-        assert!(TokenCheck::new(&token, SpokenFormat::default(), "raft").call(request).is_ok());
+            RpcCredentials::new(&secret, ActiveFormat::default()).call(Request::new(())).unwrap();
+        assert!(RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).is_ok());
     }
 }

@@ -10,7 +10,7 @@ use holdline_model::{Format, Incarnation, Name};
 
 /// The status that a node publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeFacts {
+pub struct GossipStatus {
     /// Identifies the current run of the node's process.
     pub incarnation: Incarnation,
     pub pop: Name,
@@ -45,7 +45,7 @@ pub struct NodeLoad {
     pub settled: bool,
 }
 
-impl NodeFacts {
+impl GossipStatus {
     /// Returns the status as gossip keys and values.
     pub(super) fn to_pairs(&self) -> Vec<(String, String)> {
         let sip: Vec<_> = self.sip.iter().map(ToString::to_string).collect();
@@ -59,7 +59,7 @@ impl NodeFacts {
             (READS.to_owned(), self.reads.to_string()),
         ];
         pairs.extend(self.load.to_pairs());
-        pairs.extend(self.trunks.iter().map(|(trunk, said)| (trunk_key(trunk), said.clone())));
+        pairs.extend(self.trunks.iter().map(|(trunk, report)| (trunk_key(trunk), report.clone())));
         pairs
     }
 
@@ -86,16 +86,16 @@ impl NodeFacts {
     }
 }
 
-impl NodeFacts {
+impl GossipStatus {
     /// Adds the trunk reports from a node's keys and values. Reports beyond the limits are ignored,
     /// so that no node can exhaust another's memory.
     pub(super) fn with_trunks<'a>(
         mut self,
         pairs: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Self {
-        let said = pairs.filter_map(|(key, said)| Some((key.strip_prefix(TRUNK)?, said)));
-        let said = said.filter(|(_, said)| said.len() <= MAX_TRUNK_BYTES).take(MAX_TRUNKS);
-        self.trunks = said.map(|(trunk, said)| (Name::from(trunk), said.to_owned())).collect();
+        let report = pairs.filter_map(|(key, report)| Some((key.strip_prefix(TRUNK)?, report)));
+        let report = report.filter(|(_, report)| report.len() <= MAX_TRUNK_BYTES).take(MAX_TRUNKS);
+        self.trunks = report.map(|(trunk, report)| (Name::from(trunk), report.to_owned())).collect();
         self
     }
 }
@@ -148,8 +148,8 @@ mod tests {
 
     use super::*;
 
-    fn facts() -> NodeFacts {
-        NodeFacts {
+    fn status() -> GossipStatus {
+        GossipStatus {
             incarnation: Incarnation(42),
             pop: Name::from("fra1"),
             sip: vec!["127.0.0.11:5060".parse().unwrap(), "[::1]:5060".parse().unwrap()],
@@ -168,33 +168,33 @@ mod tests {
         }
     }
 
-    fn read(pairs: &BTreeMap<String, String>) -> Option<NodeFacts> {
-        let facts = NodeFacts::from_lookup(|key| pairs.get(key).map(String::as_str))?;
-        Some(facts.with_trunks(pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
+    fn read(pairs: &BTreeMap<String, String>) -> Option<GossipStatus> {
+        let status = GossipStatus::from_lookup(|key| pairs.get(key).map(String::as_str))?;
+        Some(status.with_trunks(pairs.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
     }
 
     #[test]
     fn a_status_round_trips() {
-        for facts in [facts(), NodeFacts { sip: Vec::new(), load: NodeLoad::default(), ..facts() }]
+        for status in [status(), GossipStatus { sip: Vec::new(), load: NodeLoad::default(), ..status() }]
         {
-            assert_eq!(read(&facts.to_pairs().into_iter().collect()), Some(facts));
+            assert_eq!(read(&status.to_pairs().into_iter().collect()), Some(status));
         }
     }
 
     #[test]
     fn excess_and_oversized_trunk_reports_are_ignored() {
-        let mut pairs: BTreeMap<_, _> = facts().to_pairs().into_iter().collect();
+        let mut pairs: BTreeMap<_, _> = status().to_pairs().into_iter().collect();
         pairs.insert(trunk_key("long"), "x".repeat(MAX_TRUNK_BYTES + 1));
-        assert_eq!(read(&pairs), Some(facts()));
+        assert_eq!(read(&pairs), Some(status()));
         for trunk in 0..2 * MAX_TRUNKS {
             pairs.insert(trunk_key(&trunk.to_string()), "x".to_owned());
         }
-        assert_eq!(read(&pairs).map(|facts| facts.trunks.len()), Some(MAX_TRUNKS));
+        assert_eq!(read(&pairs).map(|status| status.trunks.len()), Some(MAX_TRUNKS));
     }
 
     #[test]
     fn an_invalid_value_is_treated_as_missing() {
-        let pairs: BTreeMap<_, _> = facts().to_pairs().into_iter().collect();
+        let pairs: BTreeMap<_, _> = status().to_pairs().into_iter().collect();
         for key in [INCARNATION, SIP, RPC, ADMIN, READS] {
             let mut broken = pairs.clone();
             broken.insert(key.to_owned(), "nonsense".to_owned());
@@ -204,6 +204,6 @@ mod tests {
         }
         let mut idle = pairs;
         idle.insert(CALLS.to_owned(), "many".to_owned());
-        assert_eq!(read(&idle).map(|facts| facts.load.calls), Some(0));
+        assert_eq!(read(&idle).map(|status| status.load.calls), Some(0));
     }
 }

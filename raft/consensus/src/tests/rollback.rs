@@ -5,13 +5,13 @@ use holdline_storage::{LogOptions, LogStore, MemoryEngine};
 use tokio::time::timeout;
 
 use super::calls;
-use super::cluster::{Cluster, GROUP, Kind, PATIENCE, eventually, patient};
-use crate::Dismissal;
+use super::cluster::{Cluster, GROUP, Kind, TIMEOUT, eventually, slow_tuning};
+use crate::Eviction;
 
 /// Returns a cluster with 20 calls, a follower, and a copy of that follower's disk from after the
 /// first call.
 async fn twenty_calls_later() -> (Cluster, NodeId, MemoryEngine) {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let node = cluster.follower().await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
@@ -33,19 +33,19 @@ async fn is_remembered(cluster: &Cluster, node: NodeId, copy: &MemoryEngine) {
     let log = LogStore::open(std::sync::Arc::new(copy.clone()), GROUP, LogOptions::default());
     let had = log.unwrap().synced().count;
     for other in cluster.running().into_iter().filter(|other| *other != node) {
-        let memory = &cluster.handle(other).shared.memory;
-        eventually("a sync count report", || (memory.count(node) > had).then_some(())).await;
+        let sync_history = &cluster.handle(other).shared.sync_history;
+        eventually("a sync count report", || (sync_history.count(node) > had).then_some(())).await;
     }
 }
 
-async fn dismissal(cluster: &Cluster, node: NodeId) -> Dismissal {
-    timeout(PATIENCE, cluster.handle(node).dismissed()).await.unwrap()
+async fn eviction(cluster: &Cluster, node: NodeId) -> Eviction {
+    timeout(TIMEOUT, cluster.handle(node).evicted()).await.unwrap()
 }
 
 async fn comes_back_without_its_data(cluster: &mut Cluster, node: NodeId) {
-    let Dismissal::SetBack(why) = dismissal(cluster, node).await else { panic!("unexpected eviction reason") };
+    let Eviction::RolledBack(why) = eviction(cluster, node).await else { panic!("unexpected eviction reason") };
     assert!(why.contains("is older than node"), "{why}");
-    assert!(!cluster.handle(node).takes_part());
+    assert!(!cluster.handle(node).participates());
     // The status is published only after the change, so poll for it.
     let leader = cluster.handle(cluster.leader_of_the_others(node).await);
     eventually("the demotion", || (!leader.status().voters.contains(&node)).then_some(()))
@@ -80,10 +80,10 @@ async fn nothing_is_lost_if_the_leader_dies_at_the_same_moment() {
     cluster.boot(node);
     let handle = cluster.handle(node).clone();
     // Only the third node can detect the rollback.
-    let asked = &cluster.handle(other).shared.memory;
-    eventually("a question", || (asked.count(node) > 0).then_some(())).await;
-    assert!(timeout(PATIENCE / 20, handle.dismissed()).await.is_err(), "there is no leader to readmit it");
-    assert!(!handle.takes_part() && !cluster.handle(other).leadership().borrow().is_me);
+    let history = &cluster.handle(other).shared.sync_history;
+    eventually("a rollback check", || (history.count(node) > 0).then_some(())).await;
+    assert!(timeout(TIMEOUT / 20, handle.evicted()).await.is_err(), "there is no leader to readmit it");
+    assert!(!handle.participates() && !cluster.handle(other).leadership().borrow().is_me);
     cluster.boot(leader);
     comes_back_without_its_data(&mut cluster, node).await;
 }
@@ -94,17 +94,17 @@ async fn a_leader_without_a_record_of_the_node_trusts_its_had_store_flag() {
     let leader = cluster.handle(cluster.leader().await).clone();
     cluster.kill(node);
     leader.shared.peers.cut(node, true);
-    leader.shared.memory.forget(node);
+    leader.shared.sync_history.forget(node);
     cluster.put_disk(node, &copy);
     cluster.boot(node);
-    dismissal(&cluster, node).await;
+    eviction(&cluster, node).await;
     leader.shared.peers.cut(node, false);
     comes_back_without_its_data(&mut cluster, node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_are_rolled_back_together_continue_with_their_data() {
-    let mut cluster = Cluster::formed(Kind::Memory, 3, patient()).await;
+    let mut cluster = Cluster::formed(Kind::Memory, 3, slow_tuning()).await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(1)).await.unwrap();
     let all = cluster.running();
@@ -140,7 +140,7 @@ async fn the_leader_survives_an_undetected_rollback_of_a_follower() {
     cluster.kill(node);
     cluster.put_disk(node, &copy);
     for other in cluster.running() {
-        cluster.handle(other).shared.memory.forget(node);
+        cluster.handle(other).shared.sync_history.forget(node);
     }
     cluster.boot(node);
     cluster.has_call(node, 20).await;
@@ -154,7 +154,7 @@ async fn a_node_that_restarts_with_all_its_data_participates_immediately() {
     let (mut cluster, node, _) = twenty_calls_later().await;
     cluster.kill(node);
     cluster.boot(node);
-    eventually("participation", || cluster.handle(node).takes_part().then_some(())).await;
+    eventually("participation", || cluster.handle(node).participates().then_some(())).await;
     let leader = cluster.leader().await;
     cluster.handle(leader).propose(&calls::admit(21)).await.unwrap();
     cluster.has_call(node, 21).await;

@@ -13,7 +13,7 @@ pub const CLOCK_LIMIT: Duration = Duration::from_secs(5);
 
 /// The reason why a node was rejected. Retrying is pointless until the cause is fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum JoinRefusal {
+pub enum JoinRejection {
     /// The node expects another cluster.
     #[error(
         "the cluster is named \"{ours}\", which does not match cluster.name: correct or \
@@ -119,7 +119,7 @@ pub enum JoinRefusal {
 /// cluster key.
 pub const OTHER_KEY: &str = "the cluster key does not match";
 
-impl JoinRefusal {
+impl JoinRejection {
     /// Returns the metric label value.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
@@ -156,12 +156,12 @@ mod tests {
     #[test]
     fn clock_skew_of_up_to_five_seconds_is_accepted() {
         let ours = Millis(1_000_000);
-        assert_eq!(JoinRefusal::of_clock(Millis(1_005_000), ours), None);
-        assert_eq!(JoinRefusal::of_clock(Millis(995_000), ours), None);
-        let behind = JoinRefusal::of_clock(Millis(994_999), ours).unwrap();
-        assert_eq!(behind, JoinRefusal::ClockOff { off_ms: 5_001, ahead: false });
+        assert_eq!(JoinRejection::of_clock(Millis(1_005_000), ours), None);
+        assert_eq!(JoinRejection::of_clock(Millis(995_000), ours), None);
+        let behind = JoinRejection::of_clock(Millis(994_999), ours).unwrap();
+        assert_eq!(behind, JoinRejection::ClockOff { off_ms: 5_001, ahead: false });
         assert!(behind.to_string().contains("5001 ms behind the cluster's"), "{behind}");
-        let ahead = JoinRefusal::of_clock(Millis(1_005_001), ours);
-        assert_eq!(ahead, Some(JoinRefusal::ClockOff { off_ms: 5_001, ahead: true }));
+        let ahead = JoinRejection::of_clock(Millis(1_005_001), ours);
+        assert_eq!(ahead, Some(JoinRejection::ClockOff { off_ms: 5_001, ahead: true }));
     }
 }

@@ -23,19 +23,19 @@ pub(super) struct GossipCipher {
 
 /// Encrypts with the active key, and decrypts with any accepted key. Clones share the keys.
 #[derive(Clone)]
-pub struct GossipSeals {
+pub struct GossipKeyring {
     cluster: ClusterId,
     /// The active key comes first.
     all: Arc<ArcSwap<Vec<GossipCipher>>>,
 }
 
-impl GossipSeals {
+impl GossipKeyring {
     /// Returns a keyring with the given keys. The first one is the active key.
     #[must_use]
     pub fn new(cluster: ClusterId, keys: &[GossipKey]) -> Self {
-        let seals = Self { cluster, all: Arc::default() };
-        seals.set(keys);
-        seals
+        let keyring = Self { cluster, all: Arc::default() };
+        keyring.set(keys);
+        keyring
     }
 
     /// Replaces the keys. The first one is the active key.
@@ -44,18 +44,18 @@ impl GossipSeals {
             .store(Arc::new(keys.iter().map(|key| GossipCipher::new(key, self.cluster)).collect()));
     }
 
-    pub(super) fn seal(&self, plain: &[u8]) -> Option<Vec<u8>> {
-        self.all.load().first()?.seal(plain)
+    pub(super) fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
+        self.all.load().first()?.encrypt(plain)
     }
 
-    pub(super) fn open(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
-        self.all.load().iter().find_map(|seal| seal.open(datagram).ok()).ok_or(ForeignDatagram)
+    pub(super) fn decrypt(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
+        self.all.load().iter().find_map(|cipher| cipher.decrypt(datagram).ok()).ok_or(ForeignDatagram)
     }
 }
 
-impl fmt::Debug for GossipSeals {
+impl fmt::Debug for GossipKeyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("GossipSeals").field("keys", &self.all.load().len()).finish_non_exhaustive()
+        f.debug_struct("GossipKeyring").field("keys", &self.all.load().len()).finish_non_exhaustive()
     }
 }
 
@@ -71,21 +71,21 @@ impl GossipCipher {
     }
 
     /// Encrypts one datagram. Returns `None` if the result would be too long for UDP.
-    pub(super) fn seal(&self, plain: &[u8]) -> Option<Vec<u8>> {
+    pub(super) fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
         if plain.len() > MAX_PLAIN_BYTES {
             return None;
         }
         let nonce = XChaCha20Poly1305::generate_nonce(&mut OsRng);
         let payload = Payload { msg: plain, aad: &self.aad() };
-        let sealed = self.cipher.encrypt(&nonce, payload).ok()?;
-        Some([&[VERSION], nonce.as_slice(), &sealed].concat())
+        let ciphertext = self.cipher.encrypt(&nonce, payload).ok()?;
+        Some([&[VERSION], nonce.as_slice(), &ciphertext].concat())
     }
 
     /// Authenticates and decrypts one datagram.
-    pub(super) fn open(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
+    pub(super) fn decrypt(&self, datagram: &[u8]) -> Result<Vec<u8>, ForeignDatagram> {
         let rest = datagram.strip_prefix(&[VERSION]).ok_or(ForeignDatagram)?;
-        let (nonce, sealed) = rest.split_at_checked(NONCE_BYTES).ok_or(ForeignDatagram)?;
-        let payload = Payload { msg: sealed, aad: &self.aad() };
+        let (nonce, ciphertext) = rest.split_at_checked(NONCE_BYTES).ok_or(ForeignDatagram)?;
+        let payload = Payload { msg: ciphertext, aad: &self.aad() };
         self.cipher.decrypt(XNonce::from_slice(nonce), payload).map_err(|_| ForeignDatagram)
     }
 
@@ -111,14 +111,14 @@ const NONCE_BYTES: usize = 24;
 const TAG_BYTES: usize = 16;
 
 /// The largest UDP payload over IPv4, in bytes.
-pub(super) const MAX_SEALED_BYTES: usize = 65_507;
-const MAX_PLAIN_BYTES: usize = MAX_SEALED_BYTES - 1 - NONCE_BYTES - TAG_BYTES;
+pub(super) const MAX_DATAGRAM_BYTES: usize = 65_507;
+const MAX_PLAIN_BYTES: usize = MAX_DATAGRAM_BYTES - 1 - NONCE_BYTES - TAG_BYTES;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seal(key: &str, cluster: u64) -> GossipCipher {
+    fn cipher(key: &str, cluster: u64) -> GossipCipher {
         GossipCipher::new(&key.parse().unwrap(), ClusterId(cluster))
     }
 
@@ -126,49 +126,49 @@ mod tests {
 
     #[test]
     fn encryption_hides_the_content_and_round_trips() {
-        let datagram = seal(KEY, 7).seal(b"node 1 is at 10.0.0.1").unwrap();
+        let datagram = cipher(KEY, 7).encrypt(b"node 1 is at 10.0.0.1").unwrap();
         assert!(!datagram.windows(6).any(|part| part == b"node 1"));
-        assert_eq!(seal(KEY, 7).open(&datagram).unwrap(), b"node 1 is at 10.0.0.1");
+        assert_eq!(cipher(KEY, 7).decrypt(&datagram).unwrap(), b"node 1 is at 10.0.0.1");
     }
 
     #[test]
     fn both_keys_decrypt_during_a_rotation() {
         let keys: [GossipKey; 2] = [KEY.parse().unwrap(), "fedcba9876543210".parse().unwrap()];
-        let [old, new] = keys.clone().map(|key| GossipSeals::new(ClusterId(7), &[key]));
-        let both = GossipSeals::new(ClusterId(7), &keys);
-        for seals in [&old, &new] {
-            assert_eq!(both.open(&seals.seal(b"x").unwrap()).unwrap(), b"x");
+        let [old, new] = keys.clone().map(|key| GossipKeyring::new(ClusterId(7), &[key]));
+        let both = GossipKeyring::new(ClusterId(7), &keys);
+        for keyring in [&old, &new] {
+            assert_eq!(both.decrypt(&keyring.encrypt(b"x").unwrap()).unwrap(), b"x");
         }
-        assert!(old.open(&both.seal(b"x").unwrap()).is_ok());
+        assert!(old.decrypt(&both.encrypt(b"x").unwrap()).is_ok());
         both.set(&keys[1..]);
-        assert!(new.open(&both.seal(b"x").unwrap()).is_ok());
-        assert!(both.open(&old.seal(b"x").unwrap()).is_err());
+        assert!(new.decrypt(&both.encrypt(b"x").unwrap()).is_ok());
+        assert!(both.decrypt(&old.encrypt(b"x").unwrap()).is_err());
     }
 
     #[test]
     fn nonces_differ() {
-        assert_ne!(seal(KEY, 7).seal(b"x"), seal(KEY, 7).seal(b"x"));
+        assert_ne!(cipher(KEY, 7).encrypt(b"x"), cipher(KEY, 7).encrypt(b"x"));
     }
 
     #[test]
     fn another_key_or_cluster_is_rejected() {
-        let datagram = seal(KEY, 7).seal(b"x").unwrap();
+        let datagram = cipher(KEY, 7).encrypt(b"x").unwrap();
         assert_eq!(
-            seal("another key that is long enough", 7).open(&datagram),
+            cipher("another key that is long enough", 7).decrypt(&datagram),
             Err(ForeignDatagram)
         );
-        assert_eq!(seal(KEY, 8).open(&datagram), Err(ForeignDatagram));
+        assert_eq!(cipher(KEY, 8).decrypt(&datagram), Err(ForeignDatagram));
     }
 
     #[test]
     fn any_modification_is_rejected() {
-        let datagram = seal(KEY, 7).seal(b"hello").unwrap();
+        let datagram = cipher(KEY, 7).encrypt(b"hello").unwrap();
         for index in 0..datagram.len() {
             let mut changed = datagram.clone();
             changed[index] ^= 1;
-            assert_eq!(seal(KEY, 7).open(&changed), Err(ForeignDatagram), "byte {index}");
+            assert_eq!(cipher(KEY, 7).decrypt(&changed), Err(ForeignDatagram), "byte {index}");
             assert_eq!(
-                seal(KEY, 7).open(&datagram[..index]),
+                cipher(KEY, 7).decrypt(&datagram[..index]),
                 Err(ForeignDatagram),
                 "first {index}"
             );
@@ -177,8 +177,8 @@ mod tests {
 
     #[test]
     fn the_longest_datagram_fits_udp_and_a_longer_one_is_not_encrypted() {
-        let longest = seal(KEY, 7).seal(&vec![0; MAX_PLAIN_BYTES]).unwrap();
-        assert_eq!(longest.len(), MAX_SEALED_BYTES);
-        assert_eq!(seal(KEY, 7).seal(&vec![0; MAX_PLAIN_BYTES + 1]), None);
+        let longest = cipher(KEY, 7).encrypt(&vec![0; MAX_PLAIN_BYTES]).unwrap();
+        assert_eq!(longest.len(), MAX_DATAGRAM_BYTES);
+        assert_eq!(cipher(KEY, 7).encrypt(&vec![0; MAX_PLAIN_BYTES + 1]), None);
     }
 }

@@ -22,37 +22,37 @@ use holdline_model::NodeId;
 use holdline_storage::SyncedWrites;
 use tokio::time::{sleep, timeout};
 
-use crate::join::{Bootstrap, Dismissal, RecallAnswer, RecallAsk};
+use crate::join::{Bootstrap, Eviction, RollbackCheckResponse, RollbackCheck};
 
 /// The sync counts that other members have reported, for each of their stores. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StoreMemory(Arc<Mutex<BTreeMap<NodeId, Vec<SyncedWrites>>>>);
+pub(crate) struct SyncHistory(Arc<Mutex<BTreeMap<NodeId, Vec<SyncedWrites>>>>);
 
-impl StoreMemory {
+impl SyncHistory {
     /// Returns whether `node` has ever reported a sync count.
-    pub(super) fn knows(&self, node: NodeId) -> bool {
+    pub(super) fn has_reports(&self, node: NodeId) -> bool {
         self.lock().contains_key(&node)
     }
 
     /// Records a node's report, and returns whether it shows a rollback.
-    pub(super) fn remembers_more(&self, node: NodeId, said: SyncedWrites) -> bool {
+    pub(super) fn is_rolled_back(&self, node: NodeId, report: SyncedWrites) -> bool {
         let mut all = self.lock();
         let stores = all.entry(node).or_default();
-        let known = stores.iter().position(|known| known.store == said.store);
+        let known = stores.iter().position(|known| known.store == report.store);
         let is_latest = known.is_none_or(|at| at + 1 == stores.len());
         match known.and_then(|at| stores.get_mut(at)) {
             // The node has reported a newer store since, so this one is an old copy.
             Some(_) if !is_latest => true,
             Some(known) => {
                 let had = known.count;
-                known.count = had.max(said.count);
-                had > said.count
+                known.count = had.max(report.count);
+                had > report.count
             }
             None => {
                 if stores.len() >= STORES {
                     stores.remove(0);
                 }
-                stores.push(said);
+                stores.push(report);
                 false
             }
         }
@@ -64,7 +64,7 @@ impl StoreMemory {
 }
 
 #[cfg(test)]
-impl StoreMemory {
+impl SyncHistory {
     /// Forgets the reports of `node`.
     pub(crate) fn forget(&self, node: NodeId) {
         self.lock().remove(&node);
@@ -79,7 +79,7 @@ impl StoreMemory {
 
 /// Polls the other nodes until this node, which has a log, may participate in Raft or is found to
 /// be rolled back.
-pub(crate) async fn recall(bootstrap: &Bootstrap) {
+pub(crate) async fn detect_rollback(bootstrap: &Bootstrap) {
     // Wait for openraft to start, so that the membership in the log is known.
     let _running = bootstrap.raft.with_raft_state(|_| ()).await;
     let mut rounds = 0_u32;
@@ -88,20 +88,20 @@ pub(crate) async fn recall(bootstrap: &Bootstrap) {
         if is_enough(bootstrap.me, &voters, &[]) {
             return bootstrap.open();
         }
-        let answers = bootstrap.ask_what_they_remember().await;
-        if let Some(by) = answers.iter().find(|answer| answer.remembers_more) {
-            return bootstrap.lose_store(by.node).await;
+        let responses = bootstrap.exchange_sync_counts().await;
+        if let Some(by) = responses.iter().find(|response| response.is_rolled_back) {
+            return bootstrap.handle_rollback(by.node).await;
         }
-        if is_enough(bootstrap.me, &voters, &answers) {
+        if is_enough(bootstrap.me, &voters, &responses) {
             return bootstrap.open();
         }
         rounds = rounds.wrapping_add(1);
         if rounds.is_multiple_of(LOG_EVERY) {
-            let answered = answers.len();
+            let responded = responses.len();
             tracing::info!(
                 event = "storage.rollback_check_waiting",
                 voters = voters.len(),
-                answered,
+                responded,
                 "waiting for a quorum to respond to the rollback check"
             );
         }
@@ -111,19 +111,19 @@ pub(crate) async fn recall(bootstrap: &Bootstrap) {
 
 /// Reports this node's sync count periodically, and evicts the node if a peer has seen a higher
 /// one.
-pub(crate) async fn tell(bootstrap: &Bootstrap) {
+pub(crate) async fn report_sync_count(bootstrap: &Bootstrap) {
     loop {
-        let answers = bootstrap.ask_what_they_remember().await;
-        if let Some(by) = answers.iter().find(|answer| answer.remembers_more) {
+        let responses = bootstrap.exchange_sync_counts().await;
+        if let Some(by) = responses.iter().find(|response| response.is_rolled_back) {
             let why = format!(
                 "node {} reports that this node's store was rolled back while it was \
                  running: restart this node, and it will recover its data from the others",
                 by.node
             );
-            bootstrap.dismissed.send_replace(Some(Dismissal::TurnedAway(why)));
+            bootstrap.evicted.send_replace(Some(Eviction::Rejected(why)));
             return;
         }
-        sleep(TELL_EVERY).await;
+        sleep(REPORT_INTERVAL).await;
     }
 }
 
@@ -145,24 +145,24 @@ impl Bootstrap {
         others
     }
 
-    async fn ask_what_they_remember(&self) -> Vec<RecallAnswer> {
+    async fn exchange_sync_counts(&self) -> Vec<RollbackCheckResponse> {
         let synced = self.log.synced();
         let limit = self.peers.tuning().lease * 2;
-        let asked = self.others().into_iter().map(|(address, node)| async move {
+        let pending = self.others().into_iter().map(|(address, node)| async move {
             if node.is_some_and(|node| self.peers.is_cut(node)) {
                 return None;
             }
-            let ask = RecallAsk { cluster: self.cluster, from: self.me, synced };
-            let mut door = self.peers.door(address);
-            Some(timeout(limit, door.recall(ask)).await.ok()?.ok()?.into_inner())
+            let request = RollbackCheck { cluster: self.cluster, from: self.me, synced };
+            let mut join_client = self.peers.join_client(address);
+            Some(timeout(limit, join_client.check_rollback(request)).await.ok()?.ok()?.into_inner())
         });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(pending).await.into_iter().flatten().collect()
     }
 
     /// Handles a detected rollback. The store is kept until the leader has demoted this node: if
     /// most nodes were rolled back, there is no leader, and their stores may be the only copies
     /// left.
-    async fn lose_store(&self, by: NodeId) {
+    async fn handle_rollback(&self, by: NodeId) {
         holdline_metrics::storage_rollbacks_total().increment(1);
         let what = format!(
             "it is older than node {by} last saw it: the machine was reverted to a snapshot, \
@@ -174,64 +174,64 @@ impl Bootstrap {
             "this node has lost acknowledged log entries and is waiting to rejoin as a \
              learner; if all machines were rolled back, restart all nodes"
         );
-        let dismissal = match self.ask_to_come_back(true).await {
-            Ok(()) => Dismissal::SetBack(what),
-            Err(error) => Dismissal::TurnedAway(error.to_string()),
+        let eviction = match self.request_rejoin(true).await {
+            Ok(()) => Eviction::RolledBack(what),
+            Err(error) => Eviction::Rejected(error.to_string()),
         };
-        self.dismissed.send_replace(Some(dismissal));
+        self.evicted.send_replace(Some(eviction));
     }
 }
 
 /// Returns whether the responses suffice: they come from a majority (counting this node) or include
 /// the leader.
-fn is_enough(me: NodeId, voters: &BTreeSet<NodeId>, answers: &[RecallAnswer]) -> bool {
-    let known: BTreeSet<_> = answers.iter().map(|answer| answer.node).chain([me]).collect();
-    let answered = known.intersection(voters).count();
-    answered * 2 > voters.len() || answers.iter().any(|answer| answer.leads)
+fn is_enough(me: NodeId, voters: &BTreeSet<NodeId>, responses: &[RollbackCheckResponse]) -> bool {
+    let known: BTreeSet<_> = responses.iter().map(|response| response.node).chain([me]).collect();
+    let responded = known.intersection(voters).count();
+    responded * 2 > voters.len() || responses.iter().any(|response| response.leads)
 }
 
 /// The number of stores remembered for each node.
 const STORES: usize = 8;
 const PAUSE: Duration = Duration::from_millis(50);
 const LOG_EVERY: u32 = 100;
-const TELL_EVERY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn said(store: u64, count: u64) -> SyncedWrites {
+    fn report(store: u64, count: u64) -> SyncedWrites {
         SyncedWrites { store, count }
     }
 
     #[test]
     fn a_lower_count_or_a_superseded_store_is_a_rollback() {
-        let memory = StoreMemory::default();
-        let more = |store, count| memory.remembers_more(NodeId(2), said(store, count));
+        let sync_history = SyncHistory::default();
+        let more = |store, count| sync_history.is_rolled_back(NodeId(2), report(store, count));
         assert!(!more(7, 10) && !more(7, 10) && !more(7, 11));
         assert!(more(7, 10));
         assert!(more(7, 10), "it is still detected");
-        assert!(!memory.remembers_more(NodeId(3), said(7, 1)), "another node's store");
+        assert!(!sync_history.is_rolled_back(NodeId(3), report(7, 1)), "another node's store");
         assert!(!more(8, 1), "a replaced disk");
         assert!(more(7, 500), "the previous store");
         assert!(!more(8, 1));
         assert!((100..200).all(|store| !more(store, 1)));
-        assert_eq!(memory.lock()[&NodeId(2)].len(), STORES);
+        assert_eq!(sync_history.lock()[&NodeId(2)].len(), STORES);
     }
 
     #[test]
     fn a_majority_or_the_leader_suffices() {
-        let answer =
-            |node, leads| RecallAnswer { node: NodeId(node), leads, remembers_more: false };
-        let enough = |voters: u64, answers: &[RecallAnswer]| {
-            is_enough(NodeId(1), &(1..=voters).map(NodeId).collect(), answers)
+        let response =
+            |node, leads| RollbackCheckResponse { node: NodeId(node), leads, is_rolled_back: false };
+        let enough = |voters: u64, responses: &[RollbackCheckResponse]| {
+            is_enough(NodeId(1), &(1..=voters).map(NodeId).collect(), responses)
         };
         assert!(enough(1, &[]) && !enough(2, &[]) && !enough(3, &[]));
-        assert!(enough(3, &[answer(2, false)]) && !enough(5, &[answer(2, false)]));
-        assert!(!enough(5, &[answer(2, false), answer(2, false)]), "each node counts once");
-        assert!(!enough(3, &[answer(9, false)]), "a non-member does not count");
-        assert!(enough(5, &[answer(9, true)]), "all other members were replaced meanwhile");
+        assert!(enough(3, &[response(2, false)]) && !enough(5, &[response(2, false)]));
+        assert!(!enough(5, &[response(2, false), response(2, false)]), "each node counts once");
+        assert!(!enough(3, &[response(9, false)]), "a non-member does not count");
+        assert!(enough(5, &[response(9, true)]), "all other members were replaced meanwhile");
         let others = (2..=4).map(NodeId).collect();
-        assert!(!is_enough(NodeId(1), &others, &[answer(2, false)]), "a learner has no vote");
+        assert!(!is_enough(NodeId(1), &others, &[response(2, false)]), "a learner has no vote");
     }
 }

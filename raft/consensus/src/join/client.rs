@@ -1,0 +1,78 @@
+//! The client of the join service, for nodes that are known only by address.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use holdline_rpc::{ClusterSecret, Connect, FORMAT_MISMATCH, ActiveFormat, RpcCredentials};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::join::service::join_rpc_client::JoinRpcClient;
+use crate::join::{GreetingResponse, JoinResponse, JoinRequest, JoinGreeting, JoinRejection, OTHER_KEY};
+use crate::network::peers::endpoint;
+use crate::options::RaftTuning;
+
+/// A client of the join service.
+#[derive(Clone, Debug)]
+pub struct JoinClient {
+    credentials: RpcCredentials,
+    connect: Connect,
+    tuning: RaftTuning,
+}
+
+impl JoinClient {
+    /// Returns a client that authenticates with `secret`.
+    #[must_use]
+    pub fn new(secret: &ClusterSecret, connect: Connect, tuning: RaftTuning) -> Self {
+        Self { credentials: RpcCredentials::new(secret, ActiveFormat::default()), connect, tuning }
+    }
+
+    fn client(&self, address: SocketAddr) -> JoinRpcClient<InterceptedService<Channel, RpcCredentials>> {
+        // Join requests are rare, so each one uses a new connection.
+        let channel = self.connect.channel(endpoint(address, &self.tuning));
+        JoinRpcClient::with_interceptor(channel, self.credentials.clone())
+            .max_decoding_message_size(MESSAGE_BYTES)
+            .max_encoding_message_size(MESSAGE_BYTES)
+    }
+
+    pub(super) async fn greet(
+        &self,
+        address: SocketAddr,
+        greeting: JoinGreeting,
+    ) -> Result<GreetingResponse, Status> {
+        let mut client = self.client(address);
+        let pending = tokio::time::timeout(TIMEOUT, client.greet(greeting)).await;
+        let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
+        Ok(responded?.into_inner())
+    }
+
+    pub(super) async fn join(
+        &self,
+        address: SocketAddr,
+        request: JoinRequest,
+    ) -> Result<JoinResponse, Status> {
+        let mut client = self.client(address);
+        let pending = tokio::time::timeout(TIMEOUT * 5, client.join(request)).await;
+        let responded = pending.map_err(|_| Status::deadline_exceeded("the request timed out"))?;
+        Ok(responded?.into_inner())
+    }
+}
+
+/// Returns the rejection that `status` represents, or `None` if a retry may succeed.
+pub(super) fn rejection(status: &Status) -> Option<JoinRejection> {
+    match status.code() {
+        Code::Unauthenticated => Some(JoinRejection::OtherKey),
+        Code::Unavailable if status.message().contains(OTHER_KEY) => Some(JoinRejection::OtherKey),
+        Code::FailedPrecondition if status.message().starts_with(FORMAT_MISMATCH) => {
+            Some(JoinRejection::OtherFormat(status.message().to_owned()))
+        }
+        Code::InvalidArgument => Some(JoinRejection::OtherFormat(status.message().to_owned())),
+        _ => None,
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The size limit for requests and responses.
+const MESSAGE_BYTES: usize = 64 << 10;
