@@ -74,11 +74,7 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     root(&cluster, "token create bob --role admin --certificate bob.pem");
     refused(&format!("{login} --client-key own/node-3.key"), "no certificate of that key");
     ask(&login).unwrap();
-    fs::write(
-        folder.join("c.toml"),
-        root(&cluster, &format!("config import {}", config.display())),
-    )
-    .unwrap();
+    fs::write(folder.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
     ask("config apply c.toml").unwrap();
     assert_eq!(cluster.admin(1).document("/v1/config").await.unwrap()["author"], "bob");
     let trunk = json!({"address": "127.0.0.250:5060", "credentials": {"username": "u", "password": "hunter2"}});
@@ -161,8 +157,7 @@ async fn schemathesis_finds_no_5xx_and_nothing_that_a_role_may_not_see() {
         Stage::open(&ClusterOptions { nodes: 1, ..ClusterOptions::default() }, 1).await.unwrap();
     let numbers = stage.bring_up(4, 1).await.unwrap();
     stage.hang_up(&numbers[..2]).await.unwrap();
-    let (config, cluster) = (stage.cluster.node(1).unwrap().config.clone(), &stage.cluster);
-    let text = root(cluster, &format!("config import {}", config.display()));
+    let (cluster, text) = (&stage.cluster, stage.cluster.initial_config());
     fs::write(cluster.folder().join("c.toml"), text + include_str!("schemathesis/canaries.toml"))
         .unwrap();
     root(cluster, "config apply c.toml");

@@ -52,7 +52,7 @@ async fn start(cluster: &mut Cluster, receiver: &str) {
          [probe]\ninterval_ms = 1000\nsuspect_interval_ms = 200\ntimeout_ms = 500\ndown_after = 2\n\
          {QUICK}[[alarms.receiver]]\nname = \"pager\"\n{receiver}\n"
     );
-    cluster.bootstrap(&more).unwrap();
+    cluster.seed(&more).unwrap();
     cluster.start_all().await.unwrap();
 }
 
@@ -135,7 +135,7 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     let text = std::fs::read_to_string(&node.config).unwrap();
     let text = format!("{text}\n[admin.tls]\ncertificate = {certificate:?}\nkey = {file:?}\n");
     std::fs::write(&node.config, text).unwrap();
-    cluster.bootstrap(QUICK).unwrap();
+    cluster.seed(QUICK).unwrap();
     cluster.start_all().await.unwrap();
     if cluster.leader().await.unwrap() == 2 {
         say(&cluster, "leader transfer 1");
@@ -160,17 +160,6 @@ async fn what_only_a_follower_sees_becomes_an_alarm_and_outlasts_its_silence() {
     cluster.kill(2).unwrap();
     began(&cluster, "node_down", "node-2").await;
     assert_eq!(began(&cluster, "disk_space_low", "node-2").await, disk);
-    cluster.pass().unwrap();
-}
-
-#[tokio::test]
-async fn an_older_format_gets_neither_alarms_nor_their_configuration() {
-    let options = ClusterOptions { nodes: 1, format_at_most: Some(6), ..ClusterOptions::default() };
-    let cluster = Cluster::start(&options).await.unwrap();
-    write(&cluster, "alarms.toml", QUICK);
-    refused(&cluster, "config apply alarms.toml", "needs format 7");
-    let said = say(&cluster, "alarm list");
-    assert!(said.contains("needs format 7") && said.contains("-    CRITICAL quorum_at_risk"), "{said}");
     cluster.pass().unwrap();
 }
 
@@ -217,7 +206,7 @@ async fn a_carrier_that_turns_busy_is_a_breakaway() {
     let (from, carrier) = (cluster.site().sipp_caller(), cluster.site().address(61, 5060));
     let route = "[[route]]\nprefix = '+33'\ntrunks = ['b']\n";
     cluster
-        .bootstrap(&format!("[[trunk]]\nname = 'b'\naddress = '{carrier}'\n{route}{QUICK}"))
+        .seed(&format!("[[trunk]]\nname = 'b'\naddress = '{carrier}'\n{route}{QUICK}"))
         .unwrap();
     cluster.start_all().await.unwrap();
     let call = async |uac: &'static str, uas: &'static str| {

@@ -110,7 +110,7 @@ async fn prepare(stage: &mut Stage, folder: &Path) {
     let limits = folder.join("limits.toml");
     fs::write(&limits, LIMITS).unwrap();
     said(&holdline(cluster, &["limit", "set", limits.to_str().unwrap()]));
-    said(&holdline(cluster, &["cdr", "retention", "set", "30d"]));
+    said(&holdline(cluster, &["cdr", "retention", "set", "30d", "--force"]));
     said(&holdline(cluster, &["trunk", "disable", "backup"]));
     let two = |page: &Value| page["items"].as_array().is_some_and(|items| items.len() == 2);
     wait_known(cluster, "/v1/users", two).await;

@@ -1,8 +1,8 @@
-//! The configuration that all nodes share: taken over from a node's file, then changed while calls go on and leaders die.
+//! The cluster configuration: seeded from a file, then changed while calls are active and leaders fail.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use holdline_cluster_tests::cluster::{Cluster, ClusterOptions};
 use holdline_cluster_tests::phone::Phone;
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
 use holdline_cluster_tests::stage::Stage;
-use holdline_model::Format;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -41,30 +40,6 @@ pub(crate) fn write(cluster: &Cluster, name: &str, text: &str) {
     let path = cluster.folder().join(name);
     std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).unwrap();
-}
-
-/// What a node's file says of trunks and routes, in a file of its own.
-fn import(cluster: &mut Cluster) -> (PathBuf, String) {
-    let config = cluster.node(1).unwrap().config.clone();
-    let text = done(cluster.command().args(["config", "import"]).arg(&config));
-    let file = cluster.folder().join("cluster.toml");
-    std::fs::write(&file, &text).unwrap();
-    (file, text)
-}
-
-/// A cluster that has the newest format, which takes a moment.
-async fn start(options: &ClusterOptions) -> Cluster {
-    let cluster = Cluster::start(options).await.unwrap();
-    let until = Instant::now() + LIMIT;
-    let format = async || {
-        let health: Value = cluster.admin(1).document("/v1/cluster/health").await.unwrap();
-        health["format"].as_u64()
-    };
-    while format().await < Some(Format::SHARED_CONFIG.0.into()) {
-        assert!(Instant::now() < until, "the format is not raised");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    cluster
 }
 
 /// Waits until all nodes act by this version or a later one; by which.
@@ -98,14 +73,14 @@ async fn call(cluster: &Cluster, through: u64, number: &str, name: &str) -> bool
 
 #[tokio::test]
 async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
-    let mut cluster = start(&ClusterOptions::default()).await;
-    let (file, text) = import(&mut cluster);
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let (file, text) = (cluster.folder().join("cluster.toml"), cluster.initial_config());
     let path = file.to_str().unwrap().to_owned();
     let folder = cluster.folder().to_owned();
     let carrier = cluster.site().address(61, 5060);
     let callee = SippPlan::callee(Scenario::Ours("uas.xml"), carrier);
     let callee = callee.start(&folder, "carrier").unwrap();
-    // The same as in the files: nothing changes, and from now on it is the cluster's.
+    // Applying the initial configuration again creates no version.
     let taken = done(&mut cluster.operator(&["config", "apply", &path]));
     assert_eq!(taken, "version 1 is in force\n");
     assert_eq!(in_force(&cluster, 1).await, 1);
@@ -159,30 +134,29 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
 
 #[tokio::test]
 async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
-    let mut cluster = start(&ClusterOptions::default()).await;
-    let (_, text) = import(&mut cluster);
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    let text = cluster.initial_config();
     let change = |text: &str, within: u64| json!({"text": text, "confirm_within_s": within});
     let admin = cluster.admin(1);
-    say(&cluster, "cdr retention set 100d");
-    for (version, within) in [(1, 60), (2, 3)] {
+    for (version, within) in [(2, 60), (3, 3)] {
         let text = format!("{text}[retention]\ncdrs = \"{version}00d\"\n# {version}\n");
         let set = admin.put("/v1/config", &change(&text, within)).await.unwrap();
         assert_eq!(set.status, 200, "{}", set.body);
-        if version == 1 {
+        if version == 2 {
             done(&mut cluster.operator(&["config", "confirm"]));
         }
     }
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
-    assert_eq!(in_force(&cluster, 3).await, 3);
+    assert_eq!(in_force(&cluster, 4).await, 4);
     let other = cluster.running().next().unwrap();
     let now: Value = cluster.admin(other).document("/v1/config").await.unwrap();
-    assert!(now["text"].as_str().unwrap().ends_with("# 1\n"), "{now}");
-    assert_eq!(now["comment"], "version 2 was not confirmed");
+    assert!(now["text"].as_str().unwrap().ends_with("# 2\n"), "{now}");
+    assert_eq!(now["comment"], "version 3 was not confirmed");
     let kept = cluster.admin(other).document("/v1/cdrs/retention").await.unwrap();
-    assert_eq!(kept["keep_s"], 100 * 86_400, "{kept}");
+    assert_eq!(kept["keep_s"], 200 * 86_400, "{kept}");
     cluster.restart(leader).unwrap();
-    in_force(&cluster, 3).await;
+    in_force(&cluster, 4).await;
     cluster.pass().unwrap();
 }
 
@@ -200,8 +174,8 @@ async fn three_hundred_calls_a_second_beside_a_change_each_second_and_two_dead_l
 /// Calls come in at `rate` through each node, a new version every second, and two leaders die. Each version has other
 /// names for the caller's tenant and for the callee's trunk, so a record says which has decided what.
 async fn changes_beside_calls(rate: u32, seconds: u32) {
-    let mut cluster = start(&ClusterOptions::shipped()).await;
-    let (_, text) = import(&mut cluster);
+    let mut cluster = Cluster::start(&ClusterOptions::shipped()).await.unwrap();
+    let text = cluster.initial_config();
     let marked = |mark: u32| {
         let text = text.replace("tenant = \"sipp-caller\"", &format!("tenant = \"v{mark}\""));
         text.replace("sipp-callee", &format!("v{mark}"))
@@ -357,7 +331,7 @@ async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and
     let trunk = format!(
         "[[trunk]]\nname = \"c\"\naddress = \"127.0.0.1:9\"\ncredentials = {{ username = \"its-user\", password = \"{PASSWORD}\" }}\n"
     );
-    cluster.bootstrap(&trunk).unwrap();
+    cluster.seed(&trunk).unwrap();
     cluster.start_all().await.unwrap();
     in_force(&cluster, 1).await;
     say(&cluster, "key rotate --cluster");
@@ -386,45 +360,105 @@ async fn secrets_of_the_first_configuration_are_sealed_and_outlive_a_new_key_and
     cluster.pass().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_format_5_gets_a_configuration_with_calls_up_when_no_node_is_held() {
-    let options = ClusterOptions { format_at_most: Some(5), ..Default::default() };
-    let mut stage = Stage::open(&options, 1).await.unwrap();
-    let mut calls = stage.bring_up(6, 3).await.unwrap();
-    import(&mut stage.cluster);
+#[tokio::test]
+async fn the_initial_configuration_is_committed_once_and_then_ignored() {
+    let mut cluster = Cluster::start(&ClusterOptions::default()).await.unwrap();
+    say(&cluster, "tenant add added-later");
     for id in 1..=3 {
-        let cluster = &mut stage.cluster;
-        if id == 3 {
-            refused(cluster, "config apply cluster.toml", "has format 5, and this needs format 6");
-            say(cluster, "config plan cluster.toml");
-            say(cluster, "cdr retention set forever");
-        }
         cluster.kill(id).unwrap();
-        let file = std::fs::read_to_string(&cluster.node(id).unwrap().config).unwrap();
-        write(cluster, &format!("node-{id}.toml"), &file.replace("max_format = 5", ""));
-        cluster.restart(id).unwrap();
-        cluster.wait_home(LIMIT).await.unwrap();
     }
-    assert_eq!(say(&stage.cluster, "config apply cluster.toml"), "version 1 is in force\n");
-    assert!(say(&stage.cluster, "config show").contains("cdrs = \"forever\""));
-    calls.extend(stage.bring_up(6, 1).await.unwrap());
-    stage.hang_up(&calls).await.unwrap();
-    let verdict = stage.judge_answered(calls).await.unwrap();
-    assert!(verdict.clean(), "{verdict:#?}");
-    stage.cluster.pass().unwrap();
+    cluster.seed("[[tenant]]\nname = \"ignored\"\n").unwrap();
+    cluster.start_all().await.unwrap();
+    std::fs::remove_file(cluster.folder().join("cluster.toml")).unwrap();
+    cluster.kill(1).unwrap();
+    cluster.start_all().await.unwrap();
+    let versions = cluster.admin(1).document("/v1/config/versions").await.unwrap();
+    let [second, first] = &versions["items"].as_array().unwrap()[..] else { panic!("{versions}") };
+    assert_eq!((&first["author"], &first["text"]), (&json!("holdline"), &json!(cluster.initial_config())));
+    assert!(second["text"].as_str().unwrap().contains("added-later"), "{second}");
+    cluster.pass().unwrap();
 }
 
-/// Gossip tells of a version later than the log does.
 #[tokio::test]
-async fn nodes_that_share_a_configuration_are_never_said_to_differ() {
-    let mut cluster = start(&ClusterOptions::default()).await;
-    let (_, text) = import(&mut cluster);
-    for prefix in 770..780 {
-        let text = format!("{text}[[route]]\nprefix = \"{prefix}\"\ntrunks = [\"callee\"]\n");
-        let answer = cluster.admin(1).put("/v1/config", &json!({ "text": text })).await.unwrap();
-        assert_eq!(answer.status, 200, "{}", answer.body);
-        let health = cluster.admin(1).document("/v1/cluster/health").await.unwrap();
-        assert!(!health.to_string().contains("configured differently"), "{}", health["reasons"]);
+async fn an_invalid_initial_configuration_stops_the_node() {
+    let mut cluster = Cluster::prepare(&ClusterOptions { nodes: 1, ..Default::default() }).unwrap();
+    cluster.seed("[[route]]\nprefix = \"7\"\ntrunks = [\"missing\"]\n").unwrap();
+    cluster.restart(1).unwrap();
+    let node = cluster.node(1).unwrap();
+    assert!(!node.wait_exit(LIMIT).await.unwrap().success());
+    let log = node.log_tail(40);
+    assert!(log.contains("cluster.toml:") && log.contains("\"missing\""), "{log}");
+    cluster.pass().unwrap();
+}
+
+#[tokio::test]
+async fn a_node_is_not_ready_and_processes_no_sip_until_the_cluster_is_configured() {
+    let mut cluster = Cluster::prepare(&ClusterOptions { nodes: 1, ..Default::default() }).unwrap();
+    let file = std::fs::read_to_string(&cluster.node(1).unwrap().config).unwrap();
+    write(&cluster, "node-1.toml", &file.replace("initial_config", "# initial_config"));
+    cluster.restart(1).unwrap();
+    let (admin, deadline) = (cluster.admin(1), Instant::now() + LIMIT);
+    loop {
+        let checks = admin.request("GET", "/readyz?verbose").await.map(|it| it.body).unwrap_or_default();
+        let failed: Vec<_> = checks.lines().filter(|line| line.starts_with("[-]")).collect();
+        if matches!(failed[..], [only] if only.starts_with("[-] configuration")) {
+            break;
+        }
+        assert!(Instant::now() < deadline, "{checks}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let (from, to) = (cluster.site().caller(), cluster.sip(1));
+    let caller = tokio::net::UdpSocket::bind(from).await.unwrap();
+    let invite = format!(
+        "INVITE sip:1001@{to} SIP/2.0\r\nVia: SIP/2.0/UDP {from};branch=z9hG4bKearly\r\nMax-Forwards: 70\r\n\
+         From: <sip:a@{from}>;tag=a\r\nTo: <sip:1001@{to}>\r\nCall-ID: early\r\nCSeq: 1 INVITE\r\n\
+         Contact: <sip:a@{from}>\r\nContent-Length: 0\r\n\r\n"
+    );
+    let response = async |within| {
+        caller.send_to(invite.as_bytes(), to).await.unwrap();
+        let mut buffer = Vec::with_capacity(2_048);
+        tokio::time::timeout(within, caller.recv_buf(&mut buffer)).await.ok()?.unwrap();
+        String::from_utf8(buffer).ok()
+    };
+    assert_eq!(response(Duration::from_millis(500)).await, None);
+    refused(&cluster, "tenant add acme", "has no configuration yet");
+    say(&cluster, "config apply cluster.toml");
+    // The caller's retransmission is now accepted.
+    let trying = loop {
+        if let Some(text) = response(Duration::from_millis(500)).await {
+            break text;
+        }
+        assert!(Instant::now() < deadline + LIMIT, "no response");
+    };
+    assert!(trying.starts_with("SIP/2.0 100"), "{trying}");
+    cluster.wait_home(LIMIT).await.unwrap();
+    cluster.pass().unwrap();
+}
+
+#[tokio::test]
+async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() {
+    let cluster = Cluster::start(&ClusterOptions { nodes: 1, ..Default::default() }).await.unwrap();
+    let admin = cluster.admin(1);
+    let enforced = async || {
+        let limits = admin.document("/v1/limits").await.unwrap();
+        let retention = admin.document("/v1/cdrs/retention").await.unwrap();
+        (limits["config"].clone(), retention["keep_s"].clone())
+    };
+    let initial = enforced().await;
+    refused(&cluster, "cdr retention set 30d", "--force");
+    write(&cluster, "limits.toml", "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 10\n");
+    for (command, change, version) in [
+        ("limit set limits.toml", "limits.class \"all\"", 2),
+        ("limit concurrent add lines calls=7", "\"lines\": calls 7", 4),
+        ("cdr retention set 30d --force", "[retention]", 6),
+    ] {
+        say(&cluster, &format!("{command} --comment why --if-version {}", version - 1));
+        assert_ne!(enforced().await, initial, "{command}");
+        let newest = &admin.document("/v1/config/versions").await.unwrap()["items"][0];
+        assert_eq!((&newest["version"], &newest["comment"]), (&json!(version), &json!("why")));
+        assert!(newest["changes"][0].as_str().unwrap().contains(change), "{newest}");
+        say(&cluster, "config rollback");
+        assert_eq!(enforced().await, initial, "{command}");
     }
     cluster.pass().unwrap();
 }

@@ -64,7 +64,7 @@ fn run(cluster: &Cluster, line: &str) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
     let provider = Provider::start().await;
-    let options = ClusterOptions { more: provider.section(), ..ClusterOptions::default() };
+    let options = ClusterOptions { more_per_node: provider.section(), ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let first = cluster.admin(1);
     let finish = async |form: &str| post(&first, "oidc/finish", form).await;

@@ -111,7 +111,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     apply(&cluster, "a", "Code;EUR\n771;0,02\n772;0,01\n7729;blocked\n");
     apply(&cluster, "b", "prefix,rate\n771,0.015\n7721,0.03\n");
     let first = call(&cluster, 1, "7711").await.unwrap();
-    assert_eq!((&first["trunk_out"], &first["config_version"]), (&"b".into(), &6.into()));
+    assert_eq!((&first["trunk_out"], &first["config_version"]), (&"b".into(), &7.into()));
     assert_eq!(call(&cluster, 2, "7721").await.unwrap()["trunk_out"], "a");
     assert_eq!(call(&cluster, 3, "7729").await, None, "blocked at one, unknown to the other");
     let tested = run(&cluster, "route test 7711 --trunk caller");
@@ -136,11 +136,11 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     let until = Instant::now() + LIMIT;
     let refusal =
         |args: &[&str]| String::from_utf8(cluster.operator(args).output().unwrap().stderr).unwrap();
-    while !refusal(&["config", "rollback", "6", "--dry-run"]).contains("is not stored") {
+    while !refusal(&["config", "rollback", "7", "--dry-run"]).contains("is not stored") {
         assert!(Instant::now() < until, "old rates are not collected");
         sleep(Duration::from_millis(200)).await;
     }
-    assert!(refusal(&["config", "rollback", "6"]).contains("is not stored"));
+    assert!(refusal(&["config", "rollback", "7"]).contains("is not stored"));
     drop(carriers);
     cluster.pass().unwrap();
 }

@@ -25,9 +25,9 @@ fn run(cluster: &Cluster, command: &str) -> (i32, String) {
 
 #[tokio::test]
 async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_names_nobody() {
-    let more = "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
+    let more_per_node = "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
     let mut cluster =
-        Cluster::start(&ClusterOptions { more, ..ClusterOptions::default() }).await.unwrap();
+        Cluster::start(&ClusterOptions { more_per_node, ..ClusterOptions::default() }).await.unwrap();
     says(&cluster, "doctor", &["3 of 3 nodes", "nothing to mend"]).await;
     let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
     let _callee =

@@ -220,7 +220,7 @@ async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no
     };
     let (before, admin) = (snapshots(), stage.cluster.admin(1));
     until("snapshots are made again", async || {
-        admin.request("PUT", "/v1/cdrs/retention?keep_s=86400").await.unwrap();
+        admin.request("POST", "/v1/limits/reset").await.unwrap();
         snapshots() != before
     })
     .await;

@@ -90,7 +90,7 @@ async fn a_sealed_folder_holds_no_number_and_no_call_id() {
     let (first, second) = (&keys[0], &keys[1]);
     let options = ClusterOptions {
         raft: vec![("snapshot_threshold".into(), 40), ("trailing_logs".into(), 10)],
-        more: encryption(&[first]),
+        more_per_node: encryption(&[first]),
         ..ClusterOptions::default()
     };
     let mut stage = Stage::open(&options, 1).await.unwrap();

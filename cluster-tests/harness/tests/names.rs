@@ -16,11 +16,13 @@ const LIMIT: Duration = Duration::from_secs(20);
 async fn open(server: &NameServer, site: Site, more: &str) -> Cluster {
     let options = ClusterOptions {
         target_timeout_ms: Some(1_000),
-        more: format!(
-            "[dns]\nservers = [\"{}\"]\ntimeout_ms = 300\nretries = 0\nmin_ttl_ms = 1000\n\
-             [[trunk]]\nname = \"named\"\naddress = \"carrier.test\"\ntransport = \"udp\"\n{more}\
-             [[route]]\nprefix = \"7\"\ntrunks = [\"named\"]\n",
+        more_per_node: format!(
+            "[dns]\nservers = [\"{}\"]\ntimeout_ms = 300\nretries = 0\nmin_ttl_ms = 1000\n",
             server.address()
+        ),
+        more: format!(
+            "[[trunk]]\nname = \"named\"\naddress = \"carrier.test\"\ntransport = \"udp\"\n{more}\
+             [[route]]\nprefix = \"7\"\ntrunks = [\"named\"]\n"
         ),
         ..ClusterOptions::shipped()
     };

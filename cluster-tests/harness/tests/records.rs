@@ -107,9 +107,8 @@ async fn cluster() -> Cluster {
 
 /// So many commits, one after the other.
 async fn commits(admin: &Admin, count: u64) {
-    for number in 0..count {
-        let path = format!("/v1/cdrs/retention?keep_s={}", 10_000_000 + number);
-        assert_eq!(admin.request("PUT", &path).await.unwrap().status, 200);
+    for _ in 0..count {
+        assert_eq!(admin.request("POST", "/v1/limits/reset").await.unwrap().status, 200);
     }
 }
 

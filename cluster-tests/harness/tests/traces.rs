@@ -232,7 +232,7 @@ async fn a_number_is_followed_and_a_new_configuration_counts_at_once() {
     let of_callee = stage.callee.ledger().call(&numbers[0]).unwrap().call_id.clone();
     assert_eq!(ladder(&stage.cluster, &of_callee)["call"]["to"], numbers[0]);
 
-    stage.cluster.bootstrap("[trace]\nfailures_only = true\nbodies = true\n").unwrap();
+    stage.cluster.seed("[trace]\nfailures_only = true\nbodies = true\n").unwrap();
     done(
         stage
             .cluster

@@ -10,7 +10,7 @@ use holdline_apply::{Action, LogPosition, apply};
 use holdline_codec as codec;
 use holdline_model::{
     CallId, ClusterId, Command, FormCluster, GroupId, Incarnation, Millis, NodeId, NodeUp, Reply,
-    SetLimits, SlotId, State as _, Sweep,
+    SetConfig, SlotId, State as _, Sweep,
 };
 use holdline_storage::snapshot::SnapshotStore;
 use holdline_storage::{Engine, MemoryEngine, RocksEngine, RocksOptions, StateStore};
@@ -92,9 +92,10 @@ fn in_order_of_calls(proposed: &[Command]) -> Vec<Command> {
 fn limited(meter: &mut dyn StepMeter, group: &Group, folder: &Path, steps: &[(&str, Vec<Bytes>)]) {
     let Some((first, _)) = steps.first() else { return };
     let mut replica = Replica::formed(Arc::new(MemoryEngine::new()), &folder.join("limited"));
-    let config = crate::limit::five_levels(60_000);
-    let set = SetLimits { expected: 0, config, at: START };
-    replica.batch(&encoded(&[Command::SetLimits(Box::new(set))]), None);
+    let limits = crate::limit::five_levels(60_000);
+    let config = holdline_model::ConfigVersion { version: 1, at: START, ..Default::default() };
+    let set = SetConfig { config, limits, cdr_keep_ms: 0, if_unconfirmed: false };
+    replica.batch(&encoded(&[Command::SetConfig(Box::new(set))]), None);
     meter.case(group, &format!("{first}_limited"), CALLS, &mut |stopwatch| {
         for (name, commands) in steps {
             replica.batch(commands, (name == first).then_some(&mut *stopwatch));

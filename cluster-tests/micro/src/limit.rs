@@ -87,7 +87,7 @@ fn buckets(meter: &mut dyn StepMeter) {
 
 fn table(config: &LimitConfig) -> LimitTable {
     let mut table = LimitTable::default();
-    table.set(0, config, START).expect("the configuration is valid");
+    table.set(config, START).expect("the configuration is valid");
     table.tick(NODE, START);
     table
 }

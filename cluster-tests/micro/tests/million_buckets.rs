@@ -15,7 +15,7 @@ fn table() -> LimitTable {
     });
     let config: LimitConfig = serde_json::from_value(each).expect("it is a configuration");
     let mut table = LimitTable::default();
-    table.set(0, &config, START).expect("it is valid");
+    table.set(&config, START).expect("it is valid");
     table.tick(NODE, START);
     table
 }

@@ -31,7 +31,7 @@ impl Administrator {
                 let base = newest.config.text.split(MARKED).next().unwrap_or_default();
                 let mut change =
                     ConfigChange::new(NewConfig::Text(format!("{base}{}", marked(mark))));
-                let is_on_trial = newest.config.version > 0 && turn.is_multiple_of(3);
+                let is_on_trial = turn.is_multiple_of(3);
                 change.confirm_within = is_on_trial.then_some(Duration::from_millis(100));
                 if let Ok(outcome) = started.api.change_config(change).await {
                     answered

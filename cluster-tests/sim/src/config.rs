@@ -47,13 +47,15 @@ fn address(net: u8, node: usize, port: u16) -> SocketAddr {
 }
 
 impl Cluster {
-    /// The configuration of a node.
+    /// Returns the configuration of a node, and writes the initial cluster configuration next to its directory.
     ///
     /// # Errors
-    /// It contradicts itself.
+    /// It is invalid, or the file cannot be written.
     pub fn config(&self, node: usize, folder: &Path) -> anyhow::Result<Config> {
-        let mut text = String::new();
+        let (mut text, mut initial) = (String::new(), String::new());
         self.write(&mut text, node, folder)?;
+        write_cluster_config(&mut initial)?;
+        std::fs::write(folder.with_file_name(CLUSTER_FILE), initial)?;
         Ok(Config::from_toml(&text, &folder.join("node.toml"))?)
     }
 
@@ -68,16 +70,22 @@ impl Cluster {
         let seeds: Vec<_> = (0..self.nodes).map(|node| gossip(node).to_string()).collect();
         writeln!(text, "seeds = {seeds:?}\nslots = {}", self.slots)?;
         writeln!(text, "failback_delay_ms = {}", self.hand_back_ms)?;
+        writeln!(text, "initial_config = \"{}\"", folder.with_file_name(CLUSTER_FILE).display())?;
         let (every, keep) = (self.snapshot_threshold, self.snapshot_threshold / 4);
         writeln!(text, "raft = {{ snapshot_threshold = {every}, trailing_logs = {keep} }}")?;
-        writeln!(text, "[sip]\naddresses = [\"{}\"]\nfloating = \"bind\"\nshards = 2", door(node))?;
-        writeln!(text, "no_answer_timeout_ms = 4000\nmax_call_duration_ms = 15000")?;
-        for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {
-            let ip = at.ip();
-            writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
-            writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]\ntransit = [\"*\"]")?;
-        }
-        writeln!(text, "[[route]]\nprefix = \"1\"\ntrunks = [\"callee\"]")?;
-        writeln!(text, "[[route]]\nprefix = \"2\"\ntrunks = [\"callee\", \"backup\"]")
+        writeln!(text, "[sip]\naddresses = [\"{}\"]\nfloating = \"bind\"\nshards = 2", door(node))
     }
+}
+
+const CLUSTER_FILE: &str = "cluster.toml";
+
+fn write_cluster_config(text: &mut String) -> std::fmt::Result {
+    writeln!(text, "[sip]\nno_answer_timeout_ms = 4000\nmax_call_duration_ms = 15000")?;
+    for (name, at) in [("caller", CALLER), ("callee", CALLEE), ("backup", BACKUP)] {
+        let ip = at.ip();
+        writeln!(text, "[[trunk]]\nname = \"{name}\"\ntenant = \"{name}\"")?;
+        writeln!(text, "address = \"{at}\"\nsources = [\"{ip}\"]\ntransit = [\"*\"]")?;
+    }
+    writeln!(text, "[[route]]\nprefix = \"1\"\ntrunks = [\"callee\"]")?;
+    writeln!(text, "[[route]]\nprefix = \"2\"\ntrunks = [\"callee\", \"backup\"]")
 }

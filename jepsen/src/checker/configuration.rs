@@ -32,7 +32,7 @@ fn check(history: &History) -> Opinion {
         done.iter().filter(|it| it.1.index < op.index).map(|it| it.2.version).max().unwrap_or(0)
     };
     let (mut marks, mut versions, mut findings) =
-        (BTreeMap::from([(0, 0)]), BTreeMap::new(), Vec::new());
+        (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for (invoke, end, ConfigFact { version, mark, parts, acting, .. }) in &done {
         let write = writes.get(mark).filter(|(write, _)| write.index < end.index);
         let faults = [
@@ -42,7 +42,8 @@ fn check(history: &History) -> Opinion {
                 "is a write that took effect twice",
             ),
             (*version < newest_before(invoke), "is older than one that was seen before"),
-            (*version > 0 && write.is_none(), "was refused, or not written yet"),
+            // Mark 0 is the version that was active before the first write.
+            (*mark > 0 && write.is_none(), "was refused, or not written yet"),
             (
                 write.is_some_and(|it| *version <= newest_before(it.0)),
                 "is not newer than what was there before its write",
@@ -64,7 +65,7 @@ fn check(history: &History) -> Opinion {
     if findings.is_empty() && (whole == 0 || acting == 0) {
         return Opinion::idle(CHECKER.name, "no version was seen in force");
     }
-    let (operations, versions) = (all.len(), marks.len() - 1);
+    let (operations, versions) = (all.len(), marks.values().filter(|mark| **mark > 0).count());
     let summary =
         format!("{operations} operations, {versions} versions, {whole} reads of all parts");
     Opinion::of(CHECKER.name, summary, findings)
@@ -84,12 +85,14 @@ mod tests {
             (READ, of(1, 10), "is older"),
             (WRITE, of(2, 50), "two texts"),
             (READ, of(3, 20), "twice"),
+            (READ, of(3, 0), "twice"),
             (READ, of(3, 30), "was refused"),
             (WRITE, ConfigFact { expected: Some(1), ..of(3, 50) }, "follows another"),
             (READ, ConfigFact { parts: vec![20, 10, 20], ..of(2, 20) }, "half in force"),
             (WRITE, ConfigFact { acting: vec![3, 2], ..of(3, 50) }, "before it was in force"),
         ] {
             let ops = [
+                (READ, OpType::Ok, of(0, 0)),
                 (WRITE, OpType::Ok, of(1, 10)),
                 (WRITE, OpType::Ok, of(2, 20)),
                 (WRITE, OpType::Fail, of(0, 30)),

@@ -90,7 +90,7 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
     let (unmarked, marked) = text.split_once(MARKED).unwrap_or((text, ""));
     unmarked.clone_into(base);
     (fact.version, fact.mark) = (number(&config["version"]), number(&marked.lines().next().into()));
-    if fact.version > 0 {
+    if fact.mark > 0 {
         let parts = vec![
             number(&admin.document("/v1/trunks/marked").await?["tenant"]),
             number(&admin.document("/v1/limits").await?["config"]["cap"][0]["name"]),

@@ -23,7 +23,6 @@ mod stats;
 mod traces;
 
 use async_trait::async_trait;
-use holdline_model::limit::LimitConfig;
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, LocationRecord, Millis, Name, NodeId, SlotRecord,
     UserRecord,
@@ -139,15 +138,6 @@ pub trait ClusterApi:
 
     /// The limits and how they stand.
     async fn limits(&self) -> Result<LimitFacts, ClusterApiError>;
-
-    /// Commits that all limits are replaced, if `expected` is the version in force; returns the index
-    /// of that entry. A faulty configuration is refused, and nothing changes.
-    async fn set_limits(
-        &self,
-        expected: u64,
-        config: LimitConfig,
-        author: &str,
-    ) -> Result<u64, ClusterApiError>;
 
     /// Commits that buckets are full: of a class and those beneath it, of a set, or all; returns the
     /// index of that entry.

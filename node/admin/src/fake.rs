@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdline_model::limit::LimitConfig;
 use holdline_model::{
     Admit, AnswerState, Aor, Binding, CallId, CallRecord, Cause, Cdr, CdrId, CdrKeeping, CdrSink,
     Cidr, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Format, Ha1, HangupBy,
@@ -241,18 +240,6 @@ impl ClusterApi for Fake {
         Ok(LimitFacts { settings: table.settings().clone(), view: table.view() })
     }
 
-    async fn set_limits(
-        &self,
-        expected: u64,
-        config: LimitConfig,
-        _by: &str,
-    ) -> Result<u64, ClusterApiError> {
-        self.majority()?;
-        let mut table = self.limits.lock().unwrap();
-        table.set(expected, &config, START).map_err(ClusterApiError::Refused)?;
-        Ok(LOG_INDEX)
-    }
-
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
         self.majority()?;
         let mut table = self.limits.lock().unwrap();
@@ -382,6 +369,7 @@ pub fn cluster_facts() -> ClusterFacts {
         committed_index: 4711,
         applied_index: 4711,
         formed: true,
+        configured: true,
         slots: 6,
         members: (1..=3).map(member).collect(),
         refused_moves: None,
@@ -432,7 +420,6 @@ fn member(id: u8) -> MemberFacts {
         slots_home: 2,
         calls: if id == 3 { 1 } else { 2 },
         lost: None,
-        differs_in: Vec::new(),
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) async fn check(
     next: Next,
 ) -> Response {
     let path = request.uri().path();
-    let limit = match ["/v1/limits", "/v1/caps", "/v1/config"].iter().any(|it| path.starts_with(it))
+    let limit = match ["/v1/limits", "/v1/config"].iter().any(|it| path.starts_with(it))
     {
         true => guard.limits.config_bytes,
         false => guard.limits.body_bytes,

@@ -105,6 +105,13 @@ fn majority(facts: &ClusterFacts, alive: usize, quorum: usize, reasons: &mut Vec
             ),
             REGAIN_MAJORITY,
         ));
+    } else if facts.formed && !facts.configured {
+        reasons.push(reason(
+            HealthStatus::Red,
+            "not_configured",
+            "the cluster has no configuration and accepts no calls".to_owned(),
+            "run `holdline config apply FILE`",
+        ));
     } else if !facts.formed {
         reasons.push(reason(
             HealthStatus::Red,
@@ -200,17 +207,6 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
                 .about(node),
             );
         }
-    }
-    for member in facts.members.iter().filter(|member| !member.differs_in.is_empty()) {
-        let (here, there, what) = (facts.answered_by, member.node, member.differs_in.join(", "));
-        // Both nodes say so: in the same words.
-        let (here, there) = (here.min(there), here.max(there));
-        reasons.push(reason(
-            HealthStatus::Yellow,
-            "config_mismatch",
-            format!("nodes {here} and {there} are configured differently: {what}"),
-            "make their files alike, and restart them one after the other",
-        ));
     }
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for record in facts.members.iter().filter_map(|member| member.record.as_ref()) {
@@ -339,6 +335,8 @@ mod tests {
         assert_eq!((status, codes[0].as_str(), may_fail), (HealthStatus::Red, "no_quorum", 0));
         let (status, codes, _) = judged(|facts| facts.formed = false);
         assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_formed"));
+        let (status, codes, _) = judged(|facts| facts.configured = false);
+        assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_configured"));
     }
 
     #[test]
@@ -358,7 +356,6 @@ mod tests {
             ),
             (|facts| facts.members[1].record.as_mut().unwrap().draining = true, "draining"),
             (|facts| facts.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable"),
-            (|facts| facts.members[1].differs_in = vec!["routes".to_owned()], "config_mismatch"),
         ] {
             let (status, codes, may_fail) = judged(change);
             assert_eq!((status, codes, may_fail), (HealthStatus::Yellow, vec![code.to_owned()], 1));

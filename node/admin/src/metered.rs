@@ -62,12 +62,11 @@ pub(super) fn is_free(path: &str) -> bool {
     FREE.iter().any(|free| path.starts_with(free))
 }
 
-const FREE: [&str; 8] = [
+const FREE: [&str; 7] = [
     "/v1/whoami",
     "/metrics",
     "/v1/openapi.json",
     "/v1/limits",
-    "/v1/caps",
     "/v1/config",
     "/v1/protection",
     "/v1/tokens",

@@ -26,6 +26,10 @@ pub(super) fn checks(facts: &LocalFacts) -> Vec<ReadinessCheck> {
             "its log is empty: it waits for a majority of the first members, or to be let in"
                 .to_owned()
         }),
+        check("configuration", !facts.configured, &|| {
+            "there is no cluster configuration yet: run `holdline config apply FILE`, or set cluster.initial_config"
+                .to_owned()
+        }),
         check("lease", !facts.lease_held, &|| {
             "no lease is held: this node must not act for its calls".to_owned()
         }),
@@ -84,6 +88,7 @@ mod tests {
         assert_eq!(faults(|_| {}), Vec::<&str>::new());
         assert_eq!(faults(|facts| facts.formed = false), ["formed"]);
         assert_eq!(faults(|facts| facts.takes_part = false), ["admitted"]);
+        assert_eq!(faults(|facts| facts.configured = false), ["configuration"]);
         assert_eq!(faults(|facts| facts.safe = false), ["failover"]);
         assert_eq!(faults(|facts| facts.leader = None), ["leader"]);
         assert_eq!(faults(|facts| facts.lease_held = false), ["lease"]);

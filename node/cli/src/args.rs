@@ -253,9 +253,6 @@ pub(super) struct NodeArgs {
     /// Join an existing cluster through the node at this RPC address. Overrides cluster.members
     #[arg(long, value_name = "ADDRESS")]
     pub(super) join: Option<String>,
-    /// The first configuration of a new cluster, for all nodes (docs/configuration.md)
-    #[arg(long, value_name = "FILE")]
-    pub(super) bootstrap: Option<PathBuf>,
     /// Exit when the parent process exits
     #[arg(long, hide = true)]
     pub(super) exit_with_parent: bool,
@@ -433,56 +430,6 @@ pub(super) enum CallArgs {
         /// Call ID, as shown by `call list`
         id: String,
     },
-    /// List, set and remove caps on calls that are up
-    Cap {
-        #[command(subcommand)]
-        command: CapCommand,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum CapCommand {
-    /// Show every cap, and the value that has most calls up
-    List,
-    /// Add a cap, or replace the one of that name; calls that are up stay up, and count
-    Set(CapSetArgs),
-    /// Remove a cap
-    Remove {
-        /// Its name
-        name: String,
-        /// Only if this is the version of the limits in force
-        #[arg(long)]
-        version: Option<u64>,
-    },
-}
-
-#[derive(Clone, Debug, ClapArgs)]
-pub(super) struct CapSetArgs {
-    /// Its name
-    pub(super) name: String,
-    /// How many calls may be up
-    pub(super) calls: u32,
-    /// Count for each value of this by itself: pop, tenant, trunk, trunk_out, source, caller, called
-    #[arg(long)]
-    pub(super) by: Option<String>,
-    /// Only calls of this tenant; may be given more than once, as all of the following
-    #[arg(long)]
-    pub(super) tenant: Vec<String>,
-    /// Only calls from this trunk
-    #[arg(long)]
-    pub(super) trunk: Vec<String>,
-    /// Only calls to this trunk
-    #[arg(long)]
-    pub(super) trunk_out: Vec<String>,
-    /// Only calls to numbers that begin so
-    #[arg(long)]
-    pub(super) called: Vec<String>,
-    /// The status of refusals, 503 or 429
-    #[arg(long)]
-    pub(super) status: Option<u16>,
-    /// Only if this is the version of the limits in force
-    #[arg(long)]
-    pub(super) version: Option<u64>,
 }
 
 #[derive(Clone, Debug, ClapArgs)]
@@ -509,14 +456,16 @@ pub(super) enum LimitCommand {
     List,
     /// Print the configuration in force, as `set` takes it
     Show,
-    /// Replace all limits by a file's; tokens are kept
+    /// Replace the [limits] section of the cluster configuration with the contents of a file
     Set {
-        /// The file, TOML or (with .json at the end) JSON
+        /// The file: TOML, or JSON if its name ends in .json
         file: PathBuf,
-        /// Only if this is the version in force
-        #[arg(long)]
-        version: Option<u64>,
+        #[command(flatten)]
+        how: ApplyArgs,
     },
+    /// Add, change or remove a concurrent call limit (keys: calls, by, status, match.tenant, match.trunk_out, ...)
+    #[command(subcommand)]
+    Concurrent(ThingCommand),
     /// Refill token buckets
     Reset {
         /// Class (including its children) or per-key limit to refill. Defaults to all

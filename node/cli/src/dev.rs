@@ -24,10 +24,10 @@ pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> 
     let (dir, temporary) = folder(args.dir.as_deref())?;
     let plan = DevPlan::new(dir, args.nodes, args.carrier.clone(), key)?;
     plan.check_ports()?;
-    if plan.bootstrap_path().exists() {
+    if plan.initial_config_path().exists() {
         output.line(&format!(
             "This cluster ran before and keeps its configuration; for other callees: holdline config apply {}",
-            plan.bootstrap_path().display()
+            plan.initial_config_path().display()
         ))?;
     }
     plan.write()?;

@@ -134,15 +134,12 @@ pub enum CliError {
         /// Since when there are traces, and which nodes do not answer.
         kept: String,
     },
-    /// A rollback would leave the cluster without a configuration, and that was not said.
-    #[error(
-        "there is no earlier version; if each node is to go by its own file, which may name no trunk: \
-         holdline config rollback 0"
-    )]
+    /// A rollback was requested before version 2 exists.
+    #[error("there is no earlier version to roll back to")]
     NoEarlierVersion,
     /// A node's file was taken for the cluster's configuration.
     #[error(
-        "this is a node's file; its part for the cluster: holdline config import FILE > cluster.toml"
+        "this is a node file, not a cluster configuration: see `holdline config example --cluster`"
     )]
     NodeFile,
     /// The editor did not end well.

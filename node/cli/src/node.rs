@@ -44,7 +44,6 @@ pub enum RunError {
 pub(super) fn run(
     path: &Path,
     join: Option<&str>,
-    bootstrap: Option<&Path>,
     exit_with_parent: bool,
     runner: &dyn NodeRunner,
 ) -> Result<(), CliError> {
@@ -53,13 +52,10 @@ pub(super) fn run(
         rustix::process::set_parent_process_death_signal(term)
             .map_err(|error| RunError::Runtime(error.into()))?;
     }
-    let mut config = match join {
+    let config = match join {
         Some(seed) => Config::load_joining(path, seed)?,
         None => Config::load(path)?,
     };
-    if let Some(first) = bootstrap {
-        config.bootstrap(first)?;
-    }
     prepared(config, runner).map_err(CliError::Node)
 }
 

@@ -374,7 +374,9 @@ fn retention_purges_and_sinks_are_told_in_words() {
     let text = shown(&served, &["cdr", "retention", "show"]);
     assert!(text.starts_with("kept       for 90 d after the call's end\n"), "{text}");
     assert!(text.contains("held by    billing\n"), "{text}");
-    let text = shown(&served, &["cdr", "retention", "set", "36h", "--version", "0"]);
+    let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--force"]);
+    assert!(text.contains("[retention]: cdrs (not set) → 36h\nversion 2 "), "{text}");
+    let text = shown(&served, &["cdr", "retention", "show"]);
     assert!(text.starts_with("kept       for 36 h after"), "{text}");
     let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force"];
     assert_eq!(shown(&served, &purge), "3 call detail records are purged\n");
@@ -387,8 +389,9 @@ fn retention_purges_and_sinks_are_told_in_words() {
     let (code, _) = holdline(&["cdr", "sink", "show", "billing", "--url", &served.url]).error();
     assert_eq!(code, NOT_FOUND);
     for wrong in ["90", "30s", "0m", "d", "soon"] {
-        let arguments = ["holdline", "cdr", "retention", "set", wrong];
-        assert!(Args::try_parse_from(arguments).is_err(), "{wrong}");
+        let arguments = ["cdr", "retention", "set", wrong, "--force", "--url", &served.url];
+        let (_, error) = holdline(&arguments).error();
+        assert!(error.contains("retention.cdrs"), "{wrong}: {error}");
     }
 }
 
@@ -432,7 +435,7 @@ fn a_configuration_is_checked_and_the_example_is_printed() {
     let path = file.to_str().unwrap();
     let ran = holdline(&["config", "validate", path, "-o", "json"]);
     let expected =
-        format!("{path}: good: node 1 of 3 in cluster \"example\", 0 trunks, 0 routes\n");
+        format!("{path}: good: node 1 of 3 in cluster \"example\"\n");
     assert_eq!(ran.out, expected);
 }
 
@@ -468,24 +471,21 @@ calls      0
 }
 
 #[test]
-fn caps_are_set_listed_and_removed() {
+fn concurrent_call_limits_are_added_listed_and_removed() {
     let served = serve(Fake::populated());
-    let set = ["call", "cap", "set", "lines", "480", "--by", "trunk_out", "--tenant", "acme"];
-    assert_eq!(shown(&served, &set), "the cap lines is 480 calls, as of version 1\n");
-    assert_eq!(
-        shown(&served, &["call", "cap", "list"]),
-        "\
-version 1, 0 calls up
-CAP    BY         CALLS  MOST UP  OF
-lines  trunk_out    480        0  -
-"
-    );
-    assert_eq!(shown(&served, &["call", "cap", "remove", "lines"]), "the cap lines is gone\n");
-    let (code, error) = holdline(&["call", "cap", "remove", "lines", "--url", &served.url]).error();
+    let add = ["limit", "concurrent", "add", "lines", "calls=480", "by=trunk_out", "match.tenant=acme"];
+    let text = shown(&served, &add);
+    assert!(text.contains("\"lines\": by trunk_out; calls 480; match.tenant acme\nversion 2 "), "{text}");
+    let text = shown(&served, &["limit", "list"]);
+    assert!(text.lines().any(|it| it.starts_with("lines") && it.contains("480")), "{text}");
+    let url = ["--url", served.url.as_str()];
+    let wrong = ["limit", "concurrent", "set", "lines", "by=weather"];
+    let (_, error) = holdline(&[&wrong[..], &url].concat()).error();
+    assert!(error.contains("weather"), "{error}");
+    let remove = ["limit", "concurrent", "remove", "lines"];
+    assert!(shown(&served, &remove).contains("\nversion 3 "));
+    let (code, error) = holdline(&[&remove[..], &url].concat()).error();
     assert_eq!(code, NOT_FOUND, "{error}");
-    let wrong = ["call", "cap", "set", "lines", "1", "--by", "weather", "--url", &served.url];
-    let (code, error) = holdline(&wrong).error();
-    assert!(code == FAILED && error.contains("weather"), "{error}");
 }
 
 #[test]

@@ -15,17 +15,17 @@ use super::locate::ConfigChecker;
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawCalls {
-    pub(super) t1_ms: Option<Spanned<u64>>,
-    pub(super) t2_ms: Option<Spanned<u64>>,
-    pub(super) t4_ms: Option<Spanned<u64>>,
-    pub(super) max_user_message_bytes: Option<Spanned<u64>>,
-    pub(super) no_answer_timeout_ms: Option<Spanned<u64>>,
-    pub(super) target_timeout_ms: Option<Spanned<u64>>,
-    pub(super) max_call_duration_ms: Option<Spanned<u64>>,
-    pub(super) failover_statuses: Option<Vec<u16>>,
-    pub(super) tcp_for_large_requests: Option<bool>,
-    pub(super) recovery_calls_per_second: Option<Spanned<u64>>,
-    pub(super) session_timer: Option<RawSessionTimer>,
+    t1_ms: Option<Spanned<u64>>,
+    t2_ms: Option<Spanned<u64>>,
+    t4_ms: Option<Spanned<u64>>,
+    max_user_message_bytes: Option<Spanned<u64>>,
+    no_answer_timeout_ms: Option<Spanned<u64>>,
+    target_timeout_ms: Option<Spanned<u64>>,
+    max_call_duration_ms: Option<Spanned<u64>>,
+    failover_statuses: Option<Vec<u16>>,
+    tcp_for_large_requests: Option<bool>,
+    recovery_calls_per_second: Option<Spanned<u64>>,
+    session_timer: Option<RawSessionTimer>,
 }
 
 /// How session timers are dealt with.

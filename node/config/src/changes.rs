@@ -33,13 +33,6 @@ pub(super) fn between(old: &str, new: &str) -> Vec<String> {
     found
 }
 
-/// The sections of `old` that `new` lacks.
-pub(super) fn left_out(old: &str, new: &str) -> Vec<String> {
-    let (old, new): (Table, Table) =
-        (old.parse().unwrap_or_default(), new.parse().unwrap_or_default());
-    old.keys().filter(|key| !new.contains_key(*key)).map(|key| format!("[{key}]")).collect()
-}
-
 /// Values by their dotted keys.
 pub(super) type Keys = BTreeMap<String, Value>;
 

@@ -29,6 +29,9 @@ pub struct ClusterConfig {
     pub members: Vec<ConfiguredMember>,
     /// Nodes of a cluster to join, as `host:port`.
     pub join: Vec<String>,
+    /// A cluster configuration file that becomes version 1 if the cluster has no configuration.
+    /// It is not read otherwise.
+    pub initial_config: Option<PathBuf>,
     /// Whether a node that has joined gets a vote by itself when it has caught up.
     pub auto_promote: bool,
     /// Sites from which the leader should come, the best first; any if empty.
@@ -94,6 +97,7 @@ pub(super) struct RawCluster {
     key_file: Option<Spanned<PathBuf>>,
     members: Option<Spanned<Vec<Spanned<RawMember>>>>,
     join: Option<Spanned<JoinSeeds>>,
+    initial_config: Option<PathBuf>,
     auto_promote: Option<bool>,
     leader_pops: Option<Vec<Spanned<String>>>,
     round_trip_ms: Option<Spanned<u64>>,
@@ -229,6 +233,7 @@ impl RawCluster {
             key,
             members,
             join,
+            initial_config: self.initial_config.map(|path| check.resolve(&path)),
             auto_promote: self.auto_promote.unwrap_or(true),
             leader_pops,
             slots,

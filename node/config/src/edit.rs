@@ -38,6 +38,8 @@ pub enum ConfigSection {
     Domain,
     /// `[[deck]]`
     Deck,
+    /// `[[limits.cap]]`
+    ConcurrentLimit,
 }
 
 /// What becomes of a thing. The keys are those of its section; with dots those of tables within it.
@@ -100,14 +102,16 @@ impl ConfigSection {
             Self::Tenant => ("tenant", &["tenant", "tenants", "transit", "match.tenant"]),
             Self::Deck => ("deck", &[]),
             Self::Domain => ("domain", &[]),
+            Self::ConcurrentLimit => ("limits.cap", &[]),
         }
     }
 
     /// Its things in a text, in their order, with their names.
     #[must_use]
     pub fn list(self, text: &str) -> Vec<(String, toml::Table)> {
-        let root: toml::Table = text.parse().unwrap_or_default();
-        let all = root.get(self.keys().0).and_then(Value::as_array).into_iter().flatten();
+        let root = Value::Table(text.parse().unwrap_or_default());
+        let all = self.keys().0.split('.').try_fold(&root, |table, key| table.get(key));
+        let all = all.and_then(Value::as_array).into_iter().flatten();
         let named = |table: &toml::Table| {
             // JSON has no times but texts.
             let plain = |value: &Value| {
@@ -166,7 +170,11 @@ impl ConfigEdit {
     pub fn apply(&self, text: &str) -> Result<String, EditError> {
         let (section, name) = (self.section.keys().0, self.name.clone());
         let mut document: DocumentMut = text.parse()?;
-        let all = document.remove(section).and_then(|all| all.into_array_of_tables().ok());
+        let (parent, key) = match section.split_once('.') {
+            Some((parent, key)) => (subtable(&mut document, parent), key),
+            None => (document.as_table_mut(), section),
+        };
+        let all = parent.remove(key).and_then(|all| all.into_array_of_tables().ok());
         let mut all: ArrayOfTables = all.unwrap_or_default();
         let at = all.iter().position(|table| self.is_it(table));
         match (&self.change, at.and_then(|at| Some((at, all.get_mut(at)?)))) {
@@ -191,7 +199,7 @@ impl ConfigEdit {
                 all.remove(at);
             }
         }
-        document.insert(section, Item::ArrayOfTables(all));
+        parent.insert(key, Item::ArrayOfTables(all));
         Ok(document.to_string())
     }
 
@@ -227,6 +235,25 @@ impl ConfigEdit {
         };
         changes::things(text).into_iter().filter(|it| leads(&it.1)).map(|it| it.0).collect()
     }
+}
+
+/// Returns the top-level table `key`, creating it if necessary. An inline table is converted, because it cannot contain
+/// an array of tables.
+fn subtable<'a>(root: &'a mut Table, key: &str) -> &'a mut Table {
+    let item = root.entry(key).or_insert(Item::None);
+    *item = Item::Table(std::mem::take(item).into_table().unwrap_or_else(|_| {
+        let mut table = Table::new();
+        table.set_implicit(true);
+        table
+    }));
+    item.as_table_mut().expect("the item was just set to a table")
+}
+
+/// Returns `text` with the given top-level sections replaced. The other sections keep their formatting and comments.
+pub(super) fn replace_sections(text: &str, sections: &toml::Table) -> Result<String, EditError> {
+    let mut document: DocumentMut = text.parse()?;
+    document.retain(|key, _| !sections.contains_key(key));
+    Ok(format!("{}\n\n{}", document.to_string().trim_end(), toml::to_string(sections)?))
 }
 
 /// Where the last of a table and those within it stands in the text.

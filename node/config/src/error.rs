@@ -224,9 +224,9 @@ pub enum ConfigFault {
         /// Why not.
         cause: String,
     },
-    /// A configuration of all nodes names a file for a secret.
-    #[error("a file is one node's, and this configuration is every node's")]
-    OneNodesFile,
+    /// A node file contains a section or key of the cluster configuration.
+    #[error("this applies to the whole cluster and is not allowed in a node file")]
+    ClusterWide,
     /// It is written in another place, which is named.
     #[error("this has another place in the cluster's configuration")]
     Elsewhere(&'static str),
@@ -301,9 +301,6 @@ pub enum ConfigFault {
     /// A password is to be asked for that nobody could know.
     #[error("auth asks for \"digest\", and there is no password")]
     NeedsPeer,
-    /// Certificates are to prove whose calls are whose, and nobody is asked for one.
-    #[error("auth asks for \"certificate\", and [sip.tls] asks no client for one")]
-    NobodyAsked,
     /// Calls would need no proof at all.
     #[error("auth asks for nothing: anybody could call")]
     NoProof,
@@ -342,12 +339,6 @@ pub enum ConfigFault {
         address: SocketAddr,
         /// What it is to advertise.
         found: SocketAddr,
-    },
-    /// A trunk is reached over a transport that nothing here listens for.
-    #[error("calls over {transport} leave from a listener for it, and this node has none")]
-    NoListener {
-        /// The transport.
-        transport: Transport,
     },
     /// A trunk cannot be reached over a transport that only clients open.
     #[error("nobody can be called over {transport} who has not connected before")]
@@ -463,7 +454,11 @@ impl ConfigFault {
             Self::SharedAddress { .. } => "give one of them another port".to_owned(),
             Self::BadKey { .. } => "make one with: openssl rand -hex 32".to_owned(),
             Self::BadFile { .. } => "create it, or correct the path".to_owned(),
-            Self::OneNodesFile => "write password = \"…\": it is never shown again".to_owned(),
+            Self::ClusterWide => {
+                "move it to the cluster configuration (the file named by cluster.initial_config for a new \
+                 cluster, `holdline config edit` for a running one)"
+                    .to_owned()
+            }
             Self::Elsewhere(place) => format!("write {place}"),
             Self::NotARetention(_) => "write \"90d\", \"36h\", \"30m\" or \"forever\"".to_owned(),
             Self::Limits(_) => "see docs/limits.md".to_owned(),
@@ -490,10 +485,7 @@ impl ConfigFault {
             },
             Self::OnlyWithDigest => "add \"digest\" to auth, or remove peer".to_owned(),
             Self::NeedsPeer => {
-                "add peer = { username = \"…\", password_file = \"…\" }".to_owned()
-            }
-            Self::NobodyAsked => {
-                "set clients = \"asked\" or \"required\", and ca, in [sip.tls]".to_owned()
+                "add peer = { username = \"…\", password = \"…\" }".to_owned()
             }
             Self::NoProof => {
                 "write [\"source\"], [\"digest\"], [\"certificate\"] or several".to_owned()
@@ -512,10 +504,6 @@ impl ConfigFault {
                 "write the address that the translator gives it, or a listener for each IP version"
                     .to_owned()
             }
-            Self::NoListener { transport } => format!(
-                "add a [[sip.listener]] with transport = \"{}\"",
-                transport.param()
-            ),
             Self::NotDialled { .. } => "write udp, tcp or tls".to_owned(),
             Self::NotAClientRule { .. } => "write ignored, asked or required".to_owned(),
             Self::NoSipAddress => "set sip.addresses, or add a [[sip.listener]]".to_owned(),

@@ -27,7 +27,6 @@ pub mod files;
 mod floating;
 pub mod hex;
 mod history;
-mod import;
 mod limits;
 mod listener;
 mod load;
@@ -63,8 +62,8 @@ pub use error::{ConfigError, ConfigFault, LocatedFault};
 pub use example::{CLUSTER_EXAMPLE, EXAMPLE};
 pub use floating::FloatingConfig;
 pub use history::{ConfigHistory, ConfigPlan, NewConfig, PlanError};
-pub use import::{format_of, is_of_node, shared_part};
 pub use limits::Quotas;
+pub use load::{is_node_file, read_cluster_file};
 pub use log::{LogConfig, LogFormat};
 pub use node::NodeConfig;
 pub use oidc::{OidcConfig, OidcGrant, SecureUrl};
@@ -94,12 +93,6 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// Its SIP side.
     pub sip: SipConfig,
-    /// What nodes share, for as long as the cluster has no configuration of its own.
-    pub shared: SharedConfig,
-    /// The same as a text for all nodes, its secrets sealed.
-    pub document: String,
-    /// A cluster without a configuration is to have that as its first.
-    pub bootstraps: bool,
     /// How names are asked for.
     pub dns: DnsConfig,
     /// The admin API.
@@ -137,28 +130,6 @@ impl Config {
     /// As [`Config::load`], except that the text itself was read already.
     pub fn from_toml(text: &str, path: &Path) -> Result<Self, ConfigError> {
         load::text(text, path, None)
-    }
-
-    /// Has a new cluster begin with the configuration in a file, in place of what this node's says of what nodes
-    /// share.
-    ///
-    /// # Errors
-    /// The file cannot be read, or is refused ([`SharedConfig::from_toml`]).
-    pub fn bootstrap(&mut self, path: &Path) -> Result<(), ConfigError> {
-        let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
-        let text = std::fs::read_to_string(path).map_err(unreadable)?;
-        let (shared, warnings) = SharedConfig::from_toml(&text, path)?;
-        self.warnings.extend(warnings);
-        let document = ConfigSeal::new(&self.cluster.key).seal(&text);
-        let lost = changes::left_out(&self.document, &document);
-        if !lost.is_empty() {
-            let (lost, path) = (lost.join(", "), path.display());
-            self.warnings.push(format!(
-                "what this node's file says in {lost} does not count: move it to {path}"
-            ));
-        }
-        (self.shared, self.document, self.bootstraps) = (shared, document, true);
-        Ok(())
     }
 
     /// The options of calls at this node.

@@ -176,20 +176,10 @@ impl RawConnections {
     }
 }
 
-/// Each connection of a kind that has no listener.
-pub(super) fn check_trunk(
-    check: &mut ConfigChecker<'_>,
-    listeners: &[Listener],
-    transport: Transport,
-    span: Range<usize>,
-) {
-    let dialled = matches!(transport, Transport::Udp | Transport::Tcp | Transport::Tls);
-    if !dialled {
+/// Rejects a trunk transport over which no outbound connection can be opened.
+pub(super) fn check_trunk(check: &mut ConfigChecker<'_>, transport: Transport, span: Range<usize>) {
+    if !matches!(transport, Transport::Udp | Transport::Tcp | Transport::Tls) {
         check.fault("trunk.transport", span, ConfigFault::NotDialled { transport });
-    } else if !listeners.is_empty()
-        && !listeners.iter().any(|listener| listener.transport == transport)
-    {
-        check.fault("trunk.transport", span, ConfigFault::NoListener { transport });
     }
 }
 

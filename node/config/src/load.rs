@@ -7,27 +7,22 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use toml::Spanned;
+use toml::de::DeTable;
 
 use super::admin::RawAdmin;
-use super::barring::RawBarring;
+use super::calls::RawCalls;
 use super::cluster::RawCluster;
 use super::dns::RawDns;
 use super::error::{ConfigError, ConfigFault};
 use super::locate::ConfigChecker;
 use super::log::RawLog;
 use super::node::RawNode;
-use super::protection::RawProtection;
-use super::registrar::RawRegistrar;
-use super::route::RawRoute;
 use super::shared::RawShared;
 use super::sip::RawSip;
 use super::storage::RawStorage;
-use super::trace::RawTrace;
-use super::trunk::RawTrunk;
-use super::trunk_group::RawTrunkGroup;
-use super::trunk_health::{RawBreaker, RawProbe};
-use super::{Config, ConfigSeal, import, secret};
+use super::{Config, SharedConfig, secret};
 
 /// The file as it is written.
 #[derive(Debug, Deserialize)]
@@ -37,26 +32,7 @@ struct RawConfig {
     cluster: Spanned<RawCluster>,
     sip: Spanned<RawSip>,
     #[serde(default)]
-    trace: RawTrace,
-    #[serde(default)]
-    trunk: Vec<Spanned<RawTrunk>>,
-    #[serde(default)]
-    trunk_group: Vec<Spanned<RawTrunkGroup>>,
-    #[serde(default)]
     dns: RawDns,
-    #[serde(default)]
-    probe: RawProbe,
-    #[serde(default)]
-    #[serde(rename = "circuit_breaker")]
-    breaker: RawBreaker,
-    #[serde(default)]
-    route: Vec<Spanned<RawRoute>>,
-    #[serde(default)]
-    barring: Vec<Spanned<RawBarring>>,
-    #[serde(default)]
-    registrar: RawRegistrar,
-    #[serde(default)]
-    protection: RawProtection,
     #[serde(default)]
     admin: RawAdmin,
     #[serde(default)]
@@ -66,6 +42,32 @@ struct RawConfig {
 }
 
 pub(super) fn file(path: &Path, join: Option<&str>) -> Result<Config, ConfigError> {
+    let (text, warning) = read(path)?;
+    let mut config = self::text(&text, path, join)?;
+    config.warnings.extend(warning);
+    Ok(config)
+}
+
+/// Reads and validates a cluster configuration file. Returns its text and its warnings.
+///
+/// # Errors
+/// The file cannot be read or is invalid.
+pub fn read_cluster_file(path: &Path) -> Result<(String, Vec<String>), ConfigError> {
+    let (text, warning) = read(path)?;
+    let (_, mut warnings) = SharedConfig::from_toml(&text, path)?;
+    warnings.extend(warning);
+    Ok((text, warnings))
+}
+
+/// Returns whether `text` is a node file rather than a cluster configuration.
+#[must_use]
+pub fn is_node_file(text: &str) -> bool {
+    let (table, _) = DeTable::parse_recoverable(text);
+    ["node", "cluster"].iter().any(|it| table.get_ref().contains_key(*it))
+}
+
+/// Returns the text of a file, and a warning if it contains secrets and is world-readable.
+fn read(path: &Path) -> Result<(String, Option<String>), ConfigError> {
     let unreadable = |source| ConfigError::Unreadable { path: path.to_owned(), source };
     let file = std::fs::File::open(path).map_err(unreadable)?;
     let mode = file.metadata().map_err(unreadable)?.permissions().mode();
@@ -75,18 +77,40 @@ pub(super) fn file(path: &Path, join: Option<&str>) -> Result<Config, ConfigErro
     if size > MAX_BYTES {
         return Err(ConfigError::TooLarge { path: path.to_owned(), size, limit: MAX_BYTES });
     }
-    let mut config = self::text(&text, path, join)?;
-    if mode & secret::READABLE_BY_ALL != 0 && secret::are_in(&text) {
-        let path = path.display();
-        config.warnings.push(format!(
-            "{path} has secrets in it, and everybody on this host can read it: chmod 600 it, or name files for them (key_file, token_file, password_file)"
-        ));
+    let is_exposed = mode & secret::READABLE_BY_ALL != 0 && secret::are_in(&text);
+    let warning = is_exposed.then(|| {
+        format!("{0} contains secrets and is world-readable: run chmod 600 {0}", path.display())
+    });
+    Ok((text, warning))
+}
+
+/// Rejects sections and `[sip]` keys that belong in the cluster configuration.
+fn reject_cluster_keys(text: &str, path: &Path) -> Result<(), ConfigError> {
+    let mut check = ConfigChecker::new(text, path);
+    let (root, _) = DeTable::parse_recoverable(text);
+    for (section, value) in root.get_ref() {
+        let name: &str = section.get_ref();
+        if name == "sip" {
+            let keys = value.get_ref().as_table().into_iter().flat_map(|table| table.keys());
+            for key in keys.filter(|key| has_key::<RawCalls>(key.get_ref())) {
+                check.fault(format!("sip.{}", key.get_ref()), key.span(), ConfigFault::ClusterWide);
+            }
+        } else if has_key::<RawShared>(name) {
+            check.fault(name, section.span(), ConfigFault::ClusterWide);
+        }
     }
-    Ok(config)
+    check.finish().map(drop)
+}
+
+/// Returns whether `T` has a field named `key`.
+fn has_key<T: DeserializeOwned>(key: &str) -> bool {
+    let read = toml::Table::from_iter([(key.to_owned(), 0.into())]).try_into::<T>();
+    !read.is_err_and(|error| error.message().starts_with("unknown field"))
 }
 
 /// `join` has the node join that seed, whatever the text says of members.
 pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config, ConfigError> {
+    reject_cluster_keys(text, path)?;
     let mut check = ConfigChecker::new(text, path);
     let Some(mut raw) = check.read::<RawConfig>() else { return Err(check.into_error()) };
     if let Some(seed) = join {
@@ -99,50 +123,14 @@ pub(super) fn text(text: &str, path: &Path, join: Option<&str>) -> Result<Config
     let cluster = raw.cluster.into_inner().build(&mut check, cluster_span.clone(), this);
     let node = node.in_cluster(&mut check, node_span, &cluster);
     let sip_span = raw.sip.span();
-    let calls = Some(Spanned::new(sip_span.clone(), raw.sip.get_mut().take_calls()));
     let sip = raw.sip.into_inner().build(&mut check, sip_span, node.threads, node.role);
-    let RawConfig {
-        trunk, trunk_group, route, barring, probe, breaker, registrar, protection, ..
-    } = raw;
-    let shared = RawShared {
-        trunk,
-        trunk_group,
-        route,
-        barring,
-        probe,
-        breaker,
-        sip: calls,
-        trace: raw.trace,
-        registrar,
-        protection,
-        ..RawShared::default()
-    };
-    let shared = shared.build(&mut check, &sip.listeners, sip.tls.as_ref());
     let dns = raw.dns.build(&mut check);
     let (admin, admin_span) = raw.admin.build(&mut check);
     let log = raw.log.build(&mut check);
     let storage = raw.storage.build(&mut check);
     shared_addresses(&mut check, cluster.rpc, admin.listen, admin_span.unwrap_or(cluster_span));
-    if !shared.trunks.is_empty() && shared.routes.is_empty() && shared.registrar.domains.is_empty()
-    {
-        check.warn("there is no [[route]]: every call will be answered 404".to_owned());
-    }
-    let document = ConfigSeal::new(&cluster.key).seal(&import::document(text, &check));
-    let mut warnings = check.finish()?;
-    warnings.extend(shared.check(text, path)?);
-    Ok(Config {
-        node,
-        cluster,
-        sip,
-        shared,
-        document,
-        bootstraps: false,
-        dns,
-        admin,
-        log,
-        storage,
-        warnings,
-    })
+    let warnings = check.finish()?;
+    Ok(Config { node, cluster, sip, dns, admin, log, storage, warnings })
 }
 
 /// Both are TCP listeners of this process.

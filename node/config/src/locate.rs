@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use toml::Spanned;
 
 use super::error::{ConfigError, ConfigFault, LocatedFault, nearest};
-use super::secret;
 
 /// The text being checked, and the faults found in it so far.
 #[derive(Debug)]
@@ -18,7 +17,6 @@ pub(super) struct ConfigChecker<'a> {
     path: &'a Path,
     faults: Vec<LocatedFault>,
     warnings: Vec<String>,
-    is_of_all_nodes: bool,
     /// Sections in which something was replaced so that the rest can be read.
     mended: Vec<String>,
     /// Lines that are no TOML: nothing else is said of them.
@@ -33,20 +31,10 @@ impl<'a> ConfigChecker<'a> {
             path,
             faults: Vec::new(),
             warnings: Vec::new(),
-            is_of_all_nodes: false,
             mended: Vec::new(),
             broken: Vec::new(),
             mender: recover::Mender::new(text),
         }
-    }
-
-    /// For a text that all nodes are to read alike.
-    pub(super) fn of_all_nodes(self) -> Self {
-        Self { is_of_all_nodes: true, ..self }
-    }
-
-    pub(super) const fn is_of_all_nodes(&self) -> bool {
-        self.is_of_all_nodes
     }
 
     /// Whether a section was not read as it is written.
@@ -60,18 +48,10 @@ impl<'a> ConfigChecker<'a> {
         found.map(|at| after.start + at).map_or(after, |at| at..at + words.len())
     }
 
-    /// Reads a secret from a file.
-    pub(super) fn secret(&self, file: &Path) -> Result<String, ConfigFault> {
-        match self.is_of_all_nodes {
-            true => Err(ConfigFault::OneNodesFile),
-            false => secret::read(&self.resolve(file)),
-        }
-    }
-
     /// The path of a file that each node has.
     pub(super) fn file(&mut self, key: &str, file: &Spanned<PathBuf>) -> PathBuf {
         let path = file.get_ref();
-        if self.is_of_all_nodes && !path.is_absolute() {
+        if !path.is_absolute() {
             let found = path.display().to_string();
             self.fault(key, file.span(), ConfigFault::NotAbsolute { found });
         }

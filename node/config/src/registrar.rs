@@ -16,8 +16,6 @@ use super::locate::ConfigChecker;
 #[serde(deny_unknown_fields)]
 pub(super) struct RawRegistrar {
     #[serde(default)]
-    domains: Vec<Spanned<String>>,
-    #[serde(default)]
     edge_proxies: Vec<Spanned<String>>,
     min_expires_s: Option<Spanned<u64>>,
     max_expires_s: Option<Spanned<u64>>,
@@ -48,13 +46,8 @@ impl RawRegistrar {
         check: &mut ConfigChecker<'_>,
         domains: &[Spanned<String>],
     ) -> RegistrarOptions {
-        if let Some(first) = self.domains.first().filter(|_| check.is_of_all_nodes()) {
-            let fault = ConfigFault::Elsewhere("a [[domain]] with name = \"…\" for each");
-            check.fault("registrar.domains", first.span(), fault);
-        }
-        let key = if domains.is_empty() { "registrar.domains" } else { "domain.name" };
         let mut options = RegistrarOptions::default();
-        for domain in self.domains.iter().chain(domains) {
+        for domain in domains {
             let text = domain.get_ref().to_ascii_lowercase();
             let fault = if holdline_model::Aor::new("user", &text).is_err() {
                 Some(ConfigFault::NotAName { found: text.clone() })
@@ -64,7 +57,7 @@ impl RawRegistrar {
                 None
             };
             if let Some(fault) = fault {
-                check.fault(key, domain.span(), fault);
+                check.fault("domain.name", domain.span(), fault);
             }
             options.domains.push(text);
         }

@@ -1,19 +1,17 @@
-//! What all nodes are to have in common: everything but what is one node's own.
+//! The cluster configuration: every setting that is not specific to one node.
 //!
-//! It stands in each node's file, until the cluster has a configuration of its own: then that counts, on all nodes, from
-//! one entry of the log on. What such a text says does not depend on the node that reads it.
+//! It exists only as a replicated, versioned document. Its meaning does not depend on the node that parses it.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use holdline_call::{CallOptions, RegistrarOptions};
 use holdline_model::limit::LimitConfig;
-use holdline_model::{Cidr, Listener, limits};
+use holdline_model::{Cidr, limits};
 use holdline_routing::{
     Barring, Route, Routing, RoutingError, TrunkAddress, TrunkGroup, TrunkOptions,
 };
 use holdline_trace::TraceOptions;
-use holdline_transport::{ClientCertificates, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -72,38 +70,38 @@ pub struct SharedConfig {
 #[serde(deny_unknown_fields)]
 pub(super) struct RawShared {
     #[serde(default)]
-    pub(super) trunk: Vec<Spanned<RawTrunk>>,
+    trunk: Vec<Spanned<RawTrunk>>,
     #[serde(default)]
-    pub(super) trunk_group: Vec<Spanned<RawTrunkGroup>>,
+    trunk_group: Vec<Spanned<RawTrunkGroup>>,
     #[serde(default)]
-    pub(super) route: Vec<Spanned<RawRoute>>,
+    route: Vec<Spanned<RawRoute>>,
     #[serde(default)]
-    pub(super) barring: Vec<Spanned<RawBarring>>,
+    barring: Vec<Spanned<RawBarring>>,
     #[serde(default)]
-    pub(super) probe: RawProbe,
+    probe: RawProbe,
     #[serde(default)]
     #[serde(rename = "circuit_breaker")]
-    pub(super) breaker: RawBreaker,
+    breaker: RawBreaker,
     #[serde(default)]
-    pub(super) tenant: Vec<RawTenant>,
+    tenant: Vec<RawTenant>,
     #[serde(default)]
-    pub(super) domain: Vec<RawDomain>,
-    pub(super) sip: Option<Spanned<RawCalls>>,
+    domain: Vec<RawDomain>,
+    sip: Option<Spanned<RawCalls>>,
     #[serde(default)]
-    pub(super) registrar: RawRegistrar,
+    registrar: RawRegistrar,
     #[serde(default)]
-    pub(super) protection: RawProtection,
+    protection: RawProtection,
     #[serde(default)]
-    pub(super) alarms: RawAlarms,
+    alarms: RawAlarms,
     #[serde(default)]
-    pub(super) trace: RawTrace,
-    pub(super) limits: Option<Spanned<LimitConfig>>,
+    trace: RawTrace,
+    limits: Option<Spanned<LimitConfig>>,
     #[serde(default)]
-    pub(super) emergency: RawEmergency,
+    emergency: RawEmergency,
     #[serde(default)]
-    pub(super) retention: RawRetention,
+    retention: RawRetention,
     #[serde(default)]
-    pub(super) deck: Vec<Spanned<RawDeck>>,
+    deck: Vec<Spanned<RawDeck>>,
 }
 
 impl SharedConfig {
@@ -118,18 +116,15 @@ impl SharedConfig {
             let limit = u64::try_from(limits::MAX_CONFIG_BYTES).unwrap_or(u64::MAX);
             return Err(ConfigError::TooLarge { path: path.to_owned(), size, limit });
         }
-        let mut check = ConfigChecker::new(text, path).of_all_nodes();
+        let mut check = ConfigChecker::new(text, path);
         let Some(raw) = check.read::<RawShared>() else { return Err(check.into_error()) };
-        // What a node listens for, and whom it asks for certificates, is its own affair.
-        let any = TlsFiles {
-            certificate: PathBuf::new(),
-            key: PathBuf::new(),
-            ca: None,
-            clients: ClientCertificates::Asked,
-        };
-        let shared = raw.build(&mut check, &[], Some(&any));
+        let shared = raw.build(&mut check);
         let mut warnings = check.finish()?;
         warnings.extend(shared.check(text, path)?);
+        let has_no_destination = shared.routes.is_empty() && shared.domains.is_empty();
+        if has_no_destination && !shared.trunks.is_empty() {
+            warnings.push("there is no [[route]]: every call will be rejected with 404".to_owned());
+        }
         warnings.extend(shared.unused());
         warnings.extend(shared.misspelt_tenants());
         Ok((shared, warnings))
@@ -159,7 +154,7 @@ impl SharedConfig {
     }
 
     /// What only trunks, groups and routes together can get wrong; what is probably not meant.
-    pub(super) fn check(&self, text: &str, path: &Path) -> Result<Vec<String>, ConfigError> {
+    fn check(&self, text: &str, path: &Path) -> Result<Vec<String>, ConfigError> {
         let routing = self.routing().map_err(|error| {
             let mut check = ConfigChecker::new(text, path);
             check.fault("route", 0..0, ConfigFault::Routing(error));
@@ -214,14 +209,8 @@ impl SharedConfig {
 }
 
 impl RawShared {
-    /// `listeners` and `tls`: those of the node whose file it stands in.
-    pub(super) fn build(
-        self,
-        check: &mut ConfigChecker<'_>,
-        listeners: &[Listener],
-        tls: Option<&TlsFiles>,
-    ) -> SharedConfig {
-        let trunks = trunk::build_all(check, self.trunk, listeners, tls);
+    fn build(self, check: &mut ConfigChecker<'_>) -> SharedConfig {
+        let trunks = trunk::build_all(check, self.trunk);
         let groups = trunk_group::build_all(check, self.trunk_group, &trunks);
         let routes = route::build_all(check, self.route, &trunks, &groups);
         let barrings = barring::build_all(check, self.barring, &trunks);
@@ -285,10 +274,6 @@ mod tests {
         for (text, fault) in [
             ("[node]\nid = 1\n".to_owned(), "c.toml:1:2: "),
             (
-                format!("{TRUNK}credentials = {{ username = \"u\", password_file = \"f\" }}\n"),
-                "c.toml:4:49: trunk.credentials: a file is one node's",
-            ),
-            (
                 format!("{TRUNK}tls_certificate = \"c.pem\"\ntls_key = \"/k.pem\"\n"),
                 "c.toml:4:19: trunk.tls_certificate: \"c.pem\" is not an absolute path",
             ),
@@ -308,7 +293,8 @@ mod tests {
             "{error}"
         );
         let (_, warnings) = read(&format!("{TRUNK}sources = []\n")).unwrap();
-        assert_eq!(warnings, ["no route leads to trunk \"a\""]);
+        assert!(warnings[0].starts_with("there is no [[route]]"), "{warnings:?}");
+        assert_eq!(warnings[1..], ["no route leads to trunk \"a\""]);
         let long = "#".repeat(limits::MAX_CONFIG_BYTES + 1);
         assert!(read(&long).unwrap_err().contains("more than the"));
     }

@@ -10,7 +10,6 @@ use holdline_transport::{StreamOptions, TlsFiles};
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::calls::{RawCalls, RawSessionTimer};
 use super::cluster;
 use super::error::ConfigFault;
 use super::floating::{FloatingConfig, RawFloating};
@@ -50,40 +49,12 @@ pub(super) struct RawSip {
     #[serde(default)]
     virtual_ip: RawFloating,
     shards: Option<Spanned<u64>>,
-    t1_ms: Option<Spanned<u64>>,
-    t2_ms: Option<Spanned<u64>>,
-    t4_ms: Option<Spanned<u64>>,
     max_calls: Option<Spanned<u64>>,
     max_calls_per_user: Option<Spanned<u64>>,
     max_call_memory_mib: Option<Spanned<u64>>,
-    max_user_message_bytes: Option<Spanned<u64>>,
-    no_answer_timeout_ms: Option<Spanned<u64>>,
-    target_timeout_ms: Option<Spanned<u64>>,
-    max_call_duration_ms: Option<Spanned<u64>>,
-    failover_statuses: Option<Vec<u16>>,
-    tcp_for_large_requests: Option<bool>,
-    recovery_calls_per_second: Option<Spanned<u64>>,
-    session_timer: Option<RawSessionTimer>,
 }
 
 impl RawSip {
-    /// What counts until the cluster has a configuration.
-    pub(super) const fn take_calls(&mut self) -> RawCalls {
-        RawCalls {
-            t1_ms: self.t1_ms.take(),
-            t2_ms: self.t2_ms.take(),
-            t4_ms: self.t4_ms.take(),
-            max_user_message_bytes: self.max_user_message_bytes.take(),
-            no_answer_timeout_ms: self.no_answer_timeout_ms.take(),
-            target_timeout_ms: self.target_timeout_ms.take(),
-            max_call_duration_ms: self.max_call_duration_ms.take(),
-            failover_statuses: self.failover_statuses.take(),
-            tcp_for_large_requests: self.tcp_for_large_requests.take(),
-            recovery_calls_per_second: self.recovery_calls_per_second.take(),
-            session_timer: self.session_timer.take(),
-        }
-    }
-
     /// `threads` is how many threads run the node's tasks: by default as many shards. A witness takes
     /// no SIP.
     pub(super) fn build(

@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use holdline_model::{Listener, Name, Transport};
+use holdline_model::{Name, Transport};
 use holdline_routing::{Cidr, TrunkAddress, TrunkPolicy, TrunkProxy};
 use holdline_sip::locate::LocateRequest;
-use holdline_transport::TlsFiles;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -87,8 +86,6 @@ pub(super) struct RawTrunk {
 pub(super) fn build_all(
     check: &mut ConfigChecker<'_>,
     raw: Vec<Spanned<RawTrunk>>,
-    listeners: &[Listener],
-    tls: Option<&TlsFiles>,
 ) -> Vec<TrunkConfig> {
     let mut trunks: Vec<TrunkConfig> = Vec::with_capacity(raw.len());
     let mut claimed = SourceClaims::default();
@@ -103,7 +100,7 @@ pub(super) fn build_all(
             let fault = ConfigFault::Duplicate { value: raw.name.get_ref().clone() };
             check.fault("trunk.name", raw.name.span(), fault);
         }
-        let trunk = raw.build(check, &mut claimed, listeners, tls);
+        let trunk = raw.build(check, &mut claimed);
         trunks.push(trunk);
     }
     trunks
@@ -114,8 +111,6 @@ impl RawTrunk {
         self,
         check: &mut ConfigChecker<'_>,
         claimed: &mut SourceClaims,
-        listeners: &[Listener],
-        tls: Option<&TlsFiles>,
     ) -> TrunkConfig {
         check.name("trunk.name", &self.name);
         if self.name.get_ref() == holdline_call::USERS {
@@ -136,7 +131,7 @@ impl RawTrunk {
         let next = proxy.as_ref().map_or(&address, |proxy| &proxy.address);
         if named || matches!(next, TrunkAddress::Socket(_)) {
             let span = self.transport.as_ref().map_or(self.address.span(), Spanned::span);
-            listener::check_trunk(check, listeners, transport, span);
+            listener::check_trunk(check, transport, span);
         }
         let implied = match next {
             TrunkAddress::Socket(next) => {
@@ -145,8 +140,7 @@ impl RawTrunk {
             }
             TrunkAddress::Name(_) => None,
         };
-        let (ca, clients) = tls.map(|files| (files.ca.clone(), files.clients)).unwrap_or_default();
-        let tls = trunk_tls::build(check, self.tls_server_name, self.tls_certificate, self.tls_key, ca);
+        let tls = trunk_tls::build(check, self.tls_server_name, self.tls_certificate, self.tls_key);
         let raw = RawPolicy {
             auth: self.auth,
             credentials: self.credentials,
@@ -159,7 +153,7 @@ impl RawTrunk {
             outbound: self.outbound,
         };
         let domain = tls.name.clone().unwrap_or_else(|| host(next));
-        let policy = raw.build(check, domain, clients);
+        let policy = raw.build(check, domain);
         let given = self.sources.or(implied);
         let is_known = given.is_some();
         let mut sources = Vec::new();

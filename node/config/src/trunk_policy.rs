@@ -3,7 +3,6 @@
 
 use std::num::NonZeroU16;
 use std::ops::Range;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use holdline_model::Name;
@@ -12,7 +11,6 @@ use holdline_routing::{
     TrunkSecret, Trust,
 };
 use holdline_sip::digest::ha1;
-use holdline_transport::ClientCertificates;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -38,7 +36,6 @@ pub(super) enum RawProof {
 pub(super) struct RawCredentials {
     username: Spanned<String>,
     password: Option<Spanned<String>>,
-    password_file: Option<Spanned<PathBuf>>,
     ha1_md5: Option<Spanned<String>>,
     ha1_sha256: Option<Spanned<String>>,
 }
@@ -49,7 +46,6 @@ pub(super) struct RawCredentials {
 pub(super) struct RawPeer {
     username: Spanned<String>,
     password: Option<Spanned<String>>,
-    password_file: Option<Spanned<PathBuf>>,
     realm: Option<Spanned<String>>,
 }
 
@@ -87,12 +83,11 @@ pub(super) struct RawPolicy {
 }
 
 impl RawPolicy {
-    /// `domain`: whose certificate is expected; `clients`: of whom certificates are asked.
+    /// `domain`: whose certificate is expected.
     pub(super) fn build(
         self,
         check: &mut ConfigChecker<'_>,
         domain: String,
-        clients: ClientCertificates,
     ) -> TrunkPolicy {
         let credentials = self.credentials.and_then(|raw| {
             let span = raw.span();
@@ -105,9 +100,6 @@ impl RawPolicy {
         let alive = self.alive.unwrap_or_default().build(check);
         let auth = self.auth.as_ref();
         let certificate = auth.filter(|auth| auth.get_ref().contains(&RawProof::Certificate));
-        if let Some(auth) = certificate.filter(|_| clients == ClientCertificates::Ignored) {
-            check.fault("trunk.auth", auth.span(), ConfigFault::NobodyAsked);
-        }
         let by_certificate = certificate.map(|_| domain);
         let proof = proof(check, self.auth, by_certificate, self.peer);
         let trust = match self.trusted {
@@ -188,7 +180,7 @@ impl RawCredentials {
             self.ha1_sha256.as_ref().map(|raw| hex(check, "trunk.credentials.ha1_sha256", raw));
         let has_ha1 = md5.is_some() || sha256.is_some();
         if has_ha1 {
-            if self.password.is_some() || self.password_file.is_some() {
+            if self.password.is_some() {
                 let fault = ConfigFault::Exclusive { first: "password", second: "ha1_md5" };
                 check.fault("trunk.credentials", span, fault);
             }
@@ -196,7 +188,7 @@ impl RawCredentials {
             return Some(TrunkCredentials { username, secret });
         }
         let key = "trunk.credentials";
-        let password = password(check, key, self.password, self.password_file, span)?;
+        let password = password(check, key, self.password, span)?;
         Some(TrunkCredentials { username, secret: TrunkSecret::Password(password) })
     }
 }
@@ -208,7 +200,7 @@ impl RawPeer {
             Some(realm) => text(check, "trunk.peer.realm", realm),
             None => DEFAULT_REALM.to_owned(),
         };
-        let password = password(check, "trunk.peer", self.password, self.password_file, span)?;
+        let password = password(check, "trunk.peer", self.password, span)?;
         let ha1 = ha1(&username, &realm, &password);
         Some(PeerSecret { username, realm: Name::from(realm), ha1 })
     }
@@ -230,22 +222,12 @@ fn password(
     check: &mut ConfigChecker<'_>,
     key: &'static str,
     password: Option<Spanned<String>>,
-    file: Option<Spanned<PathBuf>>,
     span: Range<usize>,
 ) -> Option<String> {
-    let (at, read) = match (password, file) {
-        (Some(_), Some(file)) => {
-            let fault = ConfigFault::Exclusive { first: "password", second: "password_file" };
-            (file.span(), Err(fault))
-        }
-        (Some(password), None) => (password.span(), Ok(password.into_inner())),
-        (None, Some(file)) => (file.span(), check.secret(file.get_ref())),
-        (None, None) => {
-            let fault = ConfigFault::NeedsOneOf { first: "password_file", second: "password" };
-            (span, Err(fault))
-        }
-    };
-    read.map_err(|fault| check.fault(key, at, fault)).ok()
+    if password.is_none() {
+        check.fault(key, span, ConfigFault::MissingKey { missing: "password".to_owned() });
+    }
+    password.map(Spanned::into_inner)
 }
 
 /// Bytes in hexadecimal digits; never shown.

@@ -18,13 +18,12 @@ pub struct TrunkTls {
     pub identity: Option<TlsFiles>,
 }
 
-/// Reads the keys; `ca` is whom `[sip.tls]` trusts.
+/// Reads the keys.
 pub(super) fn build(
     check: &mut ConfigChecker<'_>,
     name: Option<Spanned<String>>,
     certificate: Option<Spanned<PathBuf>>,
     key: Option<Spanned<PathBuf>>,
-    ca: Option<PathBuf>,
 ) -> TrunkTls {
     if let Some(name) = &name
         && LocateRequest::name(name.get_ref(), None).is_err()
@@ -36,7 +35,7 @@ pub(super) fn build(
         (Some(certificate), Some(key)) => Some(TlsFiles {
             certificate: check.file("trunk.tls_certificate", &certificate),
             key: check.file("trunk.tls_key", &key),
-            ca,
+            ca: None,
             clients: ClientCertificates::Ignored,
         }),
         (None, None) => None,

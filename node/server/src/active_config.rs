@@ -1,4 +1,4 @@
-//! The configuration by which this node acts: the cluster's own if it has one, else what this node's file says.
+//! The version of the cluster configuration that is active on this node.
 //!
 //! A new version is an entry of the log. It is read beside apply, and then whole: whoever routes a call has one version
 //! or the next. What a program cannot read (a newer one has written it) stays out of force here, and is told.
@@ -11,7 +11,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_cluster::gossip::GossipBroadcast;
 use holdline_config::{Config, ConfigSeal, PlanError, SharedConfig};
 use holdline_deck::RateTable;
 use holdline_model::{ConfigVersion, Name};
@@ -24,7 +23,6 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{error, info};
 
-use crate::admin_backend::config_digest::{self, ConfigDigest};
 use crate::bootstrap::NodeError;
 use crate::bootstrap::tls::trunk_certificates;
 use crate::protect::Protection;
@@ -34,12 +32,10 @@ use crate::switch::tls_peers::TlsPeers;
 /// One version, ready for use.
 #[derive(Clone, Debug)]
 pub(crate) struct ActiveConfig {
-    /// 0: the cluster has none.
+    /// 0 until the cluster is configured. All settings then have their defaults, and no calls are accepted.
     pub(crate) version: u64,
     pub(crate) shared: SharedConfig,
     pub(crate) routing: Arc<Routing>,
-    /// By which nodes compare their files; empty if the cluster's configuration counts.
-    pub(crate) digest: ConfigDigest,
     /// Of its rate decks.
     pub(crate) tables: DeckTables,
     /// Where they come from; the same for all versions.
@@ -58,7 +54,6 @@ pub(crate) struct ConfigFollower {
     pub(crate) protection: Arc<Protection>,
     pub(crate) ports: Ports,
     pub(crate) tls_peers: Arc<TlsPeers>,
-    pub(crate) broadcast: GossipBroadcast,
 }
 
 impl ActiveConfig {
@@ -78,19 +73,12 @@ impl ActiveConfig {
         rates: Arc<RateCache>,
     ) -> Result<Self, NodeError> {
         let version = newest.map_or(0, |newest| newest.version);
-        let of_cluster = newest.filter(|newest| !newest.text.is_empty());
-        let shared = match of_cluster {
-            Some(newest) => {
-                read(config, &newest.text).map_err(|cause| NodeError::Config { version, cause })?
-            }
-            None => config.shared.clone(),
-        };
+        let text = newest.map_or("", |newest| &newest.text);
+        let shared = read(config, text).map_err(|cause| NodeError::Config { version, cause })?;
         let tables = rates.of_decks(&shared.decks)?;
         let decks = by_trunk(&shared.decks, &tables);
         let routing = Arc::new(shared.routing()?.with_decks(decks).with_version(version));
-        let digest =
-            if of_cluster.is_some() { ConfigDigest::default() } else { ConfigDigest::of(&shared) };
-        Ok(Self { version, shared, routing, digest, tables, rates })
+        Ok(Self { version, shared, routing, tables, rates })
     }
 
     /// The trunks that have names.
@@ -218,6 +206,5 @@ impl ConfigFollower {
         };
         holdline_metrics::deck_prefixes().set(sum(RateTable::prefixes));
         holdline_metrics::deck_memory_bytes().set(sum(RateTable::memory_bytes));
-        self.broadcast.publish(config_digest::TOPIC, active.digest.text());
     }
 }

@@ -5,7 +5,7 @@
 //! Invariant: the floor never goes down.
 
 use holdline_model::{
-    CdrCommand, CdrCursor, CdrId, CdrKeeping, CdrSink, PurgeCdrs, Rejection, Reply, RetainCdrs,
+    CdrCommand, CdrCursor, CdrId, CdrKeeping, CdrSink, PurgeCdrs, Rejection, Reply,
     State, limits,
 };
 
@@ -18,10 +18,6 @@ pub(crate) fn apply<S: State>(
 ) -> Result<ApplyOutcome, S::Error> {
     let mut keeping = state.cdr_keeping()?;
     let outcome = match command {
-        CdrCommand::Retain(retain) => match crate::config::bypassed(state)? {
-            Some(rejection) => Err(rejection),
-            None => set_retention(&mut keeping, *retain),
-        },
         CdrCommand::Cursor(cursor) => set_cursor(&mut keeping, position, cursor),
         CdrCommand::Purge(purge) => raise_floor(&mut keeping, position, *purge),
     };
@@ -35,24 +31,6 @@ pub(crate) fn apply<S: State>(
     }
     state.put_cdr_keeping(&keeping)?;
     Ok(Ok(Reply::At(position.index)))
-}
-
-pub(crate) fn set_retention(keeping: &mut CdrKeeping, retain: RetainCdrs) -> Result<(), Rejection> {
-    let current = keeping.version;
-    let is_repeated =
-        retain.expected.is_some_and(|expected| expected.checked_add(1) == Some(current));
-    if is_repeated && keeping.keep_ms == retain.keep_ms {
-        return Ok(());
-    }
-    if let Some(expected) = retain.expected.filter(|expected| *expected != current) {
-        return Err(Rejection::CdrRetention { expected, current });
-    }
-    if retain.keep_ms != 0 && retain.keep_ms < limits::MIN_CDR_KEEP_MS {
-        return Err(out_of_bounds("time that CDRs are kept"));
-    }
-    keeping.version += 1;
-    keeping.keep_ms = retain.keep_ms;
-    Ok(())
 }
 
 fn set_cursor(

@@ -3,14 +3,14 @@
 //! What the text says is not looked at: programs of several versions apply the same entry, and must come to the same
 //! state. Who proposes it has checked it (ADR 9), and names its limits and retention beside it.
 //!
-//! Invariant: while the cluster has a configuration, limits and retention change only with its versions.
+//! Invariant: limits and CDR retention change only with a new version.
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    ConfigVersion, ConfirmConfig, Rejection, Reply, RetainCdrs, SetConfig, State, limits,
+    ConfigVersion, ConfirmConfig, Rejection, Reply, SetConfig, State, limits,
 };
 
-use crate::{Action, ApplyOutcome, LogPosition, cdrs};
+use crate::{Action, ApplyOutcome, LogPosition};
 
 pub(crate) fn set<S: LimitState>(
     state: &mut S,
@@ -55,29 +55,24 @@ fn set_limits_and_retention<S: LimitState>(
     set: &SetConfig,
     actions: &mut Vec<Action>,
 ) -> Result<Result<(), Rejection>, S::Error> {
-    let (at, keep_ms) = (set.config.at, set.cdr_keep_ms);
-    let mut keeping = state.cdr_keeping()?;
-    let retains = keeping.keep_ms != keep_ms;
-    let retain = RetainCdrs { expected: Some(set.retention_seen), keep_ms, at };
-    if retains && let Err(rejection) = cdrs::set_retention(&mut keeping, retain) {
-        return Ok(Err(rejection));
+    let keep_ms = set.cdr_keep_ms;
+    if keep_ms != 0 && keep_ms < limits::MIN_CDR_KEEP_MS {
+        return Ok(Err(Rejection::OutOfBounds { what: "CDR retention".to_owned() }));
     }
     if state.limits(|table| table.settings().config != set.limits)? {
-        if let Err(rejection) = state.limits(|table| table.set(set.limits_seen, &set.limits, at))? {
+        if let Err(rejection) = state.limits(|table| table.set(&set.limits, set.config.at))? {
             return Ok(Err(rejection));
         }
-        actions.push(Action::LimitsChanged(set.limits_seen + 1));
+        actions.push(Action::LimitsChanged(state.limits(|table| table.settings().version)?));
     }
-    if retains {
+    let mut keeping = state.cdr_keeping()?;
+    if keeping.keep_ms != keep_ms {
+        // The new version number invalidates purges that were computed with the old retention.
+        keeping.version += 1;
+        keeping.keep_ms = keep_ms;
         state.put_cdr_keeping(&keeping)?;
     }
     Ok(Ok(()))
-}
-
-/// What a command is told that would change limits or retention beside the configuration, if there is one.
-pub(crate) fn bypassed<S: State>(state: &S) -> Result<Option<Rejection>, S::Error> {
-    let newest = state.config()?.filter(|config| !config.text.is_empty());
-    Ok(newest.map(|config| Rejection::ConfigVersion { named: 0, current: config.version }))
 }
 
 pub(crate) fn confirm<S: State>(

@@ -121,7 +121,6 @@ pub fn apply<S: LimitState>(
         Command::Register(command) => register::apply(state, position, command)?,
         Command::RemoveBindings(command) => remove_bindings::apply(state, command)?,
         Command::SweepBindings(command) => sweep_bindings::apply(state, *command)?,
-        Command::SetLimits(command) => limits::set(state, position, command, actions)?,
         Command::ResetLimits(command) => limits::reset(state, position, command)?,
         Command::LeaseTokens(command) => limits::lease(state, command)?,
         Command::LimitTick(command) => limits::tick(state, *command)?,

@@ -2,25 +2,9 @@
 
 use holdline_limit::LimitState;
 use holdline_model::limit::LeaseTokens;
-use holdline_model::{LimitTick, Rejection, Reply, ResetLimits, SetLimits};
+use holdline_model::{LimitTick, Rejection, Reply, ResetLimits};
 
-use crate::{Action, ApplyOutcome, LogPosition};
-
-pub(crate) fn set<S: LimitState>(
-    state: &mut S,
-    position: LogPosition,
-    set: &SetLimits,
-    actions: &mut Vec<Action>,
-) -> Result<ApplyOutcome, S::Error> {
-    if let Some(rejection) = crate::config::bypassed(state)? {
-        return Ok(Err(rejection));
-    }
-    let outcome = state.limits(|table| table.set(set.expected, &set.config, set.at))?;
-    Ok(outcome.map(|()| {
-        actions.push(Action::LimitsChanged(set.expected + 1));
-        Reply::At(position.index)
-    }))
-}
+use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn reset<S: LimitState>(
     state: &mut S,

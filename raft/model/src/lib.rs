@@ -37,7 +37,7 @@ pub use command::{
     CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, Counted, Early, End, Fail,
     FormCluster, HoldNode, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
     RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings, RemoveNode, RemoveUser,
-    Reply, ResetLimits, RetainCdrs, SetConfig, SetDraining, SetFormat, SetHomes, SetLimits,
+    Reply, ResetLimits, SetConfig, SetDraining, SetFormat, SetHomes,
     SetTokenKey, SetTrunk, SlotHome, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
 };
 pub use format::Format;

@@ -30,6 +30,9 @@ const ADMIN_TOKEN: &str = "test-clusters-have-this-token";
 /// Where the admin API's token is, beside the data folders.
 pub(super) const TOKEN_FILE: &str = "admin.token";
 
+/// The initial cluster configuration, next to the node files.
+pub(super) const CLUSTER_FILE: &str = "cluster.toml";
+
 /// Where certificates of nodes are, beside the data folders.
 pub(super) const CERTS: &str = "certs";
 
@@ -82,8 +85,10 @@ pub struct ClusterOptions {
     pub leader_pops: Vec<String>,
     /// Users register, of `users.test` and of the nodes' SIP addresses.
     pub registrar: bool,
-    /// Text that is added at the end: more trunks, groups, routes or sections.
+    /// Text appended to the initial cluster configuration: more trunks, groups, routes or sections.
     pub more: String,
+    /// Text appended to every node file.
+    pub more_per_node: String,
     /// How the caller's trunk is reached.
     pub caller_over: SipTransport,
     /// The domain whose certificate alone proves the caller's calls; `None`: its address does.
@@ -201,6 +206,7 @@ impl Default for ClusterOptions {
             leader_pops: Vec::new(),
             registrar: false,
             more: String::new(),
+            more_per_node: String::new(),
             caller_over: SipTransport::Udp,
             caller_certificate: None,
             callee_over: SipTransport::Udp,
@@ -274,28 +280,12 @@ impl ClusterOptions {
         if self.interface.is_none() {
             writeln!(text, "virtual_ip = \"bind\"")?;
         }
-        for (key, value) in [
-            ("no_answer_timeout_ms", self.no_answer_timeout_ms),
-            ("max_call_duration_ms", self.max_call_duration_ms),
-            ("target_timeout_ms", self.target_timeout_ms),
-            ("max_calls", self.max_calls),
-        ] {
-            if let Some(value) = value {
-                writeln!(text, "{key} = {value}")?;
-            }
+        if let Some(max_calls) = self.max_calls {
+            writeln!(text, "max_calls = {max_calls}")?;
         }
         self.write_listeners(text, site, id, data_dir)?;
         if let Some(interface) = &self.interface {
             writeln!(text, "\n[sip.virtual_ip.netlink]\ninterface = \"{interface}\"")?;
-        }
-        if self.registrar {
-            let nodes = (1..=u64::from(self.nodes)).map(|node| site.node(node, SIP_PORT).ip());
-            let domains: Vec<String> = nodes.map(|ip| format!(", \"{ip}\"")).collect();
-            writeln!(text, "\n[registrar]\ndomains = [\"users.test\"{}]", domains.concat())?;
-        }
-        writeln!(text, "\n[protection]\noverload = {}", self.overload)?;
-        for (key, value) in &self.protection {
-            writeln!(text, "{key} = {value}")?;
         }
         writeln!(text, "\n[admin]\nlisten = \"{}\"", site.node(id, ADMIN_PORT))?;
         if self.admin_token.is_some() {
@@ -303,7 +293,40 @@ impl ClusterOptions {
         }
         writeln!(text)?;
         writeln!(text, "[log]\nformat = \"text\"\nlevel = \"{}\"\n", self.log_level)?;
-        self.write_storage_and_trunks(text, site)?;
+        self.write_storage(text)?;
+        writeln!(text, "{}", self.more_per_node)
+    }
+
+    /// The initial cluster configuration.
+    pub(super) fn cluster_toml(&self, site: &Site) -> String {
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        let _infallible = self.write_cluster_config(&mut text, site);
+        text
+    }
+
+    fn write_cluster_config(&self, text: &mut String, site: &Site) -> std::fmt::Result {
+        // Without timeouts there is no `[sip]` section, so a test can append its own.
+        for (key, value) in [
+            ("no_answer_timeout_ms", self.no_answer_timeout_ms),
+            ("max_call_duration_ms", self.max_call_duration_ms),
+            ("target_timeout_ms", self.target_timeout_ms),
+        ] {
+            if let Some(value) = value {
+                writeln!(text, "sip.{key} = {value}")?;
+            }
+        }
+        if self.registrar {
+            let nodes = (1..=u64::from(self.nodes)).map(|node| site.node(node, SIP_PORT).ip());
+            for domain in ["users.test".to_owned()].into_iter().chain(nodes.map(|ip| ip.to_string())) {
+                writeln!(text, "[[domain]]\nname = \"{domain}\"")?;
+            }
+        }
+        writeln!(text, "\n[protection]\noverload = {}", self.overload)?;
+        for (key, value) in &self.protection {
+            writeln!(text, "{key} = {value}")?;
+        }
+        self.write_trunks(text, site)?;
         for (prefix, trunks) in ROUTES {
             writeln!(text, "[[route]]\nprefix = \"{prefix}\"\ntrunks = {trunks:?}\n")?;
         }
@@ -323,7 +346,7 @@ impl ClusterOptions {
         Ok(())
     }
 
-    fn write_storage_and_trunks(&self, text: &mut String, site: &Site) -> std::fmt::Result {
+    fn write_storage(&self, text: &mut String) -> std::fmt::Result {
         // A test machine's disk may be small; what is tested here is not the disk.
         writeln!(text, "[storage]\nmin_free_bytes = 1048576")?;
         if self.storage.is_empty() {
@@ -332,7 +355,10 @@ impl ClusterOptions {
         for (key, value) in &self.storage {
             writeln!(text, "{key} = {value}")?;
         }
-        writeln!(text)?;
+        writeln!(text)
+    }
+
+    fn write_trunks(&self, text: &mut String, site: &Site) -> std::fmt::Result {
         for (name, address) in trunks(site) {
             let ip = address.ip();
             let over = match name {
@@ -373,6 +399,7 @@ impl ClusterOptions {
             writeln!(text, "leader_pops = {:?}", self.leader_pops)?;
         }
         writeln!(text, "seeds = [{}]", seeds.join(", "))?;
+        writeln!(text, "initial_config = \"{CLUSTER_FILE}\"")?;
         if let Some(format) = self.format_at_most {
             writeln!(text, "max_format = {format}")?;
         }

@@ -28,8 +28,6 @@ pub struct NodeProcess {
     pub id: u64,
     /// Its configuration file.
     pub config: PathBuf,
-    /// The configuration that it gives a new cluster.
-    pub bootstrap: Option<PathBuf>,
     /// Its data folder.
     pub data_dir: PathBuf,
     /// What it printed, over all its runs.
@@ -105,7 +103,6 @@ impl NodeProcess {
         Self {
             id,
             config: folder.join(format!("node-{id}.toml")),
-            bootstrap: None,
             data_dir: folder.join(format!("node-{id}")),
             log: folder.join(format!("node-{id}.log")),
             wrapper: Vec::new(),
@@ -141,7 +138,6 @@ impl NodeProcess {
             .arg("node")
             .arg("--config")
             .arg(&self.config)
-            .args(self.bootstrap.iter().flat_map(|file| [Path::new("--bootstrap"), file]))
             .envs(self.env.iter().map(|(key, value)| (key, value)))
             .stdin(Stdio::null())
             .stdout(out)

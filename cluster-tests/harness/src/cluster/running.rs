@@ -135,22 +135,24 @@ impl Cluster {
             write_secret(&path, token).map_err(|cause| file(&path, cause))?;
         }
         let options = options.clone();
-        Ok(Self { site, program, nodes, folder: Some(folder), token, passed: false, options })
+        let cluster = Self { site, program, nodes, folder: Some(folder), token, passed: false, options };
+        cluster.seed("")?;
+        Ok(cluster)
     }
 
-    /// Has the nodes start with `--bootstrap`: with what the first one's file says that is the cluster's, and `more`.
+    /// Returns the cluster configuration that the options describe.
+    #[must_use]
+    pub fn initial_config(&self) -> String {
+        self.options.cluster_toml(&self.site)
+    }
+
+    /// Writes `cluster.toml`, which a new cluster commits as version 1: the initial configuration followed by `more`.
     ///
     /// # Errors
-    /// That cannot be read or written.
-    pub fn bootstrap(&mut self, more: &str) -> Result<(), ClusterError> {
-        let path = self.folder().join("cluster.toml");
-        let imported =
-            self.command().args(["config", "import"]).arg(&self.node(1)?.config).output();
-        let written = imported.and_then(|output| match output.status.success() {
-            true => write_secret(&path, &(String::from_utf8_lossy(&output.stdout) + more)),
-            false => Err(io::Error::other(String::from_utf8_lossy(&output.stderr))),
-        });
-        self.nodes.values_mut().for_each(|node| node.bootstrap = Some(path.clone()));
+    /// The file cannot be written.
+    pub fn seed(&self, more: &str) -> Result<(), ClusterError> {
+        let path = self.folder().join(super::config::CLUSTER_FILE);
+        let written = write_secret(&path, &(self.initial_config() + more));
         written.map_err(|cause| ClusterError::File { path, cause })
     }
 

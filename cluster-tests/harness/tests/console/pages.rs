@@ -66,7 +66,7 @@ async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
 #[ignore = "it needs Chromium: make chaos"]
 async fn single_sign_on_over_https_outlives_a_node_that_hangs_and_the_majority() {
     let provider = Provider::start().await;
-    let options = ClusterOptions { more: provider.section(), admin_token: None, ..patient() };
+    let options = ClusterOptions { more_per_node: provider.section(), admin_token: None, ..patient() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     cluster.start_all().await.unwrap();
     let mut tab = Browser::start(cluster.folder()).await;
@@ -135,7 +135,7 @@ async fn configure(tab: &mut Browser, cluster: &Cluster) {
     assert!(!run(cluster, "config show").contains("+33"));
     tab.click("#plan button", "Apply").await;
     confirm(tab, "holdline config apply").await;
-    tab.sees("#version-1", SCRIPT).await;
+    tab.sees("#version-2", SCRIPT).await;
     tab.inspect("config").await;
     tab.click("#unconfirmed button", "Confirm").await;
     confirm(tab, "holdline config confirm").await;

@@ -240,7 +240,7 @@ fn subject(node: Option<NodeId>) -> String {
 }
 
 /// What any node may see of another, and the leader not.
-const BETWEEN_NODES: [AlarmKind; 3] = [GossipUnreachable, RpcUnreachable, ConfigMismatch];
+const BETWEEN_NODES: [AlarmKind; 2] = [GossipUnreachable, RpcUnreachable];
 
 const UNRESOLVED: &str = "its name leads nowhere";
 

@@ -150,8 +150,7 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/limits", OPERATOR, AllTenants, Read),
     ("PUT", "/v1/limits", OPERATOR, AllTenants, Change),
     ("POST", "/v1/limits/reset", OPERATOR, AllTenants, Change),
-    ("GET", "/v1/caps", OPERATOR, AllTenants, Read),
-    ("PUT DELETE", "/v1/caps/{name}", OPERATOR, AllTenants, Change),
+    ("PUT PATCH DELETE", "/v1/limits/concurrent/{name}", OPERATOR, AllTenants, Change),
     // Calls and users.
     ("GET", "/v1/calls", OPERATOR, OwnTenant, Read),
     ("GET", "/v1/calls/{id}", OPERATOR, OwnTenant, Read),

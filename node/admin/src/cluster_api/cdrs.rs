@@ -14,15 +14,6 @@ pub trait CdrApi: Send + Sync + 'static {
     /// How they are kept, and how far each consumer has come.
     async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError>;
 
-    /// Commits how long they are kept, in milliseconds, 0 for ever; only over that version, if one
-    /// is given. The index of the entry.
-    async fn retain_cdrs(
-        &self,
-        expected: Option<u64>,
-        keep_ms: u64,
-        author: &str,
-    ) -> Result<u64, ClusterApiError>;
-
     /// Commits how far a consumer has come; `None` removes it. The index of the entry.
     async fn set_cdr_cursor(
         &self,

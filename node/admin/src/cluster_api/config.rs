@@ -18,7 +18,7 @@ pub trait ConfigApi: Send + Sync + 'static {
     /// The versions that are kept, the oldest first, without their secrets.
     async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError>;
 
-    /// The version in force; without one, version 0 with what this node's file says.
+    /// The version in force; version 0 with an empty text if the cluster has no configuration yet.
     async fn config(&self) -> Result<ConfigFacts, ClusterApiError>;
 
     /// What differs between two versions, a sentence each; `None`: that in force.
@@ -89,7 +89,7 @@ impl ConfigFacts {
     /// # Errors
     /// It is not kept.
     pub fn of(history: &ConfigHistory, version: u64) -> Result<Self, PlanError> {
-        let text = hide_secrets(&history.text(version)?);
+        let text = hide_secrets(history.text(version)?);
         let kept = history.versions.iter().find(|config| config.version == version);
         let config = kept.map(|config| (**config).clone()).unwrap_or_default();
         // What was before the oldest is not known any more.
@@ -138,17 +138,17 @@ impl ConfigChange {
             return Err(ClusterApiError::ConfigChanged { expected, current, since });
         }
         let mut plan = history.plan(&self.to, at)?;
-        let lockouts = self.source.map(|source| history.lockouts(&plan, source, pop));
+        let lockouts = self.source.map(|source| plan.lockouts(source, pop));
         let (lockouts, takes_back) = (lockouts.unwrap_or_default(), self.confirm_within.is_some());
         if !lockouts.is_empty() && !self.is_trial && !takes_back {
             return Err(ClusterApiError::Lockout(lockouts));
         }
         let is_guarded = self.source.is_some() && !self.is_trial && !takes_back;
-        if is_guarded && history.keeps_longer_than(plan.command.cdr_keep_ms) {
+        if is_guarded && plan.shortens_retention {
             return Err(PlanError::LosesRecords(plan.command.cdr_keep_ms).into());
         }
-        if takes_back && history.falls_back_to_files() && plan.shared.quotas != history.quotas {
-            return Err(PlanError::NoWayBack.into());
+        if takes_back && current == 0 {
+            return Err(PlanError::NotConfigured.into());
         }
         let mut warnings: Vec<_> =
             lockouts.iter().map(|how| format!("this cuts you off: {how}")).collect();
@@ -158,7 +158,7 @@ impl ConfigChange {
         // Comments count, too.
         if !self.is_trial && new.text != newest.map_or("", |it| &it.text) {
             // What builds on a version that waits for its confirmation waits with it.
-            let builds_on = matches!(self.to, NewConfig::Edited(_) | NewConfig::Quotas(_));
+            let builds_on = self.to.is_partial();
             let own = self.confirm_within.map(|within| at + within);
             (version, confirm_by) = (new.version, own.or(confirm_by.filter(|_| builds_on)));
             if confirm_by.is_some() && version - history.last_confirmed() >= MAX_CONFIG_VERSIONS {

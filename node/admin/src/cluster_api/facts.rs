@@ -23,6 +23,8 @@ pub struct LocalFacts {
     pub term: u64,
     /// Whether the cluster was formed, as far as this node has applied.
     pub formed: bool,
+    /// Whether a version of the cluster configuration is active on this node.
+    pub configured: bool,
     /// It takes part in Raft: it has a log, or was let in without one.
     pub takes_part: bool,
     /// It has a vote.
@@ -76,6 +78,8 @@ pub struct ClusterFacts {
     pub applied_index: u64,
     /// Whether the cluster was formed.
     pub formed: bool,
+    /// Whether the cluster has a configuration.
+    pub configured: bool,
     /// How many slots there are.
     pub slots: usize,
     /// The members, by id, whether alive or not.
@@ -196,8 +200,6 @@ pub struct MemberFacts {
     pub calls: usize,
     /// What does not arrive of it at the node that answers, although it is up.
     pub lost: Option<LostMessages>,
-    /// What it is configured with otherwise than the node that answers; empty if that is not known.
-    pub differs_in: Vec<String>,
 }
 
 /// Messages between two nodes that do not arrive: each kind goes another way, and firewalls may know one only.

@@ -20,22 +20,6 @@ impl CdrApi for Fake {
         Ok(self.keeping.lock().unwrap().clone())
     }
 
-    async fn retain_cdrs(
-        &self,
-        expected: Option<u64>,
-        keep_ms: u64,
-        _author: &str,
-    ) -> Result<u64, ClusterApiError> {
-        self.majority()?;
-        let mut keeping = self.keeping.lock().unwrap();
-        let current = keeping.version;
-        if let Some(expected) = expected.filter(|expected| *expected != current) {
-            return Err(ClusterApiError::Refused(Rejection::CdrRetention { expected, current }));
-        }
-        (keeping.version, keeping.keep_ms) = (current + 1, keep_ms);
-        Ok(LOG_INDEX)
-    }
-
     async fn set_cdr_cursor(
         &self,
         sink: Name,

@@ -1,7 +1,7 @@
 //! The configuration of the fake cluster.
 
 use async_trait::async_trait;
-use holdline_config::{ClusterKey, ConfigHistory, ConfigSeal, Quotas};
+use holdline_config::{ClusterKey, ConfigHistory, ConfigSeal};
 use holdline_model::{Name, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
@@ -11,11 +11,7 @@ impl Fake {
     fn history(&self) -> ConfigHistory {
         ConfigHistory {
             versions: self.configs.lock().unwrap().iter().cloned().map(Into::into).collect(),
-            of_node: String::new(),
             seal: ConfigSeal::new(&ClusterKey::first([1; 32])),
-            quotas: Quotas::default(),
-            limits_version: 0,
-            retention_version: 0,
         }
     }
 }
@@ -55,6 +51,11 @@ impl ConfigApi for Fake {
         let history = self.history();
         let (outcome, plan) = change.plan(&history, "fra", START)?;
         if outcome.version > history.current() {
+            let mut limits = self.limits.lock().unwrap();
+            if limits.settings().config != plan.command.limits {
+                limits.set(&plan.command.limits, START).map_err(ClusterApiError::Refused)?;
+            }
+            self.keeping.lock().unwrap().keep_ms = plan.command.cdr_keep_ms;
             self.configs.lock().unwrap().push(plan.command.config);
         }
         Ok(outcome)

@@ -11,6 +11,7 @@ pub fn local_facts() -> LocalFacts {
         leader: Some(NodeId(1)),
         term: 3,
         formed: true,
+        configured: true,
         takes_part: true,
         votes: true,
         safe: true,

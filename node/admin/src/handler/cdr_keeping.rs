@@ -8,9 +8,13 @@ use holdline_model::{CdrId, CdrKeeping, CdrSink, Name, Rejection, limits};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::cluster_api::ClusterApiError;
-use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, CdrsHeld, NotFound};
+use super::config::ConfigChangedView;
+use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, section};
+use crate::cluster_api::{ClusterApiError, NewConfig};
+use crate::params::{self, PathParams, QueryParams, RequestBody};
+use crate::problem::kind::{
+    BadRequest, CdrsHeld, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
+};
 use crate::view::time::{self, Timestamp};
 use crate::{AdminOptions, Caller, Problem};
 
@@ -25,46 +29,25 @@ pub(crate) async fn show(
     Ok(Json(CdrKeepingView::from(&options.api.cdr_keeping().await?)))
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct RetainQuery {
-    /// Seconds after the call's end, 60 or more; 0: for ever
-    #[param(example = 86400)]
-    keep_s: u64,
-    /// Only if this is the version in force
-    version: Option<u64>,
-}
-
-/// Set how long CDRs are kept, for the whole cluster
+/// Replace the `[retention]` section of the configuration
+///
+/// A shorter retention deletes CDRs permanently, so it requires `force=true` or a confirmation time.
 #[utoipa::path(
     put, path = "/v1/cdrs/retention", operation_id = "setCdrRetention", tag = "cdrs",
-    params(RetainQuery),
+    params(ConfigQuery, ConfigHeaders),
+    request_body(content = Object, description = "The keys of the `[retention]` section", example = json!({"cdrs": "365d"})),
     responses(
-        (status = 200, description = "As it stands now", body = CdrKeepingView), BadRequest, CdrsHeld,
+        (status = 200, description = "The changes and the new version", body = ConfigChangedView),
+        BadRequest, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
     ),
 )]
 pub(crate) async fn retain(
-    State(options): State<AdminOptions>,
-    caller: Caller,
-    QueryParams(query): QueryParams<RetainQuery>,
-) -> Result<Json<CdrKeepingView>, Problem> {
-    let keep_ms = query.keep_s.saturating_mul(1_000);
-    if keep_ms != 0 && keep_ms < limits::MIN_CDR_KEEP_MS {
-        return Err(BadRequest::problem(
-            format!("keep_s {} is too short", query.keep_s),
-            format!("keep CDRs for {} s or more; 0 is for ever", limits::MIN_CDR_KEEP_MS / 1_000),
-        ));
-    }
-    let before = options.api.cdr_keeping().await?.keep_ms;
-    options.api.retain_cdrs(query.version, keep_ms, &caller.name).await.map_err(refused)?;
-    caller.changed("retention.keep_ms", &before, &keep_ms);
-    tracing::info!(
-        event = "cdr.retention_set",
-        keep_s = query.keep_s,
-        "an administrator changes the retention of CDRs"
-    );
-    show(State(options)).await
+    request: ChangeRequest,
+    RequestBody(body): RequestBody,
+) -> Result<Tagged<ConfigChangedView>, Problem> {
+    let retention = section(&body, "{\"cdrs\": \"365d\"}")?;
+    let sections = toml::Table::from_iter([("retention".to_owned(), retention.into())]);
+    request.make(NewConfig::Sections(sections)).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -199,7 +182,7 @@ fn refused(error: ClusterApiError) -> Problem {
     let detail = error.to_string();
     let next_step = match error {
         ClusterApiError::Refused(Rejection::CdrRetention { .. }) => {
-            "look at GET /v1/cdrs/retention, and make the change for that version"
+            "the retention changed during the purge: repeat the request"
         }
         ClusterApiError::Refused(Rejection::CdrHeld { .. }) => {
             "let the sink catch up, remove it, or purge with force=true"
@@ -216,8 +199,6 @@ fn refused(error: ClusterApiError) -> Problem {
 /// How call detail records are kept, and how far each consumer has come.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CdrKeepingView {
-    /// How often it was set: what a change names as `version`.
-    pub version: u64,
     /// How long a record is kept after its call's end, in seconds; 0: for ever.
     pub keep_s: u64,
     /// Records before this id are purged.
@@ -251,7 +232,6 @@ pub struct PurgedView {
 impl From<&CdrKeeping> for CdrKeepingView {
     fn from(keeping: &CdrKeeping) -> Self {
         Self {
-            version: keeping.version,
             keep_s: keeping.keep_ms / 1_000,
             purged_before: keeping.floor.to_string(),
             purged: keeping.purged,

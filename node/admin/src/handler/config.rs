@@ -20,7 +20,7 @@ use crate::{AdminOptions, Caller, Problem};
 /// A version of the configuration that all nodes share.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ConfigView {
-    /// 0: the cluster has none, each node goes by its own file, and the text is this node's.
+    /// The version number; 0 if the cluster has no configuration yet.
     pub version: u64,
     /// When it came into force.
     pub at: Option<Timestamp>,
@@ -99,7 +99,7 @@ pub(crate) async fn versions(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DiffQuery {
-    /// The older version; 0: this node's file
+    /// The older version; 0 is the empty document
     #[param(example = 0)]
     from: u64,
     /// The newer one; without it that in force
@@ -125,7 +125,7 @@ pub struct ConfigBody {
     /// TOML, see docs/configuration.md; or `back_to`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// The text of this older version; 0: each node goes by its own file again.
+    /// The text of this older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub back_to: Option<u64>,
     /// Why.

@@ -12,6 +12,7 @@ use axum::http::{HeaderName, header};
 use holdline_config::{EditError, PlanError, ThingChange};
 use holdline_model::limits::MAX_CONFIG_NOTE_BYTES;
 use serde::Deserialize;
+use serde_json::Value;
 use utoipa::IntoParams;
 
 use super::config::ConfigChangedView;
@@ -185,6 +186,28 @@ impl ChangeRequest {
             }
         }
     }
+}
+
+/// Converts a JSON object to a section of the configuration. TOML has no null, so null values are omitted.
+pub(super) fn section(body: &[u8], example: &str) -> Result<toml::Table, Problem> {
+    fn remove_nulls(value: &mut Value) {
+        match value {
+            Value::Array(items) => items.iter_mut().for_each(remove_nulls),
+            Value::Object(fields) => {
+                fields.retain(|_, field| !field.is_null());
+                fields.values_mut().for_each(remove_nulls);
+            }
+            _ => {}
+        }
+    }
+    let section = serde_json::from_slice(body).and_then(|mut value| {
+        remove_nulls(&mut value);
+        serde_json::from_value(value)
+    });
+    section.map_err(|error| {
+        let detail = format!("the body is not a JSON object of configuration keys: {error}");
+        BadRequest::problem(detail, format!("send, for example, {example}"))
+    })
 }
 
 fn unmet(cause: &dyn std::fmt::Display) -> Problem {

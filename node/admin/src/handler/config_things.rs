@@ -155,6 +155,11 @@ things! {
     domains: Domain, "/v1/domains/{name}", "example.com", {"tenant": "acme"};
     "putDomain" "setDomain" "removeDomain"; "/v1/domains" "listDomains" "getDomain"
 }
+// Concurrent call limits are read together with their usage, in `limits`.
+things! {
+    concurrent_limits: ConcurrentLimit, "/v1/limits/concurrent/{name}", "lines", {"by": "trunk_out", "calls": 240};
+    "putConcurrentLimit" "setConcurrentLimit" "removeConcurrentLimit"
+}
 
 async fn all(
     options: &AdminOptions,

@@ -1,16 +1,18 @@
-//! `GET` and `PUT /v1/limits`, `POST /v1/limits/reset`: all limits at once. A change names the version
-//! that it replaces, so that two administrators do not undo each other's.
+//! `GET` and `PUT /v1/limits`, and `POST /v1/limits/reset`. A `PUT` creates a version of the cluster configuration.
 
 use axum::Json;
 use axum::extract::State;
-use holdline_model::limit::LimitConfig;
 use holdline_model::{Name, Rejection};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use crate::cluster_api::ClusterApiError;
+use super::config::ConfigChangedView;
+use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, section};
+use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{QueryParams, RequestBody};
-use crate::problem::kind::{BadRequest, FaultyLimits, LimitsChanged};
+use crate::problem::kind::{
+    BadRequest, ConfigChanged, FaultyConfig, FaultyLimits, Lockout, PreconditionFailed,
+};
 use crate::view::LimitsView;
 use crate::{AdminOptions, Caller, Problem};
 
@@ -23,49 +25,33 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<Lim
     Ok(Json(LimitsView::from(&options.api.limits().await?)))
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct VersionQuery {
-    /// Only if this is the version of the limits in force
-    pub(super) version: Option<u64>,
-}
-
-/// Replace all limits at once; tokens are kept, a faulty configuration changes nothing
+/// Replace the `[limits]` section of the configuration
+///
+/// Buckets that keep their name keep their tokens. The emergency numbers are replaced only if the body has the key `emergency`.
 #[utoipa::path(
-    put, path = "/v1/limits", operation_id = "setLimits", tag = "limits", params(VersionQuery),
-    request_body(content = Object, description = "The configuration, see docs/limits.md", example = json!({
+    put, path = "/v1/limits", operation_id = "setLimits", tag = "limits",
+    params(ConfigQuery, ConfigHeaders),
+    request_body(content = Object, description = "The keys of the `[limits]` section", example = json!({
         "class": [{"name": "all", "assured": "100/s", "burst": 200}],
         "cap": [{"name": "lines", "by": "trunk_out", "calls": 480}],
     })),
     responses(
-        (status = 200, description = "The limits", body = LimitsView),
-        BadRequest, LimitsChanged, FaultyLimits,
+        (status = 200, description = "The changes and the new version", body = ConfigChangedView),
+        BadRequest, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
     ),
 )]
 pub(crate) async fn replace(
-    State(options): State<AdminOptions>,
-    caller: Caller,
-    QueryParams(query): QueryParams<VersionQuery>,
+    request: ChangeRequest,
     RequestBody(body): RequestBody,
-) -> Result<Json<LimitsView>, Problem> {
-    let config: LimitConfig = serde_json::from_slice(&body).map_err(|error| {
-        let detail = format!("the body is no configuration of limits: {error}");
-        BadRequest::problem(
-            detail,
-            "see docs/limits.md, or send what GET /v1/limits shows as config",
-        )
-    })?;
-    let before = options.api.limits().await?.settings;
-    let expected = query.version.unwrap_or(before.version);
-    options.api.set_limits(expected, config.clone(), &caller.name).await.map_err(refused)?;
-    caller.changed("limits", &before.config, &config);
-    tracing::info!(
-        event = "limits.set",
-        replaced = expected,
-        "an administrator changes the limits"
-    );
-    show(State(options)).await
+) -> Result<Tagged<ConfigChangedView>, Problem> {
+    let mut limits = section(&body, "the field `config` of GET /v1/limits")?;
+    let mut sections = toml::Table::new();
+    if let Some(numbers) = limits.remove("emergency") {
+        let emergency = toml::Table::from_iter([("numbers".to_owned(), numbers)]);
+        sections.insert("emergency".to_owned(), emergency.into());
+    }
+    sections.insert("limits".to_owned(), limits.into());
+    request.make(NewConfig::Sections(sections)).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -93,16 +79,12 @@ pub(crate) async fn reset(
     show(State(options)).await
 }
 
-pub(super) fn refused(error: ClusterApiError) -> Problem {
+fn refused(error: ClusterApiError) -> Problem {
     let detail = error.to_string();
     match error {
-        ClusterApiError::Refused(Rejection::LimitVersion { .. }) => LimitsChanged::problem(
-            detail,
-            "look at GET /v1/limits, and make the change for that version",
-        ),
         ClusterApiError::Refused(Rejection::Limits(_)) => FaultyLimits::problem(
             detail,
-            "nothing was changed; mend the configuration (docs/limits.md) and send it again",
+            "GET /v1/limits lists the names",
         ),
         other => other.into(),
     }

@@ -9,7 +9,6 @@ mod audit;
 mod bans;
 mod call;
 mod calls;
-mod caps;
 pub(super) mod cdr_export;
 mod cdr_keeping;
 mod cdrs;
@@ -141,8 +140,7 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(decks::rates))
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))
-        .routes(routes!(caps::list))
-        .routes(routes!(caps::put, caps::remove))
+        .merge(config_things::concurrent_limits::router())
         .routes(routes!(users::list))
         .routes(routes!(users::show, users::put, users::remove))
         .routes(routes!(registrations::list))

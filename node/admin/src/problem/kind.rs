@@ -53,7 +53,6 @@ problem_kinds! {
     KeyNotExchanged: CONFLICT "key" "Key not exchanged";
     MembersNotChanged: CONFLICT "members" "Members not changed";
     CdrsHeld: CONFLICT "cdr-retention" "Not as things stand";
-    LimitsChanged: CONFLICT "limits-version" "Changed meanwhile";
     StillNeeded: CONFLICT "needed" "Still needed";
     ConfigChanged: CONFLICT "config-version" "Changed meanwhile";
     Lockout: CONFLICT "lockout" "This would cut you off";

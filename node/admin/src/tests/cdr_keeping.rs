@@ -34,22 +34,25 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
 }
 
 #[tokio::test]
-async fn retention_is_shown_and_set_for_a_version() {
+async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
     let fake = Fake::populated().shared();
+    let keep_s = async || get(&fake, "/v1/cdrs/retention").await.json()["keep_s"].clone();
     let shown = get(&fake, "/v1/cdrs/retention").await.json();
-    assert_eq!((&shown["keep_s"], &shown["version"]), (&json!(7_776_000), &json!(0)));
     assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("billing"), &json!(0)));
-    let put = |query: &'static str| {
-        let fake = &fake;
-        async move { ask(fake, Method::PUT, &format!("/v1/cdrs/retention?{query}")).await }
-    };
-    let set = put("keep_s=86400&version=0").await.json();
-    assert_eq!((&set["keep_s"], &set["version"]), (&json!(86_400), &json!(1)));
-    let late = put("keep_s=60&version=0").await;
-    assert_eq!(late.status, 409);
-    assert!(late.problem().detail.contains("at version 1"), "{}", late.body);
-    assert_eq!(put("keep_s=59").await.status, 400);
-    assert_eq!(put("keep_s=0").await.json()["keep_s"], 0);
+    assert_eq!(keep_s().await, 7_776_000);
+    let set = put(&fake, "/v1/cdrs/retention?version=1", r#"{"cdrs": "forever"}"#).await.json();
+    assert_eq!(set["changes"], json!(["changed: [retention]: cdrs (not set) → forever"]));
+    assert_eq!((&set["version"], keep_s().await), (&json!(2), json!(0)));
+    for (query, body, status) in [
+        ("version=1", r#"{"cdrs": "100d"}"#, 409),
+        ("force=true", r#"{"cdrs": "59s"}"#, 422),
+        ("force=true", "[]", 400),
+    ] {
+        let response = put(&fake, &format!("/v1/cdrs/retention?{query}"), body).await;
+        assert_eq!(response.status, status, "{}", response.body);
+    }
+    let back = put(&fake, "/v1/config?force=true", r#"{"back_to": 1}"#).await.json();
+    assert_eq!((&back["version"], keep_s().await), (&json!(3), json!(7_776_000)));
 }
 
 #[tokio::test]

@@ -58,8 +58,11 @@ pub(super) fn example(
 pub(super) async fn populated(dead: bool) -> Arc<Fake> {
     let dead = dead.then_some(holdline_model::NodeId(3)).into_iter().collect();
     let fake = Fake { dead, ..Fake::populated() }.shared();
-    let limited = put(&fake, "/v1/limits", &super::limits::LIMITS.to_string()).await;
-    assert_eq!(limited.status, 200, "{}", limited.body);
+    // The examples assume that the active configuration is version 1, so the limits are added to that version.
+    let limits: toml::Table = serde_json::from_value(serde_json::json!({ "limits": *super::limits::LIMITS })).unwrap();
+    fake.configs.lock().unwrap()[0].text += &toml::to_string(&limits).unwrap();
+    let limits = serde_json::from_value(super::limits::LIMITS.clone()).unwrap();
+    fake.limits.lock().unwrap().set(&limits, crate::fake::START).unwrap();
     super::limits::use_them(&fake);
     fake
 }

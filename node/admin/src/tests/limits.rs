@@ -8,7 +8,6 @@ use holdline_model::{CallRecord, NodeId};
 use serde_json::json;
 
 use super::*;
-use crate::ClusterApi;
 use crate::fake::{self, FakeTokens, START};
 
 /// One of everything.
@@ -45,91 +44,77 @@ fn caps(table: &LimitTable) -> Vec<(String, u32)> {
     caps.iter().map(|cap| (cap.name.to_string(), cap.calls)).collect()
 }
 
+const CONCURRENT: &str = "/v1/limits/concurrent";
+
 #[tokio::test]
-async fn caps_are_set_listed_and_removed_and_the_rest_of_the_limits_stays() {
-    let fake = Fake::default().shared();
-    put(&fake, "/v1/limits", &LIMITS.to_string()).await;
-    let set = put(&fake, "/v1/caps/lines", "{\"by\": \"trunk_out\", \"calls\": 500}").await;
-    assert_eq!((set.status.as_u16(), &set.json()["version"]), (200, &2.into()), "{}", set.body);
-    let new =
-        put(&fake, "/v1/caps/acme", "{\"calls\": 30, \"match\": {\"tenant\": [\"acme\"]}}").await;
-    assert_eq!(new.json()["items"][1]["calls"], 30);
-    assert_eq!(caps(&fake.limits.lock().unwrap()), [("lines".into(), 500), ("acme".into(), 30)]);
-    assert_eq!(fake.limits.lock().unwrap().settings().config.class.len(), 2);
+async fn each_change_of_the_limits_creates_a_version_that_can_be_rolled_back() {
+    let fake = Fake::populated().shared();
+    let active = || caps(&fake.limits.lock().unwrap());
+    assert_eq!(put(&fake, "/v1/limits", &LIMITS.to_string()).await.json()["version"], 2);
+    let body = r#"{"by": "trunk_out", "calls": 500}"#;
+    let set = put(&fake, &format!("{CONCURRENT}/lines"), body).await.json();
+    assert_eq!(set["changes"], json!(["changed: limits.cap \"lines\": calls 480 → 500"]));
+    let body = r#"{"calls": 30, "match": {"tenant": ["acme"]}}"#;
+    put(&fake, &format!("{CONCURRENT}/acme"), body).await;
+    assert_eq!(active(), [("lines".into(), 500), ("acme".into(), 30)]);
     use_them(&fake);
-    let list = get(&fake, "/v1/caps").await.json();
-    assert_eq!(
-        (&list["calls_up"], &list["items"][0]["fullest"][0]["calls"]),
-        (&1.into(), &1.into())
-    );
-    assert_eq!(ask(&fake, Method::DELETE, "/v1/caps/lines").await.status, 204);
-    assert_eq!(caps(&fake.limits.lock().unwrap()), [("acme".into(), 30)]);
-    let gone = ask(&fake, Method::DELETE, "/v1/caps/lines").await.problem();
+    let shown = get(&fake, "/v1/limits").await.json();
+    assert_eq!(shown["classes"].as_array().unwrap().len(), 2);
+    assert_eq!(shown["caps"][0]["fullest"][0]["calls"], 1);
+    let lines = format!("{CONCURRENT}/lines");
+    assert_eq!(ask(&fake, Method::DELETE, &lines).await.json()["version"], 5);
+    assert_eq!(active(), [("acme".into(), 30)]);
+    let gone = ask(&fake, Method::DELETE, &lines).await.problem();
     assert!(gone.status == 404 && gone.detail.contains("lines"), "{gone:?}");
-}
 
-/// Another administrator has set a throttle, by another node, and this one does not know it yet.
-async fn throttled_elsewhere() -> Arc<Fake> {
-    let fake = Fake::default().shared();
-    put(&fake, "/v1/limits", "{\"cap\": [{\"name\": \"lines\", \"calls\": 480}]}").await;
-    let old = fake.limits().await.unwrap();
-    assert_eq!(put(&fake, "/v1/limits?version=1", &LIMITS.to_string()).await.status, 200);
-    *fake.old_limits.lock().unwrap() = Some(old);
-    fake
+    let history = get(&fake, "/v1/config/versions").await.json();
+    assert_eq!(history["items"][2]["changes"], set["changes"]);
+    put(&fake, "/v1/config", r#"{"back_to": 2}"#).await;
+    assert_eq!(active(), [("lines".into(), 480)]);
+    put(&fake, "/v1/config", r#"{"back_to": 1}"#).await;
+    assert_eq!(active(), []);
 }
 
 #[tokio::test]
-async fn a_cap_set_at_a_node_that_is_behind_undoes_nobody_s_limits() {
-    for version in ["", "?version=2"] {
-        let set = Method::PUT;
-        for (method, name, lines) in
-            [(&set, "acme", Some(480)), (&set, "lines", Some(30)), (&Method::DELETE, "lines", None)]
-        {
-            let fake = throttled_elsewhere().await;
-            let path = format!("/v1/caps/{name}{version}");
-            let request = Request::builder().method(method).uri(&path);
-            let answer =
-                send(options(&fake), request.body(Body::from("{\"calls\": 30}")).unwrap()).await;
-            assert!(answer.status.is_success(), "{method} {path}: {}", answer.body);
-            let table = fake.limits.lock().unwrap();
-            assert_eq!(table.settings().config.class.len(), 2, "{method} {path}: no throttle");
-            let found = table.settings().config.cap.iter().find(|cap| cap.name.as_str() == "lines");
-            assert_eq!(found.map(|cap| cap.calls), lines, "{method} {path}");
-        }
-    }
-    let fake = throttled_elsewhere().await;
-    let late = put(&fake, "/v1/caps/acme?version=1", "{\"calls\": 30}").await.problem();
-    assert_eq!(late.status, 409, "{late:?}");
-    assert_eq!(fake.limits.lock().unwrap().settings().version, 2);
-}
-
-#[tokio::test]
-async fn mistakes_in_caps_are_named_and_change_nothing() {
-    let fake = Fake::default().shared();
+async fn the_limits_shown_can_be_sent_back_and_emergency_numbers_stay_unless_given() {
+    let fake = Fake::populated().shared();
+    let shown = async || get(&fake, "/v1/limits").await.json()["config"].clone();
+    put(&fake, "/v1/limits", r#"{"emergency": ["112"]}"#).await;
     put(&fake, "/v1/limits", &LIMITS.to_string()).await;
-    for (path, body, status, part) in [
-        ("/v1/caps/a", "{}", 400, "missing field `calls`"),
-        ("/v1/caps/a", "{\"calls\": -1}", 400, "invalid value"),
-        ("/v1/caps/a", "{\"calls\": 1, \"byy\": \"tenant\"}", 400, "unknown field `byy`"),
-        ("/v1/caps/all", "{\"calls\": 1}", 422, "\"all\" is given twice"),
-        ("/v1/caps/a", "{\"calls\": 1, \"status\": 486}", 422, "486"),
-        ("/v1/caps/a?version=7", "{\"calls\": 1}", 409, "version 7"),
-        ("/v1/caps/a?wersion=7", "{\"calls\": 1}", 400, "query string"),
+    let before = shown().await;
+    assert_eq!(before["emergency"], json!(["112"]));
+    let again = put(&fake, "/v1/limits", &before.to_string()).await;
+    assert_eq!(again.status, 200, "{}", again.body);
+    assert_eq!(shown().await, before);
+}
+
+#[tokio::test]
+async fn an_invalid_concurrent_call_limit_is_rejected_and_changes_nothing() {
+    let fake = Fake::populated().shared();
+    put(&fake, "/v1/limits", &LIMITS.to_string()).await;
+    for (name, body, status, part) in [
+        ("a", "{}", 422, "\"calls\" is missing"),
+        ("a", "{\"calls\": -1}", 422, "invalid value"),
+        ("a", "{\"calls\": 1, \"byy\": \"tenant\"}", 422, "unknown key \"byy\""),
+        ("all", "{\"calls\": 1}", 422, "\"all\" is given twice"),
+        ("a", "{\"calls\": 1, \"status\": 486}", 422, "486"),
+        ("a?version=7", "{\"calls\": 1}", 409, "version 7"),
+        ("a?wersion=7", "{\"calls\": 1}", 400, "query string"),
     ] {
-        let problem = put(&fake, path, body).await.problem();
+        let problem = put(&fake, &format!("{CONCURRENT}/{name}"), body).await.problem();
         assert!(
             problem.status == status && problem.detail.contains(part),
-            "{path} {body}: {problem:?}"
+            "{name} {body}: {problem:?}"
         );
     }
-    assert_eq!(fake.limits.lock().unwrap().settings().version, 1);
+    assert_eq!(fake.configs.lock().unwrap().len(), 2);
 }
 
 /// As many classes as there can be, each with a list of tenants.
 fn large() -> String {
     let name = |n: usize| format!("class-{n:04}-with-a-name-as-long-as-they-come-in-practice");
     let tenants =
-        |n: usize| -> Vec<String> { (0..20).map(|m| format!("tenant-{n}-{m}")).collect() };
+        |n: usize| -> Vec<String> { (0..4).map(|m| format!("tenant-{n}-{m}")).collect() };
     let root = json!({"name": "all", "assured": "5000/s", "burst": 5_000});
     let child = |n| {
         json!({
@@ -143,9 +128,9 @@ fn large() -> String {
 
 #[tokio::test]
 async fn the_largest_trees_fit_and_what_is_larger_still_is_413() {
-    let fake = Fake::default().shared();
+    let fake = Fake::populated().shared();
     let body = large();
-    assert!(body.len() > 400_000, "{}", body.len());
+    assert!(body.len() > 200_000, "{}", body.len());
     let answer = put(&fake, "/v1/limits", &body).await;
     assert_eq!(answer.status, 200, "{}", &answer.body[..200.min(answer.body.len())]);
     let shown = get(&fake, "/v1/limits").await.json();
@@ -194,8 +179,8 @@ async fn a_token_that_is_being_leased_is_waited_for_but_not_for_ever() {
 
 #[tokio::test]
 async fn what_shows_and_mends_the_limits_costs_nothing() {
-    let fake = Fake::default().shared();
-    for path in ["/livez", "/metrics", "/v1/limits", "/v1/caps", "/v1/protection"] {
+    let fake = Fake::populated().shared();
+    for path in ["/livez", "/metrics", "/v1/limits", "/v1/config", "/v1/protection"] {
         fake.tokens.lock().unwrap().push_back(FakeTokens::Spent);
         assert_eq!(get(&fake, path).await.status, 200, "{path}");
     }

@@ -88,7 +88,7 @@ async fn every_change_leaves_its_intent_and_then_its_difference() {
     }
     assert_eq!(
         silent,
-        ["setAuditRetention", "setCap", "exchangeKey", "undrainNode", "enableTrunk"],
+        ["setAuditRetention", "exchangeKey", "undrainNode", "enableTrunk"],
         "all but what changes nothing"
     );
 }

@@ -11,8 +11,6 @@ use crate::cluster_api::LimitFacts;
 /// All limits: the configuration, and how it stands.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LimitsView {
-    /// The version of the configuration; 0 before the first.
-    pub version: u64,
     /// When it was set; `null` before the first.
     pub set_at: Option<Timestamp>,
     /// The classes, parents before children.
@@ -96,17 +94,6 @@ pub struct LimitCapView {
     pub fullest: Vec<LimitCountView>,
 }
 
-/// The caps by themselves.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CapsView {
-    /// The version of the limits that they are part of.
-    pub version: u64,
-    /// Calls that are up.
-    pub calls_up: u64,
-    /// The caps.
-    pub items: Vec<LimitCapView>,
-}
-
 /// A value and its calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitCountView {
@@ -120,23 +107,12 @@ impl From<&LimitFacts> for LimitsView {
     fn from(facts: &LimitFacts) -> Self {
         let settings = &facts.settings;
         Self {
-            version: settings.version,
             set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
             classes: facts.view.classes.iter().map(Into::into).collect(),
             each: facts.view.each.iter().map(Into::into).collect(),
             caps: facts.view.caps.iter().map(Into::into).collect(),
             calls_up: facts.view.calls_up,
             config: settings.config.clone(),
-        }
-    }
-}
-
-impl From<&LimitFacts> for CapsView {
-    fn from(facts: &LimitFacts) -> Self {
-        Self {
-            version: facts.settings.version,
-            calls_up: facts.view.calls_up,
-            items: facts.view.caps.iter().map(Into::into).collect(),
         }
     }
 }

@@ -33,7 +33,7 @@ pub use certificate::days_left;
 pub use cluster::{ClusterHealthView, NodeView};
 pub use deck::{DeckFileView, DeckRateView, DeckView, RatedCall};
 pub use limits::{
-    CapsView, LimitCapView, LimitClassView, LimitCountView, LimitEachView, LimitValueView,
+    LimitCapView, LimitClassView, LimitCountView, LimitEachView, LimitValueView,
     LimitsView,
 };
 pub use page::PageView;

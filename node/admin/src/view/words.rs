@@ -3,7 +3,6 @@
 use holdline_guard::{BanReason, SourceLimitCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
 use holdline_model::alarm::Severity;
-use holdline_model::limit::Dimension;
 use holdline_model::{
     CancelCause, Disposition, HangupBy, NodeRole, Phase, TransferReason, Transport,
 };
@@ -58,15 +57,6 @@ words! {
         HangupBy::Timer,
         HangupBy::Switch,
     ].map(HangupBy::as_str);
-    LimitBy = [
-        Dimension::Pop,
-        Dimension::Tenant,
-        Dimension::Trunk,
-        Dimension::TrunkOut,
-        Dimension::Source,
-        Dimension::Caller,
-        Dimension::Called,
-    ].map(Dimension::as_str);
     MemberKind = ["voter", "learner", "expected", "removed"];
     MemberRole = [NodeRole::Full, NodeRole::Witness].map(NodeRole::as_str);
     OwnerReason = [

@@ -87,7 +87,6 @@ impl Call {
             | Rejection::OldCSeq { .. }
             | Rejection::TooManyBindings { .. }
             | Rejection::RegistrarFull { .. }
-            | Rejection::LimitVersion { .. }
             | Rejection::Limits(_)
             | Rejection::StaleIncarnation { .. }
             | Rejection::NodeUsed { .. }

@@ -367,7 +367,6 @@ fn rejected(
         | Rejection::UnknownNode { .. }
         | Rejection::AlreadyFormed
         | Rejection::NotFormed
-        | Rejection::LimitVersion { .. }
         | Rejection::Limits(_)
         | Rejection::StaleIncarnation { .. }
         | Rejection::NodeUsed { .. }

@@ -40,7 +40,7 @@ fn cap(by: Dimension, calls: u32) -> CapConfig {
 
 fn limited(config: &LimitConfig) -> World {
     let mut world = World::new();
-    world.state.limits.set(0, config, START).unwrap();
+    world.state.limits.set(config, START).unwrap();
     world
 }
 

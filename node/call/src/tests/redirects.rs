@@ -31,7 +31,7 @@ fn limit(world: &mut World, prefix: &str, calls: u32) {
     let matches = Match { called: vec![prefix.into()], ..Match::default() };
     let cap = CapConfig { name: "premium".into(), matches, by: None, calls, status: None };
     let config = LimitConfig { cap: vec![cap], ..LimitConfig::default() };
-    world.state.limits.set(0, &config, START).unwrap();
+    world.state.limits.set(&config, START).unwrap();
 }
 
 /// A 302 to this URI.

@@ -44,7 +44,7 @@ impl Limit {
                 LimitConfig { class: vec![class(LimitAction::Delay)], ..LimitConfig::default() }
             }
         };
-        tables.limits.set(0, &config, now).expect("the test's own limits");
+        tables.limits.set(&config, now).expect("the test's own limits");
         let other = LimitRequest {
             operation: Operation::Invite,
             pop: "pop",

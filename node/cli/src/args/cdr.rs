@@ -109,14 +109,12 @@ impl std::fmt::Debug for KeyArgs {
 pub(crate) enum RetentionCommand {
     /// Show the retention period, and which sink delays purging
     Show,
-    /// Set how long they are kept, in the whole cluster
+    /// Set the CDR retention in the cluster configuration; shortening it requires --force
     Set {
-        /// 90d, 36h, 30m, or forever
-        #[arg(value_parser = seconds)]
-        keep: u64,
-        /// Only if this is the version in force
-        #[arg(long)]
-        version: Option<u64>,
+        /// How long CDRs are kept: 90d, 36h, 30m, or forever
+        keep: String,
+        #[command(flatten)]
+        how: super::ApplyArgs,
     },
 }
 

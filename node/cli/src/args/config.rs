@@ -4,8 +4,6 @@ use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Subcommand};
 
-use super::cdr::seconds;
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
     /// Validate a node or cluster configuration file
@@ -61,15 +59,10 @@ pub(crate) enum ConfigCommand {
     },
     /// Restore an earlier version by applying it as a new version
     Rollback {
-        /// Which; without it the one before. 0: each node goes by its own file again
+        /// Which; without it the one before
         version: Option<u64>,
         #[command(flatten)]
         how: ApplyArgs,
-    },
-    /// Print what a node's file says that is not the node's own, as the cluster's configuration
-    Import {
-        /// The node's file
-        file: PathBuf,
     },
 }
 
@@ -94,7 +87,7 @@ pub(crate) struct ApplyArgs {
 }
 
 fn confirm_time(text: &str) -> Result<u64, String> {
-    let time = seconds(text).ok().or_else(|| text.strip_suffix('s')?.parse().ok());
+    let time = crate::human::seconds(text).ok().or_else(|| text.strip_suffix('s')?.parse().ok());
     time.filter(|time| (1..=86_400).contains(time))
         .ok_or_else(|| "expected a duration from 1s to 1d, such as 30s or 5m".to_owned())
 }

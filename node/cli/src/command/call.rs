@@ -1,10 +1,10 @@
-//! `holdline call list`, `show` and `hangup`; `cap` and `trace` have files of their own.
+//! `holdline call list`, `show` and `hangup`; `trace` has a file of its own.
 
 use std::process::ExitCode;
 
 use holdline_admin::view::{CallDetailView, CallView, LegView};
 
-use super::{call_cap, call_trace, paged};
+use super::{call_trace, paged};
 use crate::args::{CallArgs, CallListArgs, ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
@@ -19,7 +19,6 @@ pub(crate) fn run(
         CallArgs::List(args) => list(target, args, output)?,
         CallArgs::Show { id } => show(target, id, output)?,
         CallArgs::Trace(args) => call_trace::run(target, args, output)?,
-        CallArgs::Cap { command } => call_cap::run(target, command, output)?,
         CallArgs::Hangup { id } => hang_up(target, id, output)?,
     }
     Ok(ExitCode::SUCCESS)

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use holdline_admin::view::{CdrKeepingView, CdrSinkView, PurgedView};
 use holdline_model::Millis;
 
+use super::config;
 use crate::args::{ClusterTarget, OutputFormat, RetentionCommand, SinkCommand};
 use crate::client::{AdminClient, ClientError, encoded};
 use crate::output::Console;
@@ -16,13 +17,13 @@ pub(crate) fn retention(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
-    let answer = match command {
-        RetentionCommand::Show => client.get("/v1/cdrs/retention", &[])?,
-        RetentionCommand::Set { keep, version } => {
-            let version = version.map(|version| format!("&version={version}")).unwrap_or_default();
-            client.put(&format!("/v1/cdrs/retention?keep_s={keep}{version}"), "")?
-        }
-    };
+    if let RetentionCommand::Set { keep, how } = command {
+        let body = serde_json::json!({ "cdrs": keep }).to_string();
+        let response = client.put(&format!("/v1/cdrs/retention?{}", config::query(how)), &body)?;
+        config::told(target, &response, how.dry_run, output)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let answer = client.get("/v1/cdrs/retention", &[])?;
     if target.output == OutputFormat::Json {
         output.line(&answer.body)?;
         return Ok(ExitCode::SUCCESS);
@@ -36,7 +37,6 @@ pub(crate) fn retention(
         ("kept", kept),
         ("purged", format!("{}, all before {}", keeping.purged, keeping.purged_before)),
         ("held by", human::dash(keeping.held_by)),
-        ("version", keeping.version.to_string()),
     ] {
         output.line(&format!("{fact:<10} {value}"))?;
     }

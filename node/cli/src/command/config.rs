@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitCode};
 
 use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
-use holdline_config::{CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_of_node, shared_part};
+use holdline_config::{CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file};
 
 use crate::args::{ApplyArgs, ClusterTarget, ConfigCommand, OutputFormat};
 use crate::client::{AdminClient, HttpAnswer, encoded};
@@ -22,7 +22,6 @@ pub(crate) fn run(
         ConfigCommand::Example { cluster: false } => output.line(EXAMPLE.trim_end())?,
         ConfigCommand::Example { cluster: true } => output.line(CLUSTER_EXAMPLE.trim_end())?,
         ConfigCommand::Validate { file } => check(file, output)?,
-        ConfigCommand::Import { file } => output.line(shared_part(file)?.trim_end())?,
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
         ConfigCommand::Diff { from, to } => diff(target, *from, *to, output)?,
@@ -66,7 +65,7 @@ fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
     };
     // What cannot be read is said below.
     let text = std::fs::read_to_string(file).unwrap_or_default();
-    if !text.is_empty() && !is_of_node(&text) {
+    if !text.is_empty() && !is_node_file(&text) {
         let (shared, warnings) =
             SharedConfig::from_toml(&holdline_config::with_some_secrets(&text), file)?;
         warn(output, &warnings);
@@ -80,13 +79,19 @@ fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
     }
     let config = Config::load(file)?;
     warn(output, &config.warnings);
+    // Only a warning: a cluster that already has a configuration does not need the file.
+    match config.cluster.initial_config.as_deref().map(read_cluster_file) {
+        Some(Ok((_, warnings))) => warn(output, &warnings),
+        Some(Err(error)) => {
+            warn(output, &[format!("a new cluster cannot start with cluster.initial_config:\n{error}")]);
+        }
+        None => {}
+    }
     let (node, cluster) = (config.node.id, &config.cluster);
     output.line(&format!(
-        "{name}: good: node {node} of {} in cluster \"{}\", {} trunks, {} routes",
+        "{name}: good: node {node} of {} in cluster \"{}\"",
         cluster.members.len(),
         cluster.name,
-        config.shared.trunks.len(),
-        config.shared.routes.len()
     ))?;
     Ok(())
 }
@@ -117,7 +122,7 @@ fn show(target: &ClusterTarget, number: Option<u64>, output: &mut Console) -> Re
     }
     if config.version == 0 {
         output.error(
-            "the cluster has no configuration: each node goes by its own file, and this is that of the node that answers",
+            "the cluster has no configuration yet: create it with `holdline config apply FILE`",
         );
     }
     Ok(output.line(config.text.trim_end())?)
@@ -170,7 +175,7 @@ fn apply(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let text = read(file)?;
-    if is_of_node(&text) {
+    if is_node_file(&text) {
         return Err(CliError::NodeFile);
     }
     send(target, &ConfigBody { text: Some(text), ..ConfigBody::default() }, how, output)

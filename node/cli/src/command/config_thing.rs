@@ -65,6 +65,7 @@ const fn path(section: ConfigSection) -> &'static str {
         ConfigSection::Tenant => "/v1/tenants",
         ConfigSection::Deck => "/v1/decks",
         ConfigSection::Domain => "/v1/domains",
+        ConfigSection::ConcurrentLimit => "/v1/limits/concurrent",
     }
 }
 

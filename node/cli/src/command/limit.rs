@@ -4,11 +4,12 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use holdline_admin::view::LimitsView;
+use holdline_config::ConfigSection;
 use holdline_model::limit::LimitConfig;
 
-use super::limit_simulate;
+use super::{config, config_thing, limit_simulate};
 use crate::CliError;
-use crate::args::{ClusterTarget, LimitCommand, OutputFormat};
+use crate::args::{ApplyArgs, ClusterTarget, LimitCommand, OutputFormat};
 use crate::client::{AdminClient, HttpAnswer, encoded};
 use crate::output::Console;
 
@@ -25,7 +26,10 @@ pub(crate) fn run(
                 .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
             output.line(&text)?;
         }
-        LimitCommand::Set { file, version } => set(target, file, *version, output)?,
+        LimitCommand::Set { file, how } => set(target, file, how, output)?,
+        LimitCommand::Concurrent(command) => {
+            return config_thing::change(target, ConfigSection::ConcurrentLimit, command, output);
+        }
         LimitCommand::Simulate(args) => limit_simulate::run(target, args, output)?,
         LimitCommand::Reset { class } => {
             let query = class.as_ref().map(|class| format!("?class={}", encoded(class)));
@@ -38,25 +42,18 @@ pub(crate) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Sends a file, TOML or JSON. Without a version it replaces what is in force now.
+/// Sends the keys as the file has them, so that no defaults are written into the configuration.
 fn set(
     target: &ClusterTarget,
     file: &Path,
-    version: Option<u64>,
+    how: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let config = read(file)?;
-    let body = serde_json::to_string(&config)
-        .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
-    let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
-    let answer = AdminClient::new(target)?.put(&format!("{PATH}{query}"), &body)?;
-    let limits: LimitsView = answer.read()?;
-    told(
-        target,
-        &answer,
-        &format!("the limits are in force, as version {}", limits.version),
-        output,
-    )
+    // Errors found here name the line in the file; the server's would name a line of the whole configuration.
+    read(file)?;
+    let body = parse::<serde_json::Value>(file)?.to_string();
+    let response = AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(how)), &body)?;
+    config::told(target, &response, how.dry_run, output)
 }
 
 fn told(
@@ -68,17 +65,24 @@ fn told(
     Ok(output.line(if target.output == OutputFormat::Json { &answer.body } else { line })?)
 }
 
-/// Reads a configuration of limits and checks it.
+/// Reads and validates a limits file.
 pub(super) fn read(file: &Path) -> Result<LimitConfig, CliError> {
-    let fault = |error: String| CliError::Limits { file: file.display().to_string(), error };
-    let text = std::fs::read_to_string(file).map_err(|error| fault(error.to_string()))?;
-    let is_json = file.extension().is_some_and(|extension| extension == "json");
-    let config: LimitConfig = match is_json {
-        true => serde_json::from_str(&text).map_err(|error| fault(error.to_string()))?,
-        false => toml::from_str(&text).map_err(|error| fault(error.to_string()))?,
-    };
-    holdline_limit::check(&config).map_err(|error| fault(error.to_string()))?;
+    let config = parse(file)?;
+    holdline_limit::check(&config).map_err(|error| invalid(file, &error))?;
     Ok(config)
+}
+
+/// Parses a file as JSON if its name ends in `.json`, and as TOML otherwise.
+fn parse<T: serde::de::DeserializeOwned>(file: &Path) -> Result<T, CliError> {
+    let text = std::fs::read_to_string(file).map_err(|error| invalid(file, &error))?;
+    match file.extension().is_some_and(|extension| extension == "json") {
+        true => serde_json::from_str(&text).map_err(|error| invalid(file, &error)),
+        false => toml::from_str(&text).map_err(|error| invalid(file, &error)),
+    }
+}
+
+fn invalid(file: &Path, error: &dyn std::fmt::Display) -> CliError {
+    CliError::Limits { file: file.display().to_string(), error: error.to_string() }
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
@@ -87,7 +91,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         return Ok(output.line(&answer.body)?);
     }
     let limits: LimitsView = answer.read()?;
-    output.line(&format!("version {}, {} calls up", limits.version, limits.calls_up))?;
+    output.line(&format!("{} active calls", limits.calls_up))?;
     let header =
         ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "CALLS", "MARKED", "REFUSED"];
     let rows = limits.classes.iter().map(|class| {

@@ -5,7 +5,6 @@ mod alarm;
 mod ban;
 mod ca;
 mod call;
-mod call_cap;
 mod call_trace;
 mod cdr;
 mod cdr_export;
@@ -58,8 +57,7 @@ pub(super) fn run(
             Some(NodeCommand::Undrain { id, wait }) => drain::run(&target, id, false, wait, output),
             None => {
                 let path = node.config.unwrap_or_default();
-                let (join, first) = (node.join.as_deref(), node.bootstrap.as_deref());
-                node::run(&path, join, first, node.exit_with_parent, runner)
+                node::run(&path, node.join.as_deref(), node.exit_with_parent, runner)
                     .map(|()| ExitCode::SUCCESS)
             }
         },

@@ -167,8 +167,7 @@ fn row(node: &NodeView) -> Vec<String> {
 }
 
 /// What each node finds out by itself: of several that say so, each is shown.
-const OF_EACH_NODE: [&str; 4] =
-    ["gossip_unreachable", "rpc_unreachable", "config_mismatch", "certificate_expiring"];
+const OF_EACH_NODE: [&str; 3] = ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
 
 pub(crate) const fn word(status: HealthStatus) -> &'static str {
     match status {

@@ -33,12 +33,10 @@ pub(crate) fn run(
     for path in ["doctor", "members", "pops", "slots", "listeners"] {
         bundle[path] = part(path);
     }
-    // These quote peers' hosts, and routes by their numbers.
-    for (part, list, kind) in [("doctor", "items", "check"), ("health", "reasons", "code")] {
-        let all = bundle[part][list].as_array_mut().into_iter().flatten();
-        for quoting in all.filter(|it| it[kind] == "dns" || it[kind] == "config_mismatch") {
-            quoting["detail"] = LEFT_OUT.into();
-        }
+    // DNS findings quote the host names of peers.
+    let findings = bundle["doctor"]["items"].as_array_mut().into_iter().flatten();
+    for finding in findings.filter(|it| it["check"] == "dns") {
+        finding["detail"] = LEFT_OUT.into();
     }
     for node in &health.members {
         bundle["nodes"][node.id.to_string()] = part(&format!("nodes/{}/report", node.id));

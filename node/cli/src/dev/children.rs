@@ -42,8 +42,6 @@ impl ChildNodes {
             let child = Command::new(&program)
                 .args(["node", "--exit-with-parent", "--config"])
                 .arg(plan.config_path(node))
-                .arg("--bootstrap")
-                .arg(plan.bootstrap_path())
                 .stdin(Stdio::null())
                 .stdout(out)
                 .stderr(err)

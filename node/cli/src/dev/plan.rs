@@ -62,8 +62,8 @@ impl DevPlan {
         self.dir.join(format!("node-{}.toml", node.id))
     }
 
-    pub(super) fn bootstrap_path(&self) -> PathBuf {
-        self.dir.join("cluster.toml")
+    pub(super) fn initial_config_path(&self) -> PathBuf {
+        self.dir.join(CLUSTER_FILE)
     }
 
     pub(super) fn log_path(&self, node: &DevNode) -> PathBuf {
@@ -100,7 +100,7 @@ impl DevPlan {
             let path = self.config_path(node);
             fs::write(&path, self.config(node)).map_err(|source| DevError::file(&path, source))?;
         }
-        let path = self.bootstrap_path();
+        let path = self.initial_config_path();
         fs::write(&path, self.cluster_config()).map_err(|source| DevError::file(&path, source))
     }
 
@@ -115,7 +115,8 @@ impl DevPlan {
         format!(
             "# Made by `holdline dev`; made again when it is started again.\n\
              [node]\nid = {id}\ndata_dir = \"node-{id}\"\n\n\
-             [cluster]\nname = \"dev\"\nkey_file = \"{KEY_FILE}\"\nmembers = [\n{members}]\n\n\
+             [cluster]\nname = \"dev\"\nkey_file = \"{KEY_FILE}\"\n\
+             initial_config = \"{CLUSTER_FILE}\"\nmembers = [\n{members}]\n\n\
              [sip]\naddresses = [\"{sip}\"]\nfloating = \"bind\"\n\n\
              [admin]\nlisten = \"{admin}\"\ntoken_file = \"{TOKEN_FILE}\"\n\n\
              [log]\nformat = \"text\"\nlevel = \"info\"\n"
@@ -165,6 +166,7 @@ impl DevNode {
     }
 }
 
+const CLUSTER_FILE: &str = "cluster.toml";
 const KEY_FILE: &str = "cluster.key";
 const TOKEN_FILE: &str = "admin.token";
 const FIRST_HOST: u8 = 11;
@@ -172,7 +174,7 @@ const FIRST_HOST: u8 = 11;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdline_config::{Config, FloatingConfig};
+    use holdline_config::{Config, FloatingConfig, SharedConfig};
 
     fn plan(dir: &Path, callees: &[&str]) -> DevPlan {
         let callees = callees.iter().map(|callee| callee.parse().unwrap()).collect();
@@ -185,8 +187,10 @@ mod tests {
         let plan = plan(dir.path(), &["127.0.0.1:5070", "127.0.0.1:5071"]);
         plan.write().unwrap();
         for node in plan.nodes() {
-            let mut config = Config::load(&plan.config_path(node)).unwrap();
-            config.bootstrap(&plan.bootstrap_path()).unwrap();
+            let config = Config::load(&plan.config_path(node)).unwrap();
+            let path = config.cluster.initial_config.as_ref().unwrap();
+            let (shared, warnings) = SharedConfig::from_toml(&fs::read_to_string(path).unwrap(), path).unwrap();
+            assert_eq!(warnings, Vec::<String>::new());
             assert_eq!(config.node.id.0, u64::from(node.id));
             assert_eq!(config.warnings, Vec::<String>::new());
             assert_eq!(config.cluster.members.len(), 3);
@@ -197,7 +201,7 @@ mod tests {
             assert_eq!(config.admin.listen, node.admin);
             assert_eq!(config.admin.token.as_ref().unwrap().as_str(), "a1".repeat(32));
             assert!(config.node.data_dir.starts_with(dir.path()));
-            let routing = config.shared.routing().unwrap();
+            let routing = shared.routing().unwrap();
             let targets =
                 routing.targets("sip:4969@127.0.0.11", "127.0.0.11:5060".parse().unwrap());
             let targets: Vec<_> = targets.iter().map(|target| target.hop.peer.port()).collect();

@@ -102,7 +102,7 @@ pub(crate) fn simulate(
     offers: impl Iterator<Item = OfferedRequest>,
 ) -> Result<SimulationOutcome, Rejection> {
     let mut table = LimitTable::default();
-    table.set(0, config, START)?;
+    table.set(config, START)?;
     table.tick(NODE, START);
     let mut tally = Tally::new(&table, span_ms);
     let mut world =

@@ -66,7 +66,7 @@ fn doctor_names_an_address_that_is_on_two_hosts() {
 }
 
 #[test]
-fn a_rollback_gives_the_configuration_up_only_if_that_is_said() {
+fn version_1_cannot_be_rolled_back() {
     let fake = Fake::populated().shared();
     fake.configs.lock().unwrap().truncate(1);
     let served = serve_shared(&fake);

@@ -59,7 +59,7 @@ fn holds(to: &NewConfig) {
 proptest! {
     #[test]
     fn any_document(harms in prop::collection::vec((any::<[Index; 2]>(), 0..9, key(), value()), 1..4)) {
-        let text = hide_secrets(&START.text(1).unwrap());
+        let text = hide_secrets(START.text(1).unwrap());
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         for ([at, other], kind, key, value) in harms {
             let at = at.index(lines.len());
@@ -84,6 +84,7 @@ proptest! {
             (ConfigSection::Route, "any"),
             (ConfigSection::Tenant, "acme"),
             (ConfigSection::Domain, "example.com"),
+            (ConfigSection::ConcurrentLimit, "lines"),
         ]),
         name in prop::option::weighted(0.3, "[a+1\"\né]{0,3}"),
         kind in 0..5,

@@ -29,11 +29,7 @@ group = "g"
 pub(super) fn history(text: &str) -> ConfigHistory {
     let mut history = ConfigHistory {
         versions: Vec::new(),
-        of_node: String::new(),
         seal: ConfigSeal::new(&ClusterKey::first([1; 32])),
-        quotas: Quotas::default(),
-        limits_version: 0,
-        retention_version: 0,
     };
     apply(&mut history, &NewConfig::Text(text.to_owned())).unwrap();
     history
@@ -42,7 +38,6 @@ pub(super) fn history(text: &str) -> ConfigHistory {
 pub(super) fn apply(history: &mut ConfigHistory, to: &NewConfig) -> Result<ConfigPlan, String> {
     let plan = history.plan(to, Millis(1)).map_err(|error| error.to_string())?;
     history.versions.push(Arc::new(plan.command.config.clone()));
-    history.quotas = plan.shared.quotas.clone();
     Ok(plan)
 }
 
@@ -105,7 +100,7 @@ fn what_is_needed_stays_and_names_are_not_mixed_up() {
 #[test]
 fn changes_are_said_in_sentences_without_secrets() {
     let mut history = history(TEXT);
-    let shown = hide_secrets(&history.text(1).unwrap());
+    let shown = hide_secrets(history.text(1).unwrap());
     assert_eq!(apply(&mut history, &NewConfig::Text(shown)).unwrap().changes, [""; 0]);
     let text =
         TEXT.replace(".2.8", ".2.9").replace("hunter2", "x").replace("x = \"\"", "x = \"+33\"")
@@ -124,7 +119,7 @@ fn changes_are_said_in_sentences_without_secrets() {
 
 #[test]
 fn secrets_are_opened_by_this_cluster_s_keys_alone_and_only_in_their_place() {
-    let sealed = history(TEXT).text(1).unwrap();
+    let sealed = history(TEXT).text(1).unwrap().to_owned();
     assert!(!sealed.contains("hunter2"));
     let exchanged = ConfigSeal::new(&ClusterKey::first([1; 32]).next([2; 32]));
     assert_eq!(exchanged.open(&sealed).unwrap(), TEXT);
@@ -135,29 +130,59 @@ fn secrets_are_opened_by_this_cluster_s_keys_alone_and_only_in_their_place() {
 }
 
 #[test]
-fn limits_and_retention_are_written_into_the_text_and_stay_when_it_is_silent() {
+fn replacing_sections_keeps_the_rest_and_a_document_without_them_resets_them() {
     let mut history = history(TEXT);
-    let limits =
-        format!("cost = {{ api = \"0.5\" }}\n{}", include_str!("../../../../deploy/limits.toml"));
-    let quotas = Quotas { limits: toml::from_str(&limits).unwrap(), cdr_keep_ms: 0 };
-    apply(&mut history, &NewConfig::Quotas(quotas.clone())).unwrap();
-    assert_eq!(history.quotas, quotas);
-    let silent = apply(&mut history, &NewConfig::Text(TEXT.to_owned())).unwrap();
-    assert_eq!((&history.quotas, silent.changes.len(), silent.warnings.len()), (&quotas, 0, 3));
-    apply(&mut history, &NewConfig::Text(format!("{TEXT}[limits]\n"))).unwrap();
-    assert_eq!((history.quotas.limits.class.len(), history.quotas.limits.emergency.len()), (0, 2));
-    let back = apply(&mut history, &NewConfig::Version(1)).unwrap();
-    assert_eq!(history.quotas, Quotas::default());
-    assert!(back.warnings[0].contains("older than 90d"), "{:?}", back.warnings);
+    let defaults = SharedConfig::from_toml(TEXT, Path::new(NAME)).unwrap().0.quotas;
+    let sections = |text: &str| NewConfig::Sections(text.parse().unwrap());
+    let first = "[retention]\ncdrs = 'forever'\n[[limits.cap]]\nname = 'old'\ncalls = 1\n";
+    apply(&mut history, &sections(first)).unwrap();
+    let plan = apply(&mut history, &sections("limits.cap = [{ name = 'new', calls = 2 }]")).unwrap();
+    assert_eq!(plan.changes, ["new: limits.cap \"new\": calls 2", "gone: limits.cap \"old\": calls 1"]);
+    assert_eq!((plan.command.cdr_keep_ms, plan.shortens_retention), (0, false));
+    assert!(history.seal.open(history.text(3).unwrap()).unwrap().starts_with(TEXT));
+    for to in [NewConfig::Text(TEXT.to_owned()), NewConfig::Version(1)] {
+        let plan = history.plan(&to, Millis(1)).unwrap();
+        assert_eq!((&plan.shared.quotas, plan.shortens_retention), (&defaults, true));
+        assert!(plan.warnings[0].contains("older than 90d"), "{:?}", plan.warnings);
+    }
 }
 
 #[test]
-fn a_bootstrap_keeps_what_an_older_cluster_has_set() {
-    let of_node = format!("{TEXT}[emergency]\nnumbers = [\"112\"]\n[retention]\n");
-    let quotas = Quotas { cdr_keep_ms: 0, ..Quotas::default() };
-    let old = ConfigHistory { versions: Vec::new(), of_node, quotas, ..history(TEXT) };
-    let first = old.plan(&old.first().unwrap(), Millis(1)).unwrap().command;
-    assert_eq!((first.cdr_keep_ms, first.limits.emergency.len()), (0, 1));
+fn a_concurrent_call_limit_is_edited_in_any_form_of_the_limits_section() {
+    let section = ConfigSection::ConcurrentLimit;
+    let other = "{ name = 'other', calls = 1 }";
+    for limits in [
+        String::new(),
+        format!("limits = {{ status = 429, cap = [{other}] }}\n"),
+        format!("limits.cap = [{other}]\n"),
+        "[limits]\nstatus = 429\n[[limits.cap]]\nname = 'other'\ncalls = 1\n[limits.cap.match]\ntenant = ['x']\n"
+            .to_owned(),
+    ] {
+        let mut history = history(&format!("{limits}{TEXT}"));
+        let mut edit = |change| {
+            let edit = ConfigEdit { section, name: "lines".to_owned(), change };
+            apply(&mut history, &NewConfig::Edited(edit)).unwrap().changes
+        };
+        let keys = [("calls", "7"), ("match.tenant", "acme")];
+        let keys = keys.map(|(key, text)| (key.to_owned(), Some(section.read_value(key, text))));
+        let described = "limits.cap \"lines\": calls 7; match.tenant acme";
+        assert_eq!(edit(ThingChange::Add(keys.into())), [format!("new: {described}")], "{limits}");
+        assert_eq!(edit(ThingChange::Remove), [format!("gone: {described}")], "{limits}");
+    }
+}
+
+#[test]
+fn only_a_whole_document_can_be_version_1() {
+    let mut empty = ConfigHistory { versions: Vec::new(), ..history(TEXT) };
+    let change = ThingChange::Add(std::collections::BTreeMap::new());
+    let edit = ConfigEdit { section: ConfigSection::Tenant, name: "a".to_owned(), change };
+    for to in [NewConfig::Edited(edit), NewConfig::Sections(toml::Table::new())] {
+        assert!(matches!(empty.plan(&to, Millis(1)), Err(PlanError::NotConfigured)));
+    }
+    let first = apply(&mut empty, &NewConfig::Text(format!("{TEXT}[retention]\ncdrs = '1h'"))).unwrap();
+    assert_eq!((first.command.config.version, first.shortens_retention), (1, false));
+    let back = empty.plan(&NewConfig::Version(0), Millis(1));
+    assert!(matches!(back, Err(PlanError::UnknownVersion(0))));
 }
 
 #[test]
@@ -165,16 +190,16 @@ fn who_would_be_cut_off_is_told() {
     let history = history(TEXT);
     let told = |text: String, source: &str| {
         let plan = history.plan(&NewConfig::Text(text), Millis(1)).unwrap();
-        history.lockouts(&plan, source.parse().unwrap(), "fra").concat()
+        plan.lockouts(source.parse().unwrap(), "fra").concat()
     };
     let limited = |rate| {
         format!(
             "{TEXT}[[limits.class]]\nname = \"x\"\nassured = \"{rate}\"\nburst = 1\nmatch = {{ operation = [\"api\"], source = [\"10.0.0.0/8\"] }}\n"
         )
     };
-    assert!(told(limited("2/min"), "10.0.0.1").contains("120 requests"));
+    assert!(told(limited("2/min"), "10.0.0.1").contains("120 API requests"));
     assert_eq!(told(limited("2/min"), "11.0.0.1") + &told(limited("20/s"), "10.0.0.1"), "");
-    assert!(told(TEXT.replace(".2.8", ".2.9"), "192.0.2.8").contains("no trunk's any more"));
+    assert!(told(TEXT.replace(".2.8", ".2.9"), "192.0.2.8").contains("no longer belong to a trunk"));
     assert_eq!(told(TEXT.replace(".2.8", ".2.9"), "192.0.2.7"), "");
 }
 

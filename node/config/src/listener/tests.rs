@@ -11,8 +11,6 @@ fn with(listeners: &str) -> Result<Config, ConfigError> {
          [cluster]\nname = \"test\"\nkey = \"{}\"\n\
          members = [{{ id = 1, rpc = \"127.0.0.11:7060\" }}]\n\
          [sip]\naddresses = [\"10.0.0.1:5060\"]\n{listeners}\n\
-         [[trunk]]\nname = \"a\"\naddress = \"127.0.0.1:5070\"\n\
-         [[route]]\nprefix = \"\"\ntrunks = [\"a\"]\n\
          [admin]\nlisten = \"127.0.0.11:8060\"\n",
         "0".repeat(64)
     );

@@ -25,25 +25,54 @@ members = [
 ]
 [sip]
 addresses = ["127.0.0.11:5060"]
-[[trunk]]
+[admin]
+listen = "127.0.0.11:8060"
+"#;
+
+/// A valid cluster configuration.
+const CLUSTER: &str = r#"[[trunk]]
 name = "carrier-a"
 address = "127.0.0.1:5070"
 [[route]]
 prefix = ""
 trunks = ["carrier-a"]
-[admin]
-listen = "127.0.0.11:8060"
 "#;
+
+fn load_cluster(text: &str) -> Result<SharedConfig, ConfigError> {
+    Ok(SharedConfig::from_toml(text, Path::new("cluster.toml"))?.0)
+}
 
 fn load(text: &str) -> Result<Config, ConfigError> {
     Config::from_toml(text, Path::new("/etc/holdline/node.toml"))
 }
 
-/// The message for the valid file with one text replaced by another.
+/// Returns the error after replacing `from` with `to` in whichever valid file contains `from`.
 fn message(from: &str, to: &str) -> String {
-    assert!(VALID.contains(from), "{from:?} is not in the valid file");
-    let error = load(&VALID.replacen(from, to, 1)).expect_err(to).to_string();
-    error.replace("/etc/holdline/", "")
+    let error = if VALID.contains(from) {
+        load(&VALID.replacen(from, to, 1)).expect_err(to)
+    } else {
+        assert!(CLUSTER.contains(from), "{from:?} is in neither valid file");
+        load_cluster(&CLUSTER.replacen(from, to, 1)).expect_err(to)
+    };
+    error.to_string().replace("/etc/holdline/", "")
+}
+
+#[test]
+fn cluster_wide_settings_in_a_node_file_are_rejected_with_their_proper_place() {
+    for (from, to, at) in [
+        ("[admin]", format!("{CLUSTER}[admin]"), "node.toml:14:3: trunk: "),
+        ("[admin]", "[limits]\n[admin]".to_owned(), "node.toml:14:2: limits: "),
+        ("[sip]", "[sip]\nt1_ms = 400".to_owned(), "node.toml:13:1: sip.t1_ms: "),
+    ] {
+        let error = message(from, &to);
+        assert!(error.starts_with(at) && error.contains("cluster.initial_config"), "{error}");
+    }
+}
+
+#[test]
+fn the_initial_configuration_is_relative_to_the_node_file_and_need_not_exist() {
+    let config = load(&VALID.replace("[cluster]", "[cluster]\ninitial_config = 'first.toml'"));
+    assert_eq!(config.unwrap().cluster.initial_config, Some("/etc/holdline/first.toml".into()));
 }
 
 #[test]
@@ -58,12 +87,13 @@ fn a_minimal_file_has_all_defaults() {
     assert_eq!(config.cluster.seeds.len(), 3);
     assert_eq!(config.cluster.key.bytes()[31], 0x1f);
     assert_eq!(config.sip.floating, FloatingConfig::Bind);
-    assert_eq!(config.shared.calls.max_call_duration, None);
-    assert_eq!(config.shared.trunks[0].tenant.as_str(), "default");
-    assert_eq!(config.shared.trunks[0].sources, Some(vec!["127.0.0.1".parse().unwrap()]));
+    let shared = load_cluster(CLUSTER).unwrap();
+    assert_eq!(shared.calls.max_call_duration, None);
+    assert_eq!(shared.trunks[0].tenant.as_str(), "default");
+    assert_eq!(shared.trunks[0].sources, Some(vec!["127.0.0.1".parse().unwrap()]));
     assert_eq!(config.admin.token, None);
     assert_eq!(config.warnings, Vec::<String>::new());
-    let routing = config.shared.routing().unwrap();
+    let routing = shared.routing().unwrap();
     assert_eq!(
         routing.targets("sip:123@h", "127.0.0.11:5060".parse().unwrap())[0].trunk.as_str(),
         "carrier-a"
@@ -74,7 +104,7 @@ fn a_minimal_file_has_all_defaults() {
 fn keys_that_are_unknown_or_missing_are_named_where_they_are() {
     assert_eq!(
         message("trunks = [", "trunkz = [").split(" known here").next().unwrap(),
-        "node.toml:19:1: [[route]]: unknown key \"trunkz\"; did you mean \"trunks\"?"
+        "cluster.toml:6:1: [[route]]: unknown key \"trunkz\"; did you mean \"trunks\"?"
     );
     assert_eq!(
         message("id = 1\n", "id = 1\nzzzzzz = 2\n"),
@@ -86,7 +116,7 @@ fn keys_that_are_unknown_or_missing_are_named_where_they_are() {
     );
     assert_eq!(
         message("[[trunk]]", "[[trunks]]").split(" known here").next().unwrap(),
-        "node.toml:14:3: [[trunks]]: unknown key \"trunks\"; did you mean \"trunk\"?"
+        "cluster.toml:1:3: [[trunks]]: unknown key \"trunks\"; did you mean \"trunk\"?"
     );
 }
 
@@ -94,7 +124,7 @@ fn keys_that_are_unknown_or_missing_are_named_where_they_are() {
 fn values_of_the_wrong_form_are_named() {
     assert_eq!(
         message("\"127.0.0.1:5070\"", "\"carrier example\""),
-        "node.toml:16:11: trunk.address: \"carrier example\" is neither an address with a port nor \
+        "cluster.toml:3:11: trunk.address: \"carrier example\" is neither an address with a port nor \
          the name of a host; write 192.0.2.10:5060, sip.example.com or sip.example.com:5060"
     );
     assert_eq!(
@@ -143,13 +173,13 @@ fn contradictions_name_both_values() {
         (
             "trunks = [\"carrier-a\"]",
             "trunks = [\"carier-a\"]",
-            "node.toml:19:11: route.trunks: there is no trunk \"carier-a\"; did you mean \
+            "cluster.toml:6:11: route.trunks: there is no trunk \"carier-a\"; did you mean \
              \"carrier-a\"?",
         ),
         (
             "listen = \"127.0.0.11:8060\"",
             "listen = \"127.0.0.11:7060\"",
-            "node.toml:21:10: admin.listen: 127.0.0.11:7060 is also cluster.rpc; give one of them \
+            "node.toml:15:10: admin.listen: 127.0.0.11:7060 is also cluster.rpc; give one of them \
              another port",
         ),
         (
@@ -161,13 +191,13 @@ fn contradictions_name_both_values() {
         (
             "prefix = \"\"",
             "prefix = \"49-69\"",
-            "node.toml:18:10: route.prefix: \"49-69\" is not a dialled prefix; use digits with an \
+            "cluster.toml:5:10: route.prefix: \"49-69\" is not a dialled prefix; use digits with an \
              optional + in front, or \"\" for every number",
         ),
         (
             "address = \"127.0.0.1:5070\"",
             "address = \"127.0.0.1:5070\"\nsources = [\"10.0.0.1/8\"]",
-            "node.toml:17:12: trunk.sources: \"10.0.0.1/8\": the address has bits set below the \
+            "cluster.toml:4:12: trunk.sources: \"10.0.0.1/8\": the address has bits set below the \
              prefix; did you mean 10.0.0.0/8?; write 192.0.2.7 or 192.0.2.0/24",
         ),
     ] {
@@ -183,9 +213,9 @@ fn the_parts_checks_are_asked() {
         raft.contains("election_min_ms is 300ms") && raft.contains("election_max_ms"),
         "{raft}"
     );
-    let call = message("[[trunk]]", "failover_statuses = [200]\n[[trunk]]");
-    assert!(call.starts_with("node.toml:12:1: sip: failover_statuses contains 200"), "{call}");
-    let timers = message("[[trunk]]", "t1_ms = 500\nt2_ms = 100\n[[trunk]]");
+    let call = message("[[trunk]]", "[sip]\nfailover_statuses = [200]\n[[trunk]]");
+    assert!(call.starts_with("cluster.toml:1:1: sip: failover_statuses contains 200"), "{call}");
+    let timers = message("[[trunk]]", "[sip]\nt1_ms = 500\nt2_ms = 100\n[[trunk]]");
     assert!(timers.contains("sip.t1_ms: T2 (100 ms) is shorter than T1 (500 ms)"), "{timers}");
     let unknown = message("[sip]", "[cluster.raft]\nheartbeat = 1\n[sip]");
     assert!(unknown.contains("did you mean \"heartbeat_ms\"?"), "{unknown}");
@@ -197,13 +227,13 @@ fn the_parts_checks_are_asked() {
 fn one_source_belongs_to_one_trunk() {
     let second = "[[trunk]]\nname = \"b\"\naddress = \"127.0.0.1:5071\"\n[[route]]";
     let error = message("[[route]]", second);
-    let expected = "node.toml:19:11: trunk.sources: 127.0.0.1/32 is a source of trunk \"carrier-a\" \
+    let expected = "cluster.toml:6:11: trunk.sources: 127.0.0.1/32 is a source of trunk \"carrier-a\" \
                     and of trunk \"b\"; a source tells which trunk a call came from: leave it to \
                     one trunk, and give the other sources = []";
     assert_eq!(error, expected);
     let silent = second.replace("\n[[route]]", "\nsources = []\n[[route]]");
-    let config = load(&VALID.replacen("[[route]]", &silent, 1)).unwrap();
-    let routing = config.shared.routing().unwrap();
+    let shared = load_cluster(&CLUSTER.replacen("[[route]]", &silent, 1)).unwrap();
+    let routing = shared.routing().unwrap();
     let source =
         routing.source(&IpAddr::from([127, 0, 0, 1]).into(), &holdline_routing::NoNames).unwrap();
     assert_eq!(source.name.as_str(), "carrier-a", "the other trunk claims nothing");
@@ -213,7 +243,7 @@ fn one_source_belongs_to_one_trunk() {
 fn an_open_admin_api_needs_a_token() {
     assert_eq!(
         message("listen = \"127.0.0.11:8060\"", "listen = \"192.0.2.1:8060\""),
-        "node.toml:21:10: admin.listen: 192.0.2.1:8060 is not a loopback address and there is no \
+        "node.toml:15:10: admin.listen: 192.0.2.1:8060 is not a loopback address and there is no \
          token; set admin.token_file (make one with: openssl rand -hex 32), or listen on 127.0.0.1"
     );
     let token = "listen = \"192.0.2.1:8060\"\ntoken = \"0123456789abcdef\"";
@@ -221,16 +251,16 @@ fn an_open_admin_api_needs_a_token() {
     assert_eq!(config.admin.token.unwrap().as_str(), "0123456789abcdef");
     assert_eq!(
         message("[admin]", "[admin]\ntoken = \"short\""),
-        "node.toml:21:9: admin.token: the token has 5 characters, fewer than 16; make one with: \
+        "node.toml:15:9: admin.token: the token has 5 characters, fewer than 16; make one with: \
          openssl rand -hex 32"
     );
 }
 
 #[test]
 fn all_contradictions_are_reported_at_once() {
-    let text = VALID.replace("id = 1\n", "id = 9\n").replace("[\"carrier-a\"]", "[\"x\"]");
+    let text = VALID.replace("id = 1\n", "id = 1\npop = \"ams\"\n").replace(":8060", ":7060");
     let ConfigError::Faults(faults) = load(&text).unwrap_err() else { panic!("no faults") };
-    assert_eq!(faults.iter().map(|fault| fault.line).collect::<Vec<_>>(), [2, 19]);
+    assert_eq!(faults.iter().map(|fault| fault.line).collect::<Vec<_>>(), [3, 16]);
 }
 
 #[test]
@@ -253,8 +283,8 @@ fn secrets_come_from_files_that_not_everybody_can_read() {
 
 #[test]
 fn an_edge_proxy_is_not_banned_for_one_of_its_phones() {
-    let config = load(&(VALID.to_owned() + "[registrar]\nedge_proxies = [\"192.0.2.9\"]")).unwrap();
-    assert!(config.shared.protection.allow.contains(&"192.0.2.9".parse().unwrap()));
+    let shared = load_cluster(&(CLUSTER.to_owned() + "[registrar]\nedge_proxies = [\"192.0.2.9\"]")).unwrap();
+    assert!(shared.protection.allow.contains(&"192.0.2.9".parse().unwrap()));
 }
 
 #[test]
@@ -274,7 +304,7 @@ fn a_file_with_secrets_that_everybody_can_read_is_told_of() {
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         let warnings = Config::load(&path).unwrap().warnings;
-        warnings.iter().any(|warning| warning.contains("has secrets in it"))
+        warnings.iter().any(|warning| warning.contains("contains secrets"))
     };
     assert!(warns(VALID, 0o644));
     assert!(!warns(VALID, 0o640));
@@ -325,6 +355,7 @@ fn the_example_is_valid_and_its_comments_show_the_defaults() {
                 "threads",
                 "shards",
                 "join",
+                "initial_config",
                 "round_trip_ms",
                 "[storage.encryption",
                 "key_files",
@@ -350,17 +381,17 @@ fn is_setting(line: &str) -> bool {
 
 #[test]
 fn a_trunk_may_have_a_name_and_its_calls_then_come_from_wherever_it_leads() {
-    let text = VALID.replace("\"127.0.0.1:5070\"", "\"SIP.carrier.example\"");
-    let config = load(&text).unwrap();
-    let trunk = &config.shared.trunks[0];
+    let text = CLUSTER.replace("\"127.0.0.1:5070\"", "\"SIP.carrier.example\"");
+    let shared = load_cluster(&text).unwrap();
+    let trunk = &shared.trunks[0];
     assert_eq!(
         (trunk.next().0.to_string().as_str(), &trunk.sources),
         ("sip.carrier.example", &None)
     );
     let more = "proxy = \"192.0.2.9:5070\"\n";
     let text = text.replace("name = \"carrier-a\"\n", &format!("name = \"carrier-a\"\n{more}"));
-    let config = load(&text).unwrap();
-    let trunk = &config.shared.trunks[0];
+    let shared = load_cluster(&text).unwrap();
+    let trunk = &shared.trunks[0];
     assert_eq!(trunk.next().0.to_string(), "192.0.2.9:5070");
     assert_eq!(trunk.sources.as_ref().unwrap()[0].to_string(), "192.0.2.9/32");
 }
@@ -378,24 +409,24 @@ fn bounds_of_names_are_checked_against_each_other() {
 }
 
 /// The valid file with a second trunk and a group, and what is wrong with the group.
-fn with_group(group: &str) -> Result<Config, String> {
+fn with_group(group: &str) -> Result<(SharedConfig, Vec<String>), String> {
     let group = format!(
         "[[trunk]]\nname = \"carrier-b\"\naddress = \"127.0.0.1:5071\"\nsources = []\n\
          [[trunk_group]]\n{group}\n[[route]]\nprefix = \"+\"\ngroup = \"out\"\n"
     );
-    let text = format!("{VALID}{group}");
-    load(&text).map_err(|error| error.to_string().replace("/etc/holdline/", ""))
+    let text = format!("{CLUSTER}{group}");
+    SharedConfig::from_toml(&text, Path::new("cluster.toml")).map_err(|error| error.to_string())
 }
 
 #[test]
 fn a_trunk_group_is_read_and_its_route_leads_to_it() {
     let members = "members = [{ trunk = \"carrier-a\", priority = 2 }, { trunk = \"carrier-b\", weight = 3 }]";
-    let config = with_group(&format!("name = \"out\"\npolicy = \"weighted\"\n{members}")).unwrap();
-    let group = &config.shared.groups[0];
+    let (shared, _) = with_group(&format!("name = \"out\"\npolicy = \"weighted\"\n{members}")).unwrap();
+    let group = &shared.groups[0];
     assert_eq!(group.policy, holdline_routing::Policy::Weighted);
     assert_eq!((group.members[1].weight.get(), group.members[1].priority), (3, 1));
     let local = "127.0.0.11:5060".parse().unwrap();
-    let targets = config.shared.routing().unwrap().targets("sip:+1@h", local);
+    let targets = shared.routing().unwrap().targets("sip:+1@h", local);
     let trunks: Vec<_> = targets.iter().map(|target| target.trunk.as_str()).collect();
     assert_eq!(trunks, ["carrier-b", "carrier-a"]);
 }
@@ -444,23 +475,23 @@ fn a_route_leads_to_trunks_or_to_a_group() {
 
 #[test]
 fn times_of_probes_and_breakers_are_held_against_each_other() {
-    let probe = message("[admin]", "[probe]\ninterval_ms = 1000\n[admin]");
+    let probe = message("[[route]]", "[probe]\ninterval_ms = 1000\n[[route]]");
     assert!(probe.contains("2s is longer than probe.interval_ms, which is 1s"), "{probe}");
-    let breaker = message("[admin]", "[circuit_breaker]\nopen_ms = 400000\n[admin]");
+    let breaker = message("[[route]]", "[circuit_breaker]\nopen_ms = 400000\n[[route]]");
     assert!(
         breaker.contains("400s is longer than breaker.open_max_ms, which is 300s"),
         "{breaker}"
     );
-    let config = load(&VALID.replace("[admin]", "[circuit_breaker]\nfailures = 2\n[admin]")).unwrap();
-    assert_eq!(config.shared.trunk_health.breaker.failures.get(), 2);
-    assert_eq!(config.shared.trunk_health.breaker.trial_timeout, Duration::from_secs(35));
+    let shared = load_cluster(&CLUSTER.replace("[[route]]", "[circuit_breaker]\nfailures = 2\n[[route]]")).unwrap();
+    assert_eq!(shared.trunk_health.breaker.failures.get(), 2);
+    assert_eq!(shared.trunk_health.breaker.trial_timeout, Duration::from_secs(35));
 }
 
 #[test]
 fn a_group_by_latency_wants_its_trunks_probed() {
     let members = "members = [{ trunk = \"carrier-a\" }]";
     let config = with_group(&format!("name = \"out\"\npolicy = \"lowest_latency\"\n{members}"));
-    let warnings = config.unwrap().warnings;
+    let warnings = config.unwrap().1;
     assert!(warnings[0].contains("trunk \"carrier-a\" is not probed"), "{warnings:?}");
 }
 
@@ -536,9 +567,9 @@ fn a_witness_takes_no_sip_and_others_must() {
 }
 
 /// The trunk of the valid file with these keys more.
-fn with_policy(keys: &str) -> Result<Config, ConfigError> {
+fn with_policy(keys: &str) -> Result<SharedConfig, ConfigError> {
     let address = "address = \"127.0.0.1:5070\"";
-    load(&VALID.replacen(address, &format!("{address}\n{keys}"), 1))
+    load_cluster(&CLUSTER.replacen(address, &format!("{address}\n{keys}"), 1))
 }
 
 #[test]
@@ -549,7 +580,7 @@ fn a_trunk_says_how_it_is_dealt_with() {
          credentials = { username = \"us\", ha1_md5 = \"000102030405060708090a0b0c0d0e0f\" }\n\
          redirect = \"follow\"\ndialog_keepalive = { interval_s = 90 }",
     );
-    let policy = config.unwrap().shared.trunks[0].policy.clone();
+    let policy = config.unwrap().trunks[0].policy.clone();
     assert!(policy.proof.by_source && policy.proof.by_digest.is_some());
     let secret = policy.credentials.unwrap().secret;
     let TrunkSecret::Ha1 { md5, sha256 } = secret else { panic!("it is an HA1") };
@@ -557,7 +588,7 @@ fn a_trunk_says_how_it_is_dealt_with() {
     assert_eq!(policy.redirect, RedirectPolicy::Follow);
     let alive = policy.alive.unwrap();
     assert_eq!((alive.interval, alive.failures.get()), (Duration::from_secs(90), 3));
-    let asks = |keys| with_policy(keys).unwrap().shared.trunks[0].policy.alive.is_some();
+    let asks = |keys| with_policy(keys).unwrap().trunks[0].policy.alive.is_some();
     assert_eq!((asks(""), asks("dialog_keepalive = { interval_s = 0 }")), (true, false));
 }
 
@@ -586,10 +617,6 @@ fn contradictions_in_how_a_trunk_is_dealt_with_are_named() {
         ),
         ("redirect = \"ask\"", "unknown variant `ask`"),
         ("dialog_keepalive = { interval_s = 1 }", "trunk.alive.interval_s: "),
-        (
-            "auth = [\"certificate\"]",
-            "trunk.auth: auth asks for \"certificate\", and [sip.tls] asks no client for one; set clients",
-        ),
     ] {
         let error = with_policy(keys).expect_err(keys).to_string();
         assert!(error.contains(expected), "{keys}: {error}");

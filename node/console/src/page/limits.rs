@@ -23,7 +23,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
             (card("Classes", "", &classes(visitor, limits)))
             div.columns {
                 (card("A bucket for each", "", &buckets(limits)))
-                (card("Calls at once", "call cap list", &caps(limits)))
+                (card("Calls at once", "limit list", &caps(limits)))
             }
             (card("Bans", "ban list", &shown(&bans, |it| banned(visitor, &it.items))))
         }

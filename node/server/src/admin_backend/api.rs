@@ -14,10 +14,9 @@ use holdline_admin::cluster_api::{
 use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
 use holdline_config::{Config, TrunkConfig};
-use holdline_model::limit::LimitConfig;
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, Command, Listener, LocationRecord, Millis, Name, NodeId,
-    NodeRecord, Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
+    Rejection, SetTrunk, SlotRecord, Transport, UserRecord,
 };
 use holdline_raft::{ChangedMembership, MemberChange, RaftHandle};
 use holdline_routing::{TrunkAddress, TrunksView};
@@ -29,7 +28,6 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::config_digest;
 use super::member_changes::MemberChanges;
 use super::peer_service::PeerService;
 use super::presence::Presence;
@@ -96,6 +94,7 @@ impl ClusterApi for NodeApi {
             leader: status.leader,
             term: status.term,
             formed: self.state.cluster().is_some(),
+            configured: self.config.borrow().version > 0,
             takes_part: self.raft.participates(),
             votes: status.voters.contains(&self.me),
             safe: self.raft.lease().is_safe(),
@@ -241,15 +240,6 @@ impl ClusterApi for NodeApi {
         self.limit_facts().await
     }
 
-    async fn set_limits(
-        &self,
-        expected: u64,
-        config: LimitConfig,
-        author: &str,
-    ) -> Result<u64, ClusterApiError> {
-        self.replace_limits(expected, config, author).await
-    }
-
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
         self.fill_buckets(class).await
     }
@@ -347,7 +337,7 @@ impl NodeApi {
         let (status, slots) = (self.raft.status(), self.state.slots());
         let (presence, now) = (self.presence(), self.clock.now());
         let ours = self.state.node(self.me);
-        let (safe, heard) = (self.safe(&status), Arc::clone(&self.heard.borrow()));
+        let safe = self.safe(&status);
         let reads = formats::readers(&status.members, &self.state, &self.view.borrow());
         let member = |(node, member): (&NodeId, &holdline_raft::Member)| MemberFacts {
             node: *node,
@@ -358,7 +348,6 @@ impl NodeApi {
             safe: safe(*node),
             alive: presence.is_alive(*node),
             lost: presence.lost(ours.as_ref(), self.state.node(*node).as_ref(), now),
-            differs_in: self.differs_in(ours.as_ref(), *node, &heard),
             record: self.state.node(*node),
             reads: reads.get(node).copied().flatten(),
             log_lag: if *node == self.me {
@@ -381,6 +370,7 @@ impl NodeApi {
             // Read last: what is shown is not newer than that.
             applied_index: self.raft.applied_index().unwrap_or(0),
             formed: self.state.cluster().is_some(),
+            configured: self.state.config().is_some(),
             slots: slots.len(),
             members,
             refused_moves: self.refused.borrow().clone(),
@@ -433,22 +423,6 @@ impl NodeApi {
             view: self.view.borrow().clone(),
             now: self.clock.monotonic(),
         }
-    }
-
-    /// What a node of the same version has told that it is configured with otherwise.
-    fn differs_in(
-        &self,
-        ours: Option<&NodeRecord>,
-        node: NodeId,
-        heard: &NodeTexts,
-    ) -> Vec<String> {
-        let told = heard.get(&node).and_then(|topics| topics.get(config_digest::TOPIC));
-        let is_alike = |ours: &NodeRecord| {
-            self.state.node(node).is_some_and(|theirs| theirs.version == ours.version)
-        };
-        // A node that acts by the cluster's configuration tells nothing, and has nothing to compare.
-        let told = told.filter(|told| !told.is_empty() && ours.is_some_and(is_alike));
-        told.map(|told| self.config.borrow().digest.differences(told)).unwrap_or_default()
     }
 }
 

@@ -2,10 +2,8 @@
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};
-use holdline_config::{ConfigHistory, Quotas};
 use holdline_model::{
     CallId, CallTokens, Cdr, CdrCommand, CdrCursor, CdrId, CdrKeeping, Command, Millis, Name,
-    Rejection, RetainCdrs,
 };
 use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
@@ -35,25 +33,6 @@ impl CdrApi for NodeApi {
 
     async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError> {
         Ok(self.state.cdr_keeping())
-    }
-
-    async fn retain_cdrs(
-        &self,
-        expected: Option<u64>,
-        keep_ms: u64,
-        author: &str,
-    ) -> Result<u64, ClusterApiError> {
-        let at = self.clock.now();
-        let quotas = |history: &ConfigHistory| match (expected, history.retention_version) {
-            (Some(expected), current)
-                if expected != current && keep_ms != history.quotas.cdr_keep_ms =>
-            {
-                Err(Rejection::CdrRetention { expected, current })
-            }
-            _ => Ok(Quotas { cdr_keep_ms: keep_ms, ..history.quotas.clone() }),
-        };
-        let alone = Command::Cdr(CdrCommand::Retain(RetainCdrs { expected, keep_ms, at }));
-        self.set_quotas(&alone, author, quotas).await
     }
 
     async fn set_cdr_cursor(

@@ -10,7 +10,7 @@ use holdline_admin::cluster_api::{
     ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, ConsistencyApi as _,
 };
 use holdline_cluster::forward::QueryRejection;
-use holdline_config::{ConfigHistory, NewConfig, Quotas};
+use holdline_config::ConfigHistory;
 use holdline_model::deck::RatesId;
 use holdline_model::{Command, ConfirmConfig, Format, Name, NodeId, Rejection, SetConfig};
 use serde::{Deserialize, Serialize};
@@ -22,12 +22,12 @@ use crate::active_config::{ActiveConfig, in_force};
 #[async_trait]
 impl ConfigApi for NodeApi {
     async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError> {
-        let history = self.config_history().await?;
+        let history = self.config_history();
         self.read(move |_| ConfigFacts::all(&history)).await
     }
 
     async fn config(&self) -> Result<ConfigFacts, ClusterApiError> {
-        let history = self.config_history().await?;
+        let history = self.config_history();
         // What else is shown beside it, a trunk's state for one, is not older.
         in_force(&self.config, history.current(), IN_FORCE_WITHIN).await;
         self.read(move |_| ConfigFacts::of(&history, history.current())).await
@@ -38,7 +38,7 @@ impl ConfigApi for NodeApi {
         from: u64,
         to: Option<u64>,
     ) -> Result<Vec<String>, ClusterApiError> {
-        let history = self.config_history().await?;
+        let history = self.config_history();
         self.read(move |_| history.diff(from, to.unwrap_or_else(|| history.current()))).await
     }
 
@@ -55,9 +55,9 @@ impl ConfigApi for NodeApi {
             self.wait_for_format(Format::SHARED_CONFIG).await?;
         }
         for _ in 0..TRIES {
-            let history = self.config_history().await?;
+            let history = self.config_history();
             // A change of one thing is made again on top of somebody else's; a whole text would undo that.
-            if !matches!(change.to, NewConfig::Edited(_)) {
+            if !change.to.is_partial() {
                 change.expected.get_or_insert_with(|| history.current());
             }
             if let Some(outcome) = self.try_change(change.clone(), history).await? {
@@ -86,37 +86,8 @@ impl NodeApi {
         Ok(())
     }
 
-    async fn config_history(&self) -> Result<ConfigHistory, ClusterApiError> {
-        let config = Arc::clone(&self.of_node);
-        self.read(move |state| ConfigHistory::read(&config, state)).await
-    }
-
-    /// Changes limits or retention: as a version of the configuration if the cluster has one, else by the command
-    /// `alone`. The answer is an entry at which they are in force.
-    pub(super) async fn set_quotas(
-        &self,
-        alone: &Command,
-        author: &str,
-        quotas: impl Fn(&ConfigHistory) -> Result<Quotas, Rejection>,
-    ) -> Result<u64, ClusterApiError> {
-        for _ in 0..TRIES {
-            let history = self.config_history().await?;
-            if history.is_shared() {
-                let to = NewConfig::Quotas(quotas(&history).map_err(ClusterApiError::Refused)?);
-                let change = ConfigChange { author: author.to_owned(), ..ConfigChange::new(to) };
-                if let Some(outcome) = self.try_change(change, history).await? {
-                    return Ok(outcome.index.or_else(|| self.raft.applied_index()).unwrap_or(0));
-                }
-                continue;
-            }
-            match self.committed(alone).await {
-                Err(ClusterApiError::Refused(Rejection::ConfigVersion { .. })) => {
-                    self.linearize().await?
-                }
-                decided => return decided,
-            }
-        }
-        Err(ClusterApiError::Overloaded)
+    fn config_history(&self) -> ConfigHistory {
+        ConfigHistory::read(&self.of_node, &self.state)
     }
 
     /// `None`: somebody else was faster, and this node knows of it now.
@@ -137,9 +108,6 @@ impl NodeApi {
             self.count_rerouted(routing, &mut outcome).await;
         }
         if outcome.version > current {
-            if self.state.format() < Format::NEWEST {
-                self.wait_for_format(holdline_config::format_of(&plan.command.config.text)).await?;
-            }
             let named = plan.shared.decks.iter().filter_map(|deck| deck.rates);
             let new: Vec<_> = named.filter(|id| !kept.contains(id)).collect();
             self.pin_rates(new, outcome.version).await?;
@@ -155,11 +123,7 @@ impl NodeApi {
     async fn commit_config(&self, set: SetConfig) -> Result<Option<u64>, ClusterApiError> {
         let ours = set.config.clone();
         match self.committed(&Command::SetConfig(Box::new(set))).await {
-            Err(ClusterApiError::Refused(
-                Rejection::ConfigVersion { .. }
-                | Rejection::LimitVersion { .. }
-                | Rejection::CdrRetention { .. },
-            )) => {
+            Err(ClusterApiError::Refused(Rejection::ConfigVersion { .. })) => {
                 // It may have been proposed twice, and have met itself.
                 self.linearize().await.map_err(|_| ClusterApiError::Undecided)?;
                 let is_there = self.state.configs().iter().any(|kept| **kept == ours);

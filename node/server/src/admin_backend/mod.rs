@@ -9,7 +9,6 @@
 //! | `backup_api` | streams a backup |
 //! | `cdr_api` | how call detail records are kept |
 //! | `config_api` | the configuration that all nodes share |
-//! | `config_digest` | what nodes are configured with that should be the same |
 //! | `consistency_api` | how fresh the answers are |
 //! | `limits_api` | the limits, and what is left of them |
 //! | `member_changes` | what became of changes of the members |
@@ -25,7 +24,6 @@ mod api_protection;
 mod backup_api;
 mod cdr_api;
 mod config_api;
-pub(crate) mod config_digest;
 mod consistency_api;
 mod deck_api;
 mod limits_api;

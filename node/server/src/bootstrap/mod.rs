@@ -30,6 +30,7 @@ mod admin;
 mod enroll;
 mod error;
 mod gossip;
+mod initial_config;
 pub(crate) mod key_exchange;
 mod keys;
 mod links;

@@ -199,11 +199,11 @@ impl RunningNode {
         let trunk_view = shared.start_trunks(wires, trunk_calls, gossip)?;
         let ((fail, failed), (stop, stopping)) = (mpsc::channel(1), watch::channel(false));
         let data_dir = shared.start_formats(data_dir, fail.clone());
-        let progress = shared.start_ownership(announcement, node.applied, fail);
-        let refused = shared.start_duties(&view, broadcast.clone());
+        let progress = shared.start_ownership(announcement, node.applied, fail.clone());
+        let refused = shared.start_duties(&view);
         let seen = ApiViews { progress, stopping, refused, view, trunk_view, broadcast };
         let (progress, egress) = (seen.progress.clone(), shared.egress());
-        shared.start_api(machine, shared.api(peer_service, data_dir, seen)?).await?;
+        shared.start_api(machine, shared.api(peer_service, data_dir, seen)?, fail).await?;
         let KeyExchange { me, raft, book, clock, .. } = shared.keys;
         Ok(Self { me, raft, book, clock, progress, stopping: stop, failed, egress })
     }
@@ -391,7 +391,7 @@ impl NodeShared<'_> {
     }
 
     /// Puts new versions of the configuration in force.
-    fn follow_config(&self, broadcast: GossipBroadcast) {
+    fn follow_config(&self) {
         let follower = ConfigFollower {
             config: Arc::new(self.config().clone()),
             tasks: self.context.tasks.clone(),
@@ -401,7 +401,6 @@ impl NodeShared<'_> {
             protection: Arc::clone(&self.protection),
             ports: self.ports.clone(),
             tls_peers: Arc::clone(&self.tls_peers),
-            broadcast,
         };
         self.context.tasks.spawn(active_config::run(follower, self.halt.clone()));
     }
@@ -471,10 +470,9 @@ impl NodeShared<'_> {
     fn start_duties(
         &self,
         view: &watch::Receiver<ClusterView>,
-        broadcast: GossipBroadcast,
     ) -> watch::Receiver<Option<String>> {
         let (tell, refused) = watch::channel(None);
-        self.follow_config(broadcast);
+        self.follow_config();
         self.start_names();
         self.start_leader(view.clone(), RefusedMoves::new(tell));
         self.start_cdr_keeper();

@@ -35,7 +35,7 @@ pub(crate) struct LeaderLoop {
     pub(crate) owners: Vec<NodeId>,
     /// Whether a node that joined gets a vote by itself.
     pub(crate) auto_promote: bool,
-    /// This node's, with the configuration that a new cluster begins with.
+    /// The node file.
     pub(crate) config: std::sync::Arc<holdline_config::Config>,
     /// Sites from which the leader should come, the best first.
     pub(crate) leader_pops: Vec<Name>,
@@ -97,8 +97,7 @@ pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: Can
             duties.look_after_members(&mut up, &mut waits_for_vote).await;
             duties.raise_format().await;
             duties.set_token_key().await;
-            duties.take_back_config().await;
-            duties.set_first_config().await;
+            duties.roll_back_unconfirmed_config().await;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_guard::{BanScope, MeterRate, SourceLimitOptions};
 use holdline_model::limit::LimitConfig;
-use holdline_model::{Command, GroupId, Millis, SetLimits, Transport};
+use holdline_model::{Command, ConfigVersion, GroupId, Millis, SetConfig, Transport};
 use holdline_storage::{MemoryEngine, SnapshotStore, StateStore};
 use tempfile::TempDir;
 
@@ -32,9 +32,10 @@ impl GaugedNode {
     /// An operator's change of the limits, applied; what follows from it.
     fn set(&self, expected: u64, emergency: &[&str]) -> Vec<Action> {
         let emergency = emergency.iter().map(|number| (*number).to_owned()).collect();
-        let config = LimitConfig { emergency, ..LimitConfig::default() };
-        let set = SetLimits { expected, config, at: Millis(1) };
-        let command = Command::SetLimits(Box::new(set));
+        let limits = LimitConfig { emergency, ..LimitConfig::default() };
+        let config = ConfigVersion { version: expected + 1, at: Millis(1), ..Default::default() };
+        let set = SetConfig { config, limits, cdr_keep_ms: 0, if_unconfirmed: false };
+        let command = Command::SetConfig(Box::new(set));
         let (mut batch, mut actions) = (self.state.batch(), Vec::new());
         let position = LogPosition { index: expected + 1, position: 0 };
         apply(&mut batch, position, &command, &mut actions).unwrap();

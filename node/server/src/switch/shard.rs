@@ -101,9 +101,11 @@ pub(crate) async fn run(parts: ShardParts, stop: CancellationToken) {
     let (to, decided) = mpsc::channel(DECIDED_QUEUE);
     let tell_counts_at = parts.clock.monotonic();
     let catch_up = CatchUp::new(parts.raft.clone());
+    let is_configured = parts.config.borrow().version > 0;
     let shard = Shard {
         state: parts.raft.state(),
         awaited: 0,
+        is_configured,
         parts,
         decided_to: to,
         decided,
@@ -149,6 +151,8 @@ struct Shard {
     state: holdline_storage::StateReader,
     /// The newest version of the configuration that was waited for.
     awaited: u64,
+    /// Whether the engine has a version of the cluster configuration.
+    is_configured: bool,
     parts: ShardParts,
     decided_to: mpsc::Sender<DecidedProposal>,
     decided: mpsc::Receiver<DecidedProposal>,
@@ -201,8 +205,8 @@ impl Shard {
             }
             self.await_config().await;
             self.measure(!inputs.is_empty());
-            self.follow_lease();
             self.follow_trunks();
+            self.follow_lease();
             for outcome in decided.drain(..) {
                 self.outcome(outcome);
             }
@@ -252,7 +256,8 @@ impl Shard {
 
     fn follow_lease(&mut self) {
         let now = self.parts.clock.monotonic();
-        let valid = self.parts.lease.is_valid(now);
+        // Without a configuration every trunk would be rejected as an unknown source.
+        let valid = self.is_configured && self.parts.lease.is_valid(now);
         if !valid {
             self.valid_since = None;
         }
@@ -275,6 +280,7 @@ impl Shard {
             self.parts.engine.set_routing(Arc::clone(&config.routing));
             let now = self.parts.clock.now();
             self.parts.engine.set_options(now, &config.shared.calls, &config.shared.registrar);
+            self.is_configured = config.version > 0;
             self.parts.tap.set_config(config);
         }
         if self.parts.trunks.has_changed().unwrap_or(false) {

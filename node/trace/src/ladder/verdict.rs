@@ -86,7 +86,7 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
         ),
         "trunk_full" => (
             Configuration,
-            "{peer} did not take it, and the next had too many calls up; raise its cap, see `holdline call cap list`",
+            "{peer} did not take it, and the next had too many calls up; raise its cap, see `holdline limit list`",
         ),
         _ => return None,
     })

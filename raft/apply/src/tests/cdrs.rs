@@ -2,7 +2,7 @@
 
 use holdline_model::{
     CallChange, Cause, CdrCommand, CdrCursor, CdrId, Command, Disposition, Fail, HangupBy, Millis,
-    PurgeCdrs, Rejection, Reply, RetainCdrs, limits,
+    PurgeCdrs, Rejection, Reply, SetConfig, limits,
 };
 
 use super::{Cluster, admit, call_command};
@@ -31,9 +31,10 @@ fn ids(cluster: &Cluster) -> Vec<CdrId> {
     cluster.state.cdrs.iter().map(|cdr| cdr.id).collect()
 }
 
-fn retain(cluster: &mut Cluster, expected: Option<u64>, keep_ms: u64) -> Reply {
-    let retain = RetainCdrs { expected, keep_ms, at: Millis(9_000) };
-    cluster.run(&Command::Cdr(CdrCommand::Retain(retain)))
+fn retain(cluster: &mut Cluster, cdr_keep_ms: u64) -> Reply {
+    let next = super::config::version(cluster.state.configs.len() as u64 + 1);
+    let set = SetConfig { cdr_keep_ms, ..super::config::command(next) };
+    cluster.run(&Command::SetConfig(Box::new(set)))
 }
 
 fn cursor(cluster: &mut Cluster, sink: &str, cursor: Option<CdrId>) -> Reply {
@@ -56,15 +57,13 @@ fn took_effect(reply: &Reply) -> bool {
 fn records_are_kept_for_90_days_unless_it_is_said_otherwise() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.state.keeping.keep_ms, 90 * 86_400_000);
-    assert!(took_effect(&retain(&mut cluster, Some(0), 86_400_000)));
+    assert!(took_effect(&retain(&mut cluster, 86_400_000)));
     assert_eq!((cluster.state.keeping.version, cluster.state.keeping.keep_ms), (1, 86_400_000));
-    assert!(took_effect(&retain(&mut cluster, Some(0), 86_400_000)), "the same, said again");
+    assert!(took_effect(&retain(&mut cluster, 86_400_000)), "the same, said again");
     assert_eq!(cluster.state.keeping.version, 1);
-    let late = retain(&mut cluster, Some(0), 99_000_000);
-    assert_eq!(late, Reply::Rejected(Rejection::CdrRetention { expected: 0, current: 1 }));
-    let short = retain(&mut cluster, None, limits::MIN_CDR_KEEP_MS - 1);
+    let short = retain(&mut cluster, limits::MIN_CDR_KEEP_MS - 1);
     assert!(matches!(short, Reply::Rejected(Rejection::OutOfBounds { .. })));
-    assert!(took_effect(&retain(&mut cluster, None, 0)), "for ever");
+    assert!(took_effect(&retain(&mut cluster, 0)), "for ever");
 }
 
 #[test]
@@ -102,7 +101,7 @@ fn a_purge_that_was_decided_by_another_retention_does_nothing() {
         forced: false,
         at: Millis(9_000),
     };
-    retain(&mut cluster, None, 0);
+    retain(&mut cluster, 0);
     let refused = cluster.run(&Command::Cdr(CdrCommand::Purge(old)));
     assert_eq!(refused, Reply::Rejected(Rejection::CdrRetention { expected: 0, current: 1 }));
     assert_eq!(ids(&cluster), all);

@@ -1,6 +1,6 @@
 use holdline_model::limit::LimitConfig;
 use holdline_model::{
-    CdrCommand, ConfigVersion, ConfirmConfig, Rejection, RetainCdrs, SetConfig, SetLimits,
+    ConfigVersion, ConfirmConfig, Rejection, SetConfig,
     State as _, limits,
 };
 
@@ -25,9 +25,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
     SetConfig {
         config,
         limits: LimitConfig::default(),
-        limits_seen: 0,
         cdr_keep_ms: limits::DEFAULT_CDR_KEEP_MS,
-        retention_seen: 0,
         if_unconfirmed: false,
     }
 }
@@ -45,21 +43,12 @@ fn text_limits_and_retention_change_together_or_not_at_all() {
     let good = SetConfig { limits: limits(429), cdr_keep_ms: 0, ..command(version(1)) };
     for bad in [
         SetConfig { limits: limits(200), ..good.clone() },
-        SetConfig { limits_seen: 7, ..good.clone() },
         SetConfig { cdr_keep_ms: 1, ..good.clone() },
-        SetConfig { retention_seen: 7, ..good.clone() },
         SetConfig { config: version(2), ..good.clone() },
     ] {
         assert_eq!(after(Command::SetConfig(Box::new(bad))), (0, 503, limits::DEFAULT_CDR_KEEP_MS));
     }
-    let at = Millis(20);
-    for command in [
-        Command::SetConfig(Box::new(good)),
-        Command::SetLimits(Box::new(SetLimits { expected: 1, config: limits(503), at })),
-        Command::Cdr(CdrCommand::Retain(RetainCdrs { expected: None, keep_ms: 60_000, at })),
-    ] {
-        assert_eq!(after(command), (1, 429, 0));
-    }
+    assert_eq!(after(Command::SetConfig(Box::new(good))), (1, 429, 0));
 }
 
 #[test]

@@ -105,18 +105,8 @@ impl LimitTable {
     /// Replaces the configuration.
     ///
     /// # Errors
-    /// [`Rejection::LimitVersion`] if it is not `expected` that is in force; [`Rejection::Limits`] if
-    /// it is faulty. Nothing is changed then.
-    pub fn set(
-        &mut self,
-        expected: u64,
-        config: &LimitConfig,
-        at: Millis,
-    ) -> Result<(), Rejection> {
-        let current = self.settings.version;
-        if expected != current {
-            return Err(Rejection::LimitVersion { expected, current });
-        }
+    /// [`Rejection::Limits`] if it is invalid. Nothing is changed then.
+    pub fn set(&mut self, config: &LimitConfig, at: Millis) -> Result<(), Rejection> {
         let plan = LimitPlan::new(config).map_err(|fault| Rejection::Limits(Box::new(fault)))?;
         self.levels = self.carried_over(&plan);
         for lease in self.leases.values() {
@@ -126,7 +116,7 @@ impl LimitTable {
         self.dirty.extend(gone.into_iter().map(LimitRecord::Bucket));
         self.calls.recount(&plan);
         self.plan = Arc::new(plan);
-        let version = current + 1;
+        let version = self.settings.version + 1;
         self.settings = Arc::new(LimitSettings { version, set_at: at, config: config.clone() });
         self.dirty.extend([LimitRecord::Settings, LimitRecord::Levels]);
         Ok(())

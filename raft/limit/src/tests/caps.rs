@@ -62,7 +62,7 @@ fn a_new_cap_counts_the_calls_that_are_up_already() {
         let (call, admit) = world.invite(&["out"]);
         world.admit(call, &admit);
     }
-    world.table.set(1, &capped(Some(Dimension::Tenant), 3), Millis(0)).unwrap();
+    world.table.set(&capped(Some(Dimension::Tenant), 3), Millis(0)).unwrap();
     assert_eq!(world.table.view().caps[0].fullest, [("acme".to_owned(), 3)]);
     let (call, admit) = world.invite(&["out"]);
     assert!(!is_admitted(&world.admit(call, &admit)));

@@ -63,7 +63,7 @@ impl World {
     fn new(config: &LimitConfig) -> Self {
         let mut world =
             Self { table: LimitTable::default(), now: START, node: NodeId(1), calls: 0 };
-        world.table.set(0, config, Millis(START)).expect("the configuration is valid");
+        world.table.set(config, Millis(START)).expect("the configuration is valid");
         world.table.tick(world.node, Millis(START));
         world
     }

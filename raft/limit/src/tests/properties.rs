@@ -225,7 +225,7 @@ fn run(seed: u64) -> Result<(), String> {
     let (mut meters, mut askers) = (meters(&limits), askers(&limits, &mut random));
     let mut clocks = Clocks::new(&mut random);
     let mut table = LimitTable::default();
-    table.set(0, &limits, Millis(START)).expect("the generator makes valid trees");
+    table.set(&limits, Millis(START)).expect("the generator makes valid trees");
     // All nodes are known for a second: a new one's clock does not count at once.
     let mut now_ms = 0;
     for at_ms in [0, TRIAL_MS] {
@@ -293,7 +293,7 @@ fn works_on(limits: &LimitConfig, random: &mut Random) -> Result<(), String> {
     };
     let tenant = plan.classes.get(*at).map(|class| class.name.clone()).unwrap_or_default();
     let mut table = LimitTable::default();
-    table.set(0, limits, Millis(START)).expect("the generator makes valid trees");
+    table.set(limits, Millis(START)).expect("the generator makes valid trees");
     table.tick(NodeId(1), Millis(START));
     while ask(&mut table, (NodeId(1), Millis(START)), &tenant) {}
     let mut admitted = 0;

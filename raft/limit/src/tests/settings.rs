@@ -81,9 +81,7 @@ fn a_faulty_or_outdated_change_changes_nothing() {
     world.admitted("acme", 3);
     let before = world.table.clone();
     let faulty = config(vec![class("all", None, 10, 0)]);
-    assert!(matches!(world.table.set(1, &faulty, Millis(0)), Err(Rejection::Limits(_))));
-    let outdated = world.table.set(0, &config(vec![]), Millis(0));
-    assert_eq!(outdated, Err(Rejection::LimitVersion { expected: 0, current: 1 }));
+    assert!(matches!(world.table.set(&faulty, Millis(0)), Err(Rejection::Limits(_))));
     assert_eq!(world.table, before);
 }
 
@@ -92,11 +90,11 @@ fn a_change_keeps_the_tokens_and_makes_none() {
     let mut world = World::new(&config(vec![class("all", None, 10, 20)]));
     assert_eq!(world.admitted("acme", 15), 15);
     let wider = config(vec![class("all", None, 10, 100), tenant("acme", "all", 5, 10)]);
-    world.table.set(1, &wider, Millis(0)).unwrap();
+    world.table.set(&wider, Millis(0)).unwrap();
     assert_eq!(world.admitted("acme", 100), 5, "what was left");
     world.pass(2_000);
     assert_eq!(world.admitted("acme", 100), 20, "at the old rate, which is the new one");
-    world.table.set(2, &config(vec![class("all", None, 10, 3)]), Millis(0)).unwrap();
+    world.table.set(&config(vec![class("all", None, 10, 3)]), Millis(0)).unwrap();
     world.pass(5_000);
     assert_eq!(world.admitted("acme", 100), 3);
 }

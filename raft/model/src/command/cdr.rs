@@ -1,5 +1,4 @@
-//! Commands about call detail records: how long they are kept, how far their consumers have come,
-//! which of them go.
+//! Commands about call detail records: consumer cursors and purges.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,23 +7,10 @@ use crate::{CdrId, Millis, Name};
 /// A change of how call detail records are kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CdrCommand {
-    /// Sets how long they are kept.
-    Retain(RetainCdrs),
     /// A consumer has come so far, or there is no such consumer any more.
     Cursor(CdrCursor),
     /// Removes the oldest.
     Purge(PurgeCdrs),
-}
-
-/// Sets how long call detail records are kept.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RetainCdrs {
-    /// Only if this is the version in force; `None`: whatever is.
-    pub expected: Option<u64>,
-    /// How long after a call's end, in milliseconds; 0: for ever.
-    pub keep_ms: u64,
-    /// The proposer's time.
-    pub at: Millis,
 }
 
 /// How far a consumer of call detail records has come.

@@ -12,12 +12,8 @@ pub struct SetConfig {
     pub config: ConfigVersion,
     /// Its limits and emergency numbers.
     pub limits: LimitConfig,
-    /// The version of the limits that the proposer saw.
-    pub limits_seen: u64,
     /// How long it keeps call detail records; 0: for ever.
     pub cdr_keep_ms: u64,
-    /// The version of their retention that the proposer saw.
-    pub retention_seen: u64,
     /// Only if the present version still waits for its confirmation.
     pub if_unconfirmed: bool,
 }

@@ -2,20 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::limit::LimitConfig;
 use crate::{Millis, Name, NodeId};
-
-/// Replaces all limits, atomically. Classes that keep their name keep what they have saved up, as far
-/// as the new burst goes; new ones are full. A faulty configuration changes nothing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetLimits {
-    /// The version that is to be replaced; 0 for the first.
-    pub expected: u64,
-    /// The new limits.
-    pub config: LimitConfig,
-    /// The proposer's time.
-    pub at: Millis,
-}
 
 /// Fills the bucket of a class and those beneath it, or all buckets: from then on the promise
 /// "no more than rate x time + burst" counts anew.

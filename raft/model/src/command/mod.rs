@@ -19,10 +19,10 @@ pub use call::{
     AckSeen, Admit, Attempt, BranchOver, CallChange, CallCommand, CalleeAnswer, Cancel, Early, End,
     Fail,
 };
-pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs, RetainCdrs};
+pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs};
 pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, SetTokenKey, Sweep};
 pub use config::{ConfirmConfig, SetConfig};
-pub use limits::{LimitTick, ResetLimits, SetLimits};
+pub use limits::{LimitTick, ResetLimits};
 pub use membership::{AdmitNode, HoldNode, RemoveNode, SetHomes, SlotHome};
 pub use registrar::{
     BindingChange, PutUser, Register, RegisterBounds, RemoveBindings, RemoveUser, SweepBindings,
@@ -65,8 +65,6 @@ pub enum Command {
     RemoveBindings(RemoveBindings),
     /// Removes bindings that have ended.
     SweepBindings(SweepBindings),
-    /// Replaces all limits.
-    SetLimits(Box<SetLimits>),
     /// Fills buckets.
     ResetLimits(ResetLimits),
     /// A node asks for tokens that it spends by itself, and accounts for those it had.

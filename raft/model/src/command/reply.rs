@@ -144,16 +144,6 @@ pub enum Rejection {
         /// How many.
         limit: u64,
     },
-    /// Somebody else has changed the limits meanwhile.
-    #[error(
-        "the limits are at version {current}, the change was made for version {expected}: look at them again"
-    )]
-    LimitVersion {
-        /// The version in the command.
-        expected: u64,
-        /// The present one.
-        current: u64,
-    },
     /// A fault of the limits' configuration, or of a name in it.
     #[error(transparent)]
     Limits(Box<LimitFault>),

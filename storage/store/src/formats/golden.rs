@@ -269,7 +269,6 @@ fn replies_have_golden_bytes() {
         (Rejection::OldCSeq { committed: 5, named: 4 }, "02030b0504"),
         (Rejection::TooManyBindings { limit: 3 }, "02030c03"),
         (Rejection::RegistrarFull { what: "x".to_owned(), limit: 3 }, "02030d017803"),
-        (Rejection::LimitVersion { expected: 4, current: 5 }, "02030e0405"),
         (
             Rejection::Limits(Box::new(LimitFault::UnknownClass { class: "a".into() })),
             "02030f140161",

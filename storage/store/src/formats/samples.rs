@@ -103,9 +103,7 @@ fn set_config() -> holdline_model::SetConfig {
     holdline_model::SetConfig {
         config: config_version(),
         limits: holdline_model::limit::LimitConfig::default(),
-        limits_seen: 1,
         cdr_keep_ms: 2,
-        retention_seen: 3,
         if_unconfirmed: true,
     }
 }
@@ -401,7 +399,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     let mut table = LimitTable::default();
     let mut config = limits();
     config.each.iter_mut().for_each(|each| each.matches = Match::default());
-    table.set(0, &config, Millis(1000)).unwrap();
+    table.set(&config, Millis(1000)).unwrap();
     table.tick(NodeId(2), Millis(1000));
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
     let (_, command) = commands().swap_remove(0);
@@ -461,10 +459,6 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("set_draining", Command::SetDraining(SetDraining { node, draining: true, at })),
         ("form_cluster", Command::FormCluster(form)),
         ("sweep", Command::Sweep(Sweep { up_to: at })),
-        (
-            "set_limits",
-            Command::SetLimits(Box::new(SetLimits { expected: 3, config: limits(), at })),
-        ),
         ("reset_limits", Command::ResetLimits(ResetLimits { class: Some("all".into()), at })),
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),
@@ -503,13 +497,11 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
     ]
 }
 
-fn cdr_commands(at: Millis) -> [(&'static str, Command); 3] {
+fn cdr_commands(at: Millis) -> [(&'static str, Command); 2] {
     let (before, floor) = (CdrId { index: 5, position: 6 }, CdrId { index: 1, position: 2 });
-    let retain = RetainCdrs { expected: Some(3), keep_ms: 90_000, at };
     let cursor = CdrCursor { sink: "s1".into(), cursor: Some(before), at };
     let purge = PurgeCdrs { before, records: 7, floor, version: 3, forced: true, at };
     [
-        ("retain_cdrs", Command::Cdr(CdrCommand::Retain(retain))),
         ("cdr_cursor", Command::Cdr(CdrCommand::Cursor(cursor))),
         ("purge_cdrs", Command::Cdr(CdrCommand::Purge(purge))),
     ]

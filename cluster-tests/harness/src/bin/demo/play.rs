@@ -36,7 +36,6 @@ pub(crate) async fn play(args: &Args, seed: u32, screen: &Screen) -> Result<bool
     let options =
         ClusterOptions { name: "demo".into(), overload: true, ..ClusterOptions::shipped() };
     let mut stage = Stage::open_at(site, &options, u64::from(seed))?;
-    stage.cluster.bootstrap("")?;
     screen.step("Starting three nodes");
     let start = Instant::now();
     stage.cluster.start_all().await.context("the cluster did not start")?;

@@ -11,7 +11,7 @@ use crate::admin_backend::member_changes::MemberChanges;
 use crate::admin_backend::peer_service::PeerService;
 use crate::audit_trail::AuditTrail;
 use crate::bootstrap::machine::Machine;
-use crate::bootstrap::{NodeError, admin};
+use crate::bootstrap::{NodeError, admin, initial_config};
 use crate::diagnostics::Diagnostics;
 
 impl NodeShared<'_> {
@@ -20,8 +20,10 @@ impl NodeShared<'_> {
         &self,
         machine: &M,
         api: NodeApi,
+        failed: tokio::sync::mpsc::Sender<String>,
     ) -> Result<(), NodeError> {
         let node = Diagnostics::attach(api, &self.context.metrics);
+        self.context.tasks.spawn(initial_config::run(Arc::clone(&node), failed, self.halt.clone()));
         let mut certificates = Vec::from_iter(self.peer_certificate.clone());
         let api: Arc<dyn ClusterApi> = node.clone();
         if machine.started(&self.raft, &api) {

@@ -10,10 +10,10 @@ fn table(version: u64, text: &str) -> LimitTable {
     let config: LimitConfig = toml::from_str(text).unwrap();
     let mut table = LimitTable::default();
     // Earlier versions.
-    for before in 0..version - 1 {
-        table.set(before, &LimitConfig::default(), Millis(1)).unwrap();
+    for _ in 0..version - 1 {
+        table.set(&LimitConfig::default(), Millis(1)).unwrap();
     }
-    table.set(version - 1, &config, Millis(1)).unwrap();
+    table.set(&config, Millis(1)).unwrap();
     table
 }
 
