@@ -179,7 +179,7 @@ async fn changes_beside_calls(rate: u32, seconds: u32) {
     let marked = |mark: u32| {
         let text = text.replace("tenant = \"sipp-caller\"", &format!("tenant = \"v{mark}\""));
         text.replace("sipp-callee", &format!("v{mark}"))
-            + &format!("[[limits.cap]]\nname = \"all\"\ncalls = {}\n", 90_000 + mark)
+            + &format!("[[limits.concurrent]]\nname = \"all\"\ncalls = {}\n", 90_000 + mark)
     };
     let mut accepted = vec![(apply(&cluster, 0, &marked(0)).await.unwrap(), 0)];
     let (folder, site) = (cluster.folder().to_owned(), cluster.site());
@@ -288,7 +288,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     assert!(say(cluster, "user list").contains("acme"));
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 200);
     // Their own commands write into the document.
-    write(cluster, "limits.toml", "emergency = [\"112\"]\n[[cap]]\nname = \"lines\"\ncalls = 7\n");
+    write(cluster, "limits.toml", "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\ncalls = 7\n");
     say(cluster, "limit set limits.toml");
     say(cluster, "cdr retention set forever");
     let text = say(cluster, "config show").replace("calls = 7", "calls = 8");
@@ -302,7 +302,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     assert_ne!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
     say(cluster, "config apply c.toml");
     assert_eq!(admin.document("/v1/protection").await.unwrap()["max_sources"], 0);
-    assert_eq!(admin.document("/v1/limits").await.unwrap()["config"]["cap"][0]["calls"], 8);
+    assert_eq!(admin.document("/v1/limits").await.unwrap()["config"]["concurrent"][0]["calls"], 8);
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 423);
     let starved = "[[limits.class]]\nname = \"x\"\nassured = \"1/h\"\nburst = 1\nmatch.operation = [\"api\"]\n";
     write(cluster, "c.toml", &(text + starved));

@@ -46,7 +46,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
          [[route]]\nprefix = '+33'\ntrunks = ['b']\n\
          [[route]]\nname = 'ours'\nprefix = '+33'\nfrom_trunks = ['office']\ntrunks = ['a']\n\
          [[barring]]\nname = 'premium'\nprefixes = ['+33899']\nstatus = 603\nreason = 'fraud'\n\
-         [[limits.cap]]\nname = 'to-a'\ncalls = 9\nmatch = {{ trunk_out = ['a'] }}\n"
+         [[limits.concurrent]]\nname = 'to-a'\ncalls = 9\nmatch = {{ trunk_out = ['a'] }}\n"
     );
     let file = cluster.folder().join("cluster.toml");
     std::fs::write(&file, &text).unwrap();
@@ -56,7 +56,7 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
         "callee 90033123 → +33123",
         "route \"ours\"",
         "1. sip:7733123@",
-        "asked: cap \"to-a\" of 9 calls",
+        "asked: concurrent call limit \"to-a\" (9 calls)",
         "From: <sip:+4930555@sbc.example>",
     ];
     says(&cluster, test, &steps).await;

@@ -253,7 +253,7 @@ async fn who_redirects_a_call_does_so_within_its_callers_limits() {
     assert!(said(0)[0].contains("661@") && said(0)[1].contains("redirected to 1900"), "{bills:#?}");
     assert!(said(1)[0].contains("1900") && said(1)[2].contains("ANSWERED"), "{bills:#?}");
     // The number is barred.
-    let cap = "[[cap]]\nname = \"premium\"\nmatch = { callee = [\"1900\"] }\ncalls = 0\n";
+    let cap = "[[concurrent]]\nname = \"premium\"\nmatch = { callee = [\"1900\"] }\ncalls = 0\n";
     set_limits(&cluster, cap);
     cluster.settle().await.unwrap();
     redirected("2").await;

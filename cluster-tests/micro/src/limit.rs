@@ -6,7 +6,7 @@ use holdline_limit::LimitTable;
 use holdline_model::NodeId;
 use holdline_model::limit::Tokens;
 use holdline_model::limit::{
-    Borrow, ClassConfig, Dimension, EachConfig, LimitAction, LimitConfig, LimitRequest, Match,
+    Borrow, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitRequest, Match,
     Operation, Rate, Tokens as Amount,
 };
 
@@ -24,14 +24,14 @@ pub(crate) fn run(meter: &mut dyn StepMeter) {
     calibrate::run(meter, &GROUP);
     let mut table = table(&five_levels(60_000));
     repeat(meter, &GROUP, "admit_five_levels", || {
-        let verdict = table.ask(NODE, START, &request(Operation::Invite, "+4969100"));
+        let verdict = table.admit_request(NODE, START, &request(Operation::Invite, "+4969100"));
         drop(table.take_changes());
         verdict
     });
     // After some thousand calls nothing is left at any level.
     let mut poor = self::table(&five_levels(1));
     repeat(meter, &GROUP, "refuse_five_levels", || {
-        let verdict = poor.ask(NODE, START, &request(Operation::Invite, "+4969100"));
+        let verdict = poor.admit_request(NODE, START, &request(Operation::Invite, "+4969100"));
         drop(poor.take_changes());
         verdict
     });
@@ -42,7 +42,7 @@ pub(crate) fn run(meter: &mut dyn StepMeter) {
 /// What a REGISTER costs that is let in by a leased token: its class is found, the token is spent.
 fn leased(meter: &mut dyn StepMeter, table: &LimitTable) {
     let plan = table.plan();
-    let leased_tokens: Vec<LeasedTokens> = plan.lendings().map(|_| LeasedTokens::new()).collect();
+    let leased_tokens: Vec<LeasedTokens> = plan.leasable_classes().map(|_| LeasedTokens::new()).collect();
     let now_ns = 1;
     repeat(meter, &GROUP, "lease_find_and_take", || {
         let request = request(Operation::Register, "example.com");
@@ -68,13 +68,13 @@ fn leased(meter: &mut dyn StepMeter, table: &LimitTable) {
 /// A call that has its own bucket among as many as there are callers.
 fn buckets(meter: &mut dyn StepMeter) {
     for (name, callers) in [("each_of_1000", 1_000), ("each_of_100000", 100_000)] {
-        let mut table = table(&LimitConfig { each: vec![each()], ..LimitConfig::default() });
+        let mut table = table(&LimitConfig { per_key: vec![each()], ..LimitConfig::default() });
         let mut number = 0_u32;
         let mut ask = || {
             number = (number + 7_919) % callers;
             let caller = format!("+4969{number:07}");
             let request = LimitRequest { caller: &caller, ..request(Operation::Invite, "100") };
-            let verdict = table.ask(NODE, START, &request);
+            let verdict = table.admit_request(NODE, START, &request);
             drop(table.take_changes());
             verdict
         };
@@ -105,8 +105,8 @@ fn request(operation: Operation, called: &str) -> LimitRequest<'_> {
 }
 
 /// Each caller has a bucket that does not fill up meanwhile.
-fn each() -> EachConfig {
-    EachConfig {
+fn each() -> PerKeyConfig {
+    PerKeyConfig {
         name: "per-caller".into(),
         matches: Match::default(),
         by: Dimension::Caller,

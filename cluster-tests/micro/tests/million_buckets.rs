@@ -11,7 +11,7 @@ const BOUND: u64 = 300 << 20;
 
 fn table() -> LimitTable {
     let each = serde_json::json!({
-        "each": [{"name": "per-caller", "by": "caller", "rate": "1/min", "burst": 5}]
+        "per_key": [{"name": "per-caller", "by": "caller", "rate": "1/min", "burst": 5}]
     });
     let config: LimitConfig = serde_json::from_value(each).expect("it is a configuration");
     let mut table = LimitTable::default();
@@ -31,7 +31,7 @@ fn ask(table: &mut LimitTable, at: Millis, number: u32) -> LimitVerdict {
         caller: &caller,
         called: "+4969200",
     };
-    table.ask(NODE, at, &request)
+    table.admit_request(NODE, at, &request)
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn a_million_buckets_take_less_than_300_mib_and_are_forgotten_when_full() {
         drop(table.take_changes());
     });
     let view = table.view();
-    assert_eq!(view.each[0].count.max(u64::from(BUCKETS.min(100_000))), view.each[0].count);
+    assert_eq!(view.per_key[0].count.max(u64::from(BUCKETS.min(100_000))), view.per_key[0].count);
     let bytes = u64::try_from(grown.bytes_current).expect("it has grown");
     println!(
         "{BUCKETS} buckets: {} MiB, {} bytes each, {} MiB at most",

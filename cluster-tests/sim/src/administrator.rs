@@ -58,7 +58,7 @@ impl Administrator {
         let mut faults: Vec<_> =
             lost.map(|it| format!("configuration: version {} is lost", it.0)).collect();
         let cap = state
-            .limits(|table| table.settings().config.cap.first().map(|it| u64::from(it.calls)))?;
+            .limits(|table| table.settings().config.concurrent.first().map(|it| u64::from(it.calls)))?;
         let hours = state.cdr_keeping().keep_ms / 3_600_000;
         if !kept
             .last()
@@ -77,7 +77,7 @@ impl Administrator {
 fn marked(mark: u64) -> String {
     format!(
         "{MARKED}[[route]]\nprefix = \"77{mark}\"\ntrunks = [\"backup\"]\n\
-         [[limits.cap]]\nname = \"all\"\ncalls = {mark}\n[retention]\ncdrs = \"{mark}h\"\n{}",
+         [[limits.concurrent]]\nname = \"all\"\ncalls = {mark}\n[retention]\ncdrs = \"{mark}h\"\n{}",
         Pager::config(mark)
     )
 }

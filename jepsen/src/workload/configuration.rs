@@ -61,7 +61,7 @@ async fn write(
     let mark = fact.mark;
     let text = format!(
         "{base}{MARKED}{mark}\n[[trunk]]\nname = \"marked\"\naddress = \"127.0.0.1:9\"\nsources = []\n\
-         tenant = \"{mark}\"\n[[limits.cap]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
+         tenant = \"{mark}\"\n[[limits.concurrent]]\nname = \"{mark}\"\ncalls = 100000\n[retention]\ncdrs = \"{mark}s\"\n"
     );
     let only = fact.expected.map(|version| format!("&version={version}")).unwrap_or_default();
     let answer = admin.put(&format!("/v1/config?force=true{only}"), &json!({ "text": text })).await;
@@ -93,7 +93,7 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
     if fact.mark > 0 {
         let parts = vec![
             number(&admin.document("/v1/trunks/marked").await?["tenant"]),
-            number(&admin.document("/v1/limits").await?["config"]["cap"][0]["name"]),
+            number(&admin.document("/v1/limits").await?["config"]["concurrent"][0]["name"]),
             number(&admin.document("/v1/cdrs/retention").await?["keep_s"]),
         ];
         // They are of this version if there was no other meanwhile.

@@ -540,7 +540,7 @@ fn limits_are_tried_on_exported_records() {
     let served = serve(Fake::populated());
     let dir = tempfile::tempdir().unwrap();
     let limits = dir.path().join("limits.json");
-    let text = r#"{"each": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 1}]}"#;
+    let text = r#"{"per_key": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 1}]}"#;
     std::fs::write(&limits, text).unwrap();
     let limits = limits.to_str().unwrap();
     for format in ["csv", "jsonl"] {

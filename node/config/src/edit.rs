@@ -38,7 +38,7 @@ pub enum ConfigSection {
     Domain,
     /// `[[deck]]`
     Deck,
-    /// `[[limits.cap]]`
+    /// `[[limits.concurrent]]`
     ConcurrentLimit,
 }
 
@@ -102,7 +102,7 @@ impl ConfigSection {
             Self::Tenant => ("tenant", &["tenant", "tenants", "transit", "match.tenant"]),
             Self::Deck => ("deck", &[]),
             Self::Domain => ("domain", &[]),
-            Self::ConcurrentLimit => ("limits.cap", &[]),
+            Self::ConcurrentLimit => ("limits.concurrent", &[]),
         }
     }
 

@@ -1,7 +1,8 @@
-//! The bytes of a [`RateTable`], as they are replicated. They are part of format 6.
+//! The binary encoding of a [`RateTable`], which is what nodes replicate and store.
 //!
-//! All numbers are LEB128; a text is its length and UTF-8. In order: the version, whether there are jurisdictions, the
-//! currency, the destinations, the tariffs and the rows, each of the last two after their count.
+//! Numbers are LEB128. A string is its length followed by UTF-8. The fields are, in order: the
+//! version, the jurisdiction flag, the currency, the destination names, the tariffs and the rows.
+//! The last two are each preceded by their count.
 
 use holdline_model::Millis;
 use holdline_model::deck::RatesId;
@@ -10,19 +11,19 @@ use sha2::{Digest as _, Sha256};
 use crate::table::RateRow;
 use crate::{Currency, DialPrefix, Price, RateStatus, RateTable, Tariff};
 
-/// Bytes are no rate table.
+/// The bytes are not a valid encoding of a rate table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("they are damaged, or a newer program has written them")]
-pub struct DamagedRates;
+#[error("the rate data is corrupt, or was written by a newer version of Holdline")]
+pub struct CorruptRates;
 
-/// What names these bytes: the first half of their SHA-256.
+/// Returns the content ID of an encoded table: the first 16 bytes of its SHA-256 hash.
 #[must_use]
 pub fn rates_id(bytes: &[u8]) -> RatesId {
     RatesId(Sha256::digest(bytes).first_chunk().copied().unwrap_or_default())
 }
 
 impl RateTable {
-    /// Its bytes: some ten for each rate.
+    /// Encodes the table. This takes about ten bytes per rate.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.rows.len() * 12);
@@ -46,12 +47,12 @@ impl RateTable {
         out
     }
 
-    /// The table that has these bytes.
+    /// Decodes and validates a table.
     ///
     /// # Errors
-    /// There is none.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DamagedRates> {
-        RatesDecoder(bytes).table().map(Self::linked).ok_or(DamagedRates)
+    /// The bytes are corrupt or have an unknown version.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CorruptRates> {
+        RatesDecoder(bytes).table().map(Self::linked).ok_or(CorruptRates)
     }
 }
 
@@ -65,7 +66,7 @@ fn put<const N: usize>(out: &mut Vec<u8>, numbers: [u64; N]) {
     }
 }
 
-/// What is left to read.
+/// A cursor over the bytes that remain to be decoded.
 struct RatesDecoder<'a>(&'a [u8]);
 
 impl<'a> RatesDecoder<'a> {
@@ -79,8 +80,8 @@ impl<'a> RatesDecoder<'a> {
             rows: self.list(Self::row)?,
             ..RateTable::default()
         };
-        let is_whole = self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
-        (is_whole && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)
+        let is_complete = self.0.is_empty() && table.rows.iter().all(|row| table.rate(row).is_some());
+        (is_complete && table.rows.is_sorted_by_key(|row| row.prefix)).then_some(table)
     }
 
     fn tariff(&mut self) -> Option<Tariff> {

@@ -1,18 +1,18 @@
-//! The jurisdiction of a call within the United States, by the area codes (NPA) of its two numbers.
+//! The US jurisdiction of a call, derived from the area codes (NPA) of caller and callee.
 
-/// Which of a deck's prices a call has.
+/// Selects which of a tariff's three rates applies to a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Jurisdiction {
-    /// Between two states.
+    /// The numbers belong to different states.
     Interstate,
-    /// Within one.
+    /// Both numbers belong to the same state.
     Intrastate,
-    /// One of the numbers is of no known state.
+    /// At least one number belongs to no known state.
     Indeterminate,
 }
 
 impl Jurisdiction {
-    /// Of a call between two numbers.
+    /// Returns the jurisdiction of a call between two numbers.
     #[must_use]
     pub fn of(caller: &str, called: &str) -> Self {
         match state(caller).zip(state(called)) {
@@ -22,7 +22,7 @@ impl Jurisdiction {
         }
     }
 
-    /// Its name.
+    /// Returns the name used in the API and the CLI.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -33,7 +33,7 @@ impl Jurisdiction {
     }
 }
 
-/// NANPA's assignments, as libphonenumber 9.0 knows them.
+/// Returns the state or territory of a number, by the NANPA assignments in libphonenumber 9.0.
 fn state(number: &str) -> Option<&'static str> {
     let national = crate::prefix::international(number).strip_prefix('1')?;
     let area: u16 = national.get(..3).filter(|_| national.len() == 10)?.parse().ok()?;

@@ -1,4 +1,4 @@
-//! What somebody says of a carrier's files, so that it need not be guessed.
+//! The layout of a carrier's files: explicit settings that override automatic detection.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,70 +7,74 @@ use std::str::FromStr;
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
 
-/// How a carrier writes its decks. What is not said is guessed from each file.
+/// How a carrier formats its rate decks. Anything that is not set is detected from each file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DeckLayout {
-    /// Where what stands.
+    /// The headings from which each column is read.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<Column, Headings>,
-    /// Of the prices.
+    /// The currency of the prices.
     pub currency: Option<Currency>,
-    /// How 2/1/2027 is read.
+    /// Whether a date such as 2/1/2027 has the day or the month first.
     pub dates: Option<DateOrder>,
-    /// Of times that name none; else UTC.
+    /// The time zone of times that have no explicit one. If it is not set or stated in the file,
+    /// UTC is used.
     pub utc_offset: Option<ZoneOffset>,
-    /// Put before every prefix, for a deck of national ones.
+    /// The country code to prepend to every prefix, for a deck with national prefixes.
     pub country_code: Option<u16>,
 }
 
-/// What a column holds.
+/// The meaning of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Column {
-    /// Codes, lists and ranges of them. Several columns are joined.
+    /// Prefixes, or lists and ranges of them. If several headings are given, their cells are
+    /// concatenated.
     Prefix,
-    /// The last code of a range that begins with the prefix.
+    /// The last prefix of a range that starts at `prefix`.
     RangeEnd,
-    /// The carrier's name for them.
+    /// The carrier's name for the destination.
     Destination,
-    /// The price of a minute.
+    /// The price per minute.
     Rate,
-    /// That between two states.
+    /// The price per minute between two US states.
     Interstate,
-    /// That within one.
+    /// The price per minute within one US state.
     Intrastate,
-    /// That where neither is known.
+    /// The price per minute if the jurisdiction is unknown.
     Indeterminate,
-    /// The price of each answered call.
+    /// A fixed fee for each answered call.
     ConnectFee,
-    /// The shortest time billed, in seconds.
+    /// The minimum billed duration, in seconds.
     Minimum,
-    /// The step after it; or both, as `30/6`.
+    /// The billing increment in seconds, or minimum and increment together, as in `30/6`.
     Increment,
-    /// From when. Several columns, of date and time, are joined.
+    /// When the rate takes effect. Separate date and time columns are joined.
     Effective,
-    /// Until when.
+    /// When the rate expires.
     Expires,
-    /// Words like `blocked` or `deleted`. Of several columns each may say so.
+    /// A word such as `blocked` or `deleted`. If several headings are given, any of them can set
+    /// the status.
     Status,
-    /// Of the prices.
+    /// The currency of the row's prices.
     Currency,
-    /// Rows that say `inbound` are left out.
+    /// The call direction. Rows marked `inbound` are skipped.
     Direction,
 }
 
-/// Columns of a file, each by its heading or its number from 1. None: the file has no such column.
+/// Columns of a file, each given by its heading or its number, counted from 1. An empty value means
+/// that the file has no such column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "a heading, or a list of headings")]
 pub enum Headings {
-    /// One.
+    /// A single column.
     One(String),
-    /// Any number.
+    /// Any number of columns.
     Several(Vec<String>),
 }
 
-/// How a date is read that ends with the year.
+/// The order of day and month in dates that end with the year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DateOrder {
@@ -80,34 +84,34 @@ pub enum DateOrder {
     MonthFirst,
 }
 
-/// Three capital letters (ISO 4217).
+/// An ISO 4217 currency code: three upper-case letters.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Currency(String);
 
-/// How far a time zone is ahead of UTC.
+/// The offset of a time zone from UTC.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct ZoneOffset {
     pub(crate) minutes: i32,
 }
 
-/// A part of a layout cannot be read.
+/// An invalid value in a layout.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum LayoutError {
-    /// See [`Currency`].
-    #[error("{0:?} is no currency: write three letters, like EUR")]
+    /// An invalid [`Currency`].
+    #[error("{0:?} is not a currency code: use three letters, such as EUR")]
     Currency(String),
-    /// See [`ZoneOffset`].
-    #[error("{0:?} is no offset from UTC: write it like +01:00")]
+    /// An invalid [`ZoneOffset`].
+    #[error("{0:?} is not a UTC offset: write it as +01:00")]
     Offset(String),
-    /// None of the words that are allowed, which it names.
+    /// An unknown column name or date order. The message lists the valid ones.
     #[error(transparent)]
     Word(#[from] serde::de::value::Error),
 }
 
 impl DeckLayout {
-    /// This one, and what only the other one says.
+    /// Returns this layout, with its unset values taken from `other`.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         Self {
@@ -121,7 +125,7 @@ impl DeckLayout {
 }
 
 impl Headings {
-    /// Each of them.
+    /// Returns the non-empty headings.
     pub fn iter(&self) -> impl Iterator<Item = &String> {
         let all = match self {
             Self::One(heading) => std::slice::from_ref(heading),
@@ -154,7 +158,7 @@ impl FromStr for DateOrder {
 }
 
 impl Currency {
-    /// Its letters.
+    /// Returns the currency code.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -186,7 +190,7 @@ impl TryFrom<String> for Currency {
     }
 }
 
-/// `+01:00`, `-0500` or `+2`.
+/// Parses `+01:00`, `-0500` or `+2`.
 impl FromStr for ZoneOffset {
     type Err = LayoutError;
 

@@ -1,7 +1,9 @@
-//! Rate decks: what a carrier charges, by the longest prefix of the called number (E.164).
+//! Rate decks for least-cost routing (LCR): a carrier's prices, looked up by the longest prefix of
+//! the called E.164 number.
 //!
-//! PURE: no clock, no randomness, no IO. [`import`] reads a carrier's CSV into a [`RateTable`], which never changes.
-//! Nodes replicate the table's bytes, not the CSV: what one program has guessed, no other guesses again.
+//! This crate is PURE: it uses no clock, randomness or I/O. [`import`] converts a carrier's CSV
+//! file to an immutable [`RateTable`]. Nodes replicate the encoded table instead of the file, so
+//! that different versions of the importer cannot interpret it differently.
 
 #![warn(
     clippy::wildcard_enum_match_arm,
@@ -20,9 +22,9 @@ mod price;
 mod table;
 mod tariff;
 
-pub use encoding::{DamagedRates, rates_id};
+pub use encoding::{CorruptRates, rates_id};
 pub use import::{
-    DeckImport, ImportError, ImportReport, MAX_FILE_BYTES, RowFault, RowProblem, import,
+    DeckImport, ImportError, ImportReport, MAX_FILE_BYTES, RowError, RowProblem, import,
 };
 pub use jurisdiction::Jurisdiction;
 pub use layout::{Column, Currency, DateOrder, DeckLayout, Headings, LayoutError, ZoneOffset};

@@ -1,26 +1,28 @@
-//! The first digits of an international number (E.164), in one word.
+//! A prefix of an E.164 number, packed into a `u64`.
 
 use std::fmt;
 
-/// Up to 15 digits. Each is a nibble that holds the digit plus one, from the top: so prefixes sort as their texts do.
-/// The default has no digit, and begins every number.
+/// A prefix of up to 15 digits. Each digit is stored as a nibble with the value digit + 1, starting
+/// at the most significant one, so numeric order equals lexicographic order. The default value is
+/// the empty prefix, which matches every number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DialPrefix(pub(crate) u64);
 
 impl DialPrefix {
-    /// The first 15 digits of a number after its `+`, `00` or `011`; `None` if it is no number.
+    /// Returns the first 15 digits of a number after `+`, `00` or `011`, or `None` if it is not
+    /// numeric.
     #[must_use]
     pub fn of_number(number: &str) -> Option<Self> {
         let digits = international(number);
         let head = digits.get(..MAX_DIGITS as usize).unwrap_or(digits);
-        Self::default().followed_by(head).filter(|_| !head.is_empty())
+        Self::default().append(head).filter(|_| !head.is_empty())
     }
 
-    /// `None` if those are no digits, or too many.
-    pub(crate) fn followed_by(self, digits: &str) -> Option<Self> {
-        digits.chars().zip(self.len()..).try_fold(self, |prefix, (digit, place)| {
+    /// Appends digits. Returns `None` if a character is not a digit or the result is too long.
+    pub(crate) fn append(self, digits: &str) -> Option<Self> {
+        digits.chars().zip(self.len()..).try_fold(self, |prefix, (digit, position)| {
             let nibble = u64::from(digit.to_digit(10)? + 1);
-            (place < MAX_DIGITS).then(|| Self(prefix.0 | nibble << (60 - 4 * place)))
+            (position < MAX_DIGITS).then(|| Self(prefix.0 | nibble << (60 - 4 * position)))
         })
     }
 
@@ -28,19 +30,20 @@ impl DialPrefix {
         16 - self.0.trailing_zeros() / 4
     }
 
-    pub(crate) const fn begins(self, number: Self) -> bool {
+    pub(crate) const fn is_prefix_of(self, number: Self) -> bool {
         (self.0 ^ number.0).leading_zeros() >= 4 * self.len()
     }
 }
 
 impl fmt::Display for DialPrefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut nibbles = (0..self.len()).map(|place| self.0 >> (60 - 4 * place) & 0xf);
+        let mut nibbles = (0..self.len()).map(|position| self.0 >> (60 - 4 * position) & 0xf);
         nibbles.try_for_each(|nibble| write!(f, "{}", nibble.saturating_sub(1)))
     }
 }
 
-/// A number without what is dialled before a country code. No country code begins with 0.
+/// Strips `+` or an international call prefix. This is unambiguous because no country code starts
+/// with 0.
 pub(crate) fn international(number: &str) -> &str {
     ["+", "00", "011"].iter().find_map(|exit| number.strip_prefix(exit)).unwrap_or(number)
 }

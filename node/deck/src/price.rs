@@ -1,29 +1,29 @@
-//! An amount of money, as an exact decimal.
+//! Exact decimal amounts of money.
 
 use std::fmt;
 use std::str::FromStr;
 
 use serde::Deserialize;
 
-/// An amount with twelve decimal places, below 18 million.
+/// A non-negative amount with twelve decimal places, up to about 18 million.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Price(pub(crate) u64);
 
-/// A text is no price.
+/// Why a text is not a valid price.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidPrice {
-    /// It has a minus sign.
-    #[error("a price below zero")]
+    /// It has a minus sign or accounting parentheses.
+    #[error("the price is negative")]
     Negative,
-    /// Often an O for a zero.
-    #[error("not a number: there is a letter {0} in it")]
+    /// It contains a letter, often an O instead of a zero.
+    #[error("not a number: it contains the letter {0}")]
     Letter(char),
-    /// Anything else.
-    #[error("not a number like 0.0042")]
+    /// Any other syntax error.
+    #[error("not a number such as 0.0042")]
     Malformed,
-    /// It does not fit.
-    #[error("a price above 18 million")]
+    /// It exceeds the range of [`Price`].
+    #[error("the price exceeds the maximum of 18 million")]
     TooLarge,
 }
 
@@ -31,19 +31,19 @@ impl Price {
     /// One unit of the currency.
     pub const ONE: Self = Self(10_u64.pow(PLACES));
 
-    /// So many millionths of a unit.
+    /// Returns the price of this many millionths of a unit.
     #[must_use]
     pub const fn from_millionths(millionths: u64) -> Self {
         Self(millionths.saturating_mul(Self::ONE.0 / 1_000_000))
     }
 
-    /// In another currency, of which one unit of this one buys `rate`.
+    /// Converts to another currency. `rate` is the value of one unit of this currency in the other.
     #[must_use]
     pub fn exchanged(self, rate: Self) -> Self {
         self.scaled(rate.0, Self::ONE.0)
     }
 
-    /// Times a fraction, rounded half up in the last place.
+    /// Multiplies by `times / over`, rounding half up and saturating.
     pub(crate) fn scaled(self, times: u64, over: u64) -> Self {
         let over = u128::from(over.max(1));
         let scaled = (u128::from(self.0) * u128::from(times) + over / 2) / over;
@@ -51,7 +51,8 @@ impl Price {
     }
 }
 
-/// `0.0042`, `.0042` or `4.2E-3`. Further places are rounded: spreadsheets write 0.0041000000000000003.
+/// Parses `0.0042`, `.0042` or `4.2E-3`. Excess decimal places are rounded, because spreadsheets
+/// write values such as 0.0041000000000000003.
 impl FromStr for Price {
     type Err = InvalidPrice;
 
@@ -89,7 +90,7 @@ impl TryFrom<String> for Price {
     }
 }
 
-/// With four places, as carriers write prices, or with as many as it has.
+/// Prints at least four decimal places, as carriers do.
 impl fmt::Display for Price {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let fraction = format!("{:012}", self.0 % Self::ONE.0);

@@ -1,7 +1,9 @@
-//! The rates of one deck, for lookup by longest prefix and time.
+//! The rates of one deck, looked up by longest prefix and time.
 //!
-//! Rows are sorted by prefix, then by start. Each links to the nearest row before it whose prefix begins its own. So
-//! the last row that sorts at or before a number leads through all that match it: longest prefix and latest start first.
+//! Rows are sorted by prefix, then by effective date. Each row links to the nearest preceding row
+//! whose prefix is a prefix of its own. A lookup finds the last row that sorts at or before the
+//! number and follows these links. That visits every matching row, longest prefix and latest date
+//! first.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -16,11 +18,11 @@ pub struct RateTable {
     pub(crate) currency: Option<Currency>,
     pub(crate) has_jurisdictions: bool,
     pub(crate) rows: Vec<RateRow>,
-    /// Each once.
+    /// Deduplicated.
     pub(crate) tariffs: Vec<Tariff>,
-    /// Each once, with a line feed after it.
+    /// The destination names, deduplicated, each terminated by a line feed.
     pub(crate) destinations: String,
-    /// The prefix of every [`STRIDE`]th row: small enough to stay in the processor's cache.
+    /// The prefix of every [`STRIDE`]th row. This index is small enough to stay in the CPU cache.
     pub(crate) index: Vec<DialPrefix>,
     pub(crate) prefixes: usize,
 }
@@ -32,48 +34,50 @@ pub(crate) struct RateRow {
     pub(crate) tariff: u32,
     /// Offset into `destinations`.
     pub(crate) destination: u32,
-    /// Index into `rows`, or beyond them.
+    /// Index of the linked row, or `u32::MAX` if there is none.
     pub(crate) parent: u32,
-    /// Of the file; only while it is imported.
+    /// The line in the source file. Used only during the import.
     pub(crate) line: u32,
 }
 
-/// What a deck says of a number.
+/// The result of a lookup.
 #[derive(Clone, Copy, Debug)]
 pub struct DeckRate<'a> {
-    /// The longest that matches.
+    /// The longest matching prefix.
     pub prefix: DialPrefix,
-    /// Priced or blocked.
+    /// Its tariff, which is either priced or blocked.
     pub tariff: &'a Tariff,
     table: &'a RateTable,
     destination: u32,
 }
 
-/// How the prefixes of two decks differ, once all their rates have come into force.
+/// The differences between two decks, in numbers of prefixes, comparing the latest rate of each
+/// prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RateChanges {
-    /// Only the new one takes calls to them.
+    /// Prefixes that only the new deck has a price for.
     pub added: usize,
-    /// They are gone, or blocked now.
+    /// Prefixes that the new deck omits, deletes or blocks.
     pub removed: usize,
-    /// A minute costs more.
+    /// Prefixes for which a one-minute call costs more.
     pub increased: usize,
-    /// A minute costs less.
+    /// Prefixes for which a one-minute call costs less.
     pub decreased: usize,
 }
 
 impl RateTable {
-    /// The rate with the longest prefix of a number that is in force at a time.
+    /// Returns the rate with the longest matching prefix that is effective at the time `at`.
     #[must_use]
     pub fn lookup(&self, number: DialPrefix, at: Millis) -> Option<DeckRate<'_>> {
         let block = self.index.partition_point(|prefix| *prefix <= number).checked_sub(1)?;
         let rows = self.rows.chunks(STRIDE).nth(block)?;
-        // Counted, not searched: the processor then fetches the block's memory all at once.
+        // A linear count is faster than a binary search here, because the CPU can prefetch the
+        // whole block.
         let before = rows.iter().filter(|row| row.prefix <= number).count();
         let mut row = rows.get(before.checked_sub(1)?)?;
         let mut deleted = None;
         loop {
-            if row.prefix.begins(number) && deleted != Some(row.prefix) {
+            if row.prefix.is_prefix_of(number) && deleted != Some(row.prefix) {
                 let rate = self.rate(row)?;
                 if (rate.tariff.from..rate.tariff.until).contains(&at) {
                     if rate.tariff.status != RateStatus::Deleted {
@@ -86,32 +90,32 @@ impl RateTable {
         }
     }
 
-    /// Of its prices, if it is known.
+    /// Returns the currency of the prices, if it is known.
     #[must_use]
     pub const fn currency(&self) -> Option<&Currency> {
         self.currency.as_ref()
     }
 
-    /// Whether a call's price depends on its [`Jurisdiction`].
+    /// Returns whether prices depend on the [`Jurisdiction`] of a call.
     #[must_use]
     pub const fn has_jurisdictions(&self) -> bool {
         self.has_jurisdictions
     }
 
-    /// How many prefixes it has.
+    /// Returns the number of distinct prefixes.
     #[must_use]
     pub const fn prefixes(&self) -> usize {
         self.prefixes
     }
 
-    /// The memory that it takes.
+    /// Returns the approximate heap size of the table.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let lists = size_of_val(&*self.rows) + size_of_val(&*self.tariffs);
         lists + size_of_val(&*self.index) + self.destinations.len()
     }
 
-    /// What another deck changes.
+    /// Compares this table with its replacement.
     #[must_use]
     pub fn changes(&self, new: &Self) -> RateChanges {
         let minute = |rate: DeckRate<'_>| {
@@ -154,13 +158,13 @@ impl RateTable {
         Some(DeckRate { prefix: row.prefix, tariff, table: self, destination: row.destination })
     }
 
-    /// Links and indexes rows that are sorted.
+    /// Computes the links and the index. The rows must be sorted.
     pub(crate) fn linked(mut self) -> Self {
         let mut open: Vec<(DialPrefix, u32)> = Vec::new();
-        for (row, place) in self.rows.iter_mut().zip(0..) {
-            while open.pop_if(|(prefix, _)| !prefix.begins(row.prefix)).is_some() {}
-            (row.parent, row.line) = (open.last().map_or(u32::MAX, |(_, place)| *place), 0);
-            open.push((row.prefix, place));
+        for (row, index) in self.rows.iter_mut().zip(0..) {
+            while open.pop_if(|(prefix, _)| !prefix.is_prefix_of(row.prefix)).is_some() {}
+            (row.parent, row.line) = (open.last().map_or(u32::MAX, |(_, index)| *index), 0);
+            open.push((row.prefix, index));
         }
         self.prefixes = self.by_prefix().count();
         self.index = self.rows.iter().step_by(STRIDE).map(|row| row.prefix).collect();
@@ -169,7 +173,7 @@ impl RateTable {
 }
 
 impl<'a> DeckRate<'a> {
-    /// What the carrier calls the prefix; may be empty.
+    /// Returns the carrier's name for the destination, which may be empty.
     #[must_use]
     pub fn destination(&self) -> &'a str {
         let rest = self.table.destinations.get(self.destination as usize..);
@@ -183,7 +187,7 @@ impl fmt::Debug for RateTable {
     }
 }
 
-/// Rates of one deck, at most. A prefix with two dates has two.
+/// The maximum number of rates per deck. Each effective date of a prefix counts as one rate.
 pub const MAX_RATES: usize = 4_000_000;
 
 const STRIDE: usize = 16;

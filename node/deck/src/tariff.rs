@@ -1,44 +1,45 @@
-//! What calls to a prefix cost, and from when.
+//! The prices and billing rules of a prefix.
 
 use holdline_model::Millis;
 
 use crate::{Jurisdiction, Price};
 
-/// What calls to a prefix cost.
+/// The prices and billing rules of a prefix during one period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Tariff {
-    /// Per minute: interstate, intrastate, indeterminate. All the same in a deck without jurisdictions.
+    /// The price per minute: interstate, intrastate and indeterminate. All three are equal in a
+    /// deck without jurisdictions.
     pub(crate) rates: [Price; 3],
-    /// For each answered call.
+    /// The fixed fee for each answered call.
     pub connect_fee: Price,
-    /// The shortest time that is billed.
+    /// The minimum billed duration.
     pub minimum_s: u16,
-    /// The step after it.
+    /// The billing increment after the minimum.
     pub increment_s: u16,
-    /// In force from then on; 0: always.
+    /// When the tariff takes effect; 0 if it has no effective date.
     pub from: Millis,
-    /// In force before then; [`Tariff::NO_END`]: for good.
+    /// When the tariff expires (exclusive); [`Tariff::NO_END`] if it does not.
     pub until: Millis,
-    /// Whether the carrier takes such calls.
+    /// Whether the carrier accepts calls to the prefix.
     pub status: RateStatus,
 }
 
-/// Whether a carrier takes calls to a prefix.
+/// Whether a carrier accepts calls to a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RateStatus {
-    /// At the tariff's prices.
+    /// Calls are accepted at the tariff's prices.
     Priced = 0,
-    /// Not at all.
+    /// Calls are not accepted.
     Blocked = 1,
-    /// The prefix is gone: a shorter one decides.
+    /// The prefix was removed, so the next shorter prefix applies.
     Deleted = 2,
 }
 
 impl Tariff {
-    /// The end of a tariff that has none.
+    /// The `until` of a tariff that never expires.
     pub const NO_END: Millis = Millis(u64::MAX);
 
-    /// The price of a minute.
+    /// Returns the price per minute.
     #[must_use]
     pub const fn rate(&self, jurisdiction: Jurisdiction) -> Price {
         let [interstate, intrastate, indeterminate] = self.rates;
@@ -49,7 +50,7 @@ impl Tariff {
         }
     }
 
-    /// The seconds that a call of this duration is billed as.
+    /// Returns the billed duration of a call that lasted `seconds`.
     #[must_use]
     pub fn billed_s(&self, seconds: u32) -> u64 {
         let (minimum, step) = (u64::from(self.minimum_s), u64::from(self.increment_s.max(1)));
@@ -59,7 +60,7 @@ impl Tariff {
         }
     }
 
-    /// What a call of this duration costs, with the connect fee.
+    /// Returns the price of a call that lasted `seconds`, including the connect fee.
     #[must_use]
     pub fn price(&self, jurisdiction: Jurisdiction, seconds: u32) -> Price {
         let time = self.rate(jurisdiction).scaled(self.billed_s(seconds), 60);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use holdline_config::DeckConfig;
-use holdline_deck::{DamagedRates, Price, RateTable, rates_id};
+use holdline_deck::{CorruptRates, Price, RateTable, rates_id};
 use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
 use holdline_routing::TrunkDeck;
@@ -27,7 +27,7 @@ pub enum RatesError {
     Missing(RatesId),
     /// They are not what their id says, or of a newer format.
     #[error("cannot read rate table {0}: {1}")]
-    Damaged(RatesId, DamagedRates),
+    Damaged(RatesId, CorruptRates),
     /// The disk.
     #[error(transparent)]
     State(#[from] StateError),
@@ -80,7 +80,7 @@ impl RateCache {
             bytes.extend_from_slice(&chunk.ok_or(RatesError::Missing(id))?.0);
         }
         let table =
-            if rates_id(&bytes) == id { RateTable::decode(&bytes) } else { Err(DamagedRates) };
+            if rates_id(&bytes) == id { RateTable::decode(&bytes) } else { Err(CorruptRates) };
         Ok(self.share(id, Arc::new(table.map_err(|cause| RatesError::Damaged(id, cause))?)))
     }
 }

@@ -1,6 +1,6 @@
 //! A seizure (ITU-T E.425): a call as its caller saw it, or as one of the trunks that it tried.
 
-use holdline_limit::UpCall;
+use holdline_limit::ActiveCall;
 use holdline_model::{Cdr, HangupBy, Millis, Name, TrunkAttempt};
 
 use crate::destination::destination;
@@ -87,7 +87,7 @@ impl Seizure {
 
     /// Those of a call that is up or being set up.
     #[must_use]
-    pub fn of_live(up: &UpCall) -> Vec<Self> {
+    pub fn of_live(up: &ActiveCall) -> Vec<Self> {
         let to = destination(&up.called, up.route.as_deref());
         let attempts = up.attempts.as_deref().unwrap_or_default();
         let call = Self {

@@ -34,12 +34,12 @@ pub(crate) fn apply<S: LimitState>(
         let verdict = table.admit(proposer, command.at, command.call, admit);
         if let LimitVerdict::Admitted(passage) = &verdict {
             record.pass(passage);
-            table.call_up(&record);
+            table.track_call(&record);
         }
         verdict
     })?;
     match verdict {
-        LimitVerdict::Refused(refusal) => Ok(Ok(Reply::Refused(refusal))),
+        LimitVerdict::Rejected(refusal) => Ok(Ok(Reply::Refused(refusal))),
         LimitVerdict::Admitted(passage) => {
             state.put_call(record)?;
             Ok(Ok(admitted(&passage)))

@@ -35,6 +35,6 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Ok(Reply::Refused(refusal)));
     }
     *record = next;
-    state.limits(|table| table.call_up(record))?;
+    state.limits(|table| table.track_call(record))?;
     Ok(Ok(Reply::Done))
 }

@@ -65,7 +65,7 @@ pub(crate) fn apply<S: LimitState>(
     };
     if outcome.as_ref().is_ok_and(|reply| !matches!(reply, Reply::Refused(_))) {
         if command.attempts.is_some() {
-            state.limits(|table| table.call_heard(&record))?;
+            state.limits(|table| table.update_attempts(&record))?;
         }
         state.put_call(record)?;
     }

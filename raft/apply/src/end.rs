@@ -28,7 +28,7 @@ pub(crate) fn apply<S: LimitState>(
         state.put_cdr(&cdr)?;
     }
     state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
-    state.limits(|table| table.call_over(record.call))?;
+    state.limits(|table| table.untrack_call(record.call))?;
     record.change(change, at, cdr.id);
     if mutant::is("no-tombstone") {
         state.delete_call(record.call)?;

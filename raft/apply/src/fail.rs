@@ -24,7 +24,7 @@ pub(crate) fn apply<S: LimitState>(
     let cdr = cdr::compose(position, &record, slot, &ending);
     state.put_cdr(&cdr)?;
     state.put_expiry(at.plus_ms(limits::TOMBSTONE_MS), record.call)?;
-    state.limits(|table| table.call_over(record.call))?;
+    state.limits(|table| table.untrack_call(record.call))?;
     record.failed(fail, at, cdr.id);
     state.put_call(record)?;
     Ok(Ok(Reply::Ended(cdr.id)))

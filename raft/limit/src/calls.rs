@@ -1,44 +1,44 @@
-//! The calls that are up, and how many of them each cap counts.
+//! The active calls, and how many of them count against each concurrent call limit.
 //!
-//! A set of call ids, made from the calls' own records: a call is in it from the entry that admits it
-//! to the entry that ends it. What a cap counts follows from the set, so it can neither drift nor go
-//! below nothing, and a new cap counts the calls that were up before it, too.
+//! A call is in the set from the log entry that admits it to the entry that ends it. The counts are
+//! derived from that set, so they cannot drift or become negative, and a new limit also counts the
+//! calls that were already active.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
 
-use holdline_model::limit::{LimitRefusal, LimitRequest, Operation, Shortage};
+use holdline_model::limit::{LimitRejection, LimitRequest, Operation, Shortage};
 use holdline_model::{CallId, CallRecord, Millis, Name, TrunkAttempts};
 
-use crate::each::value_of;
-use crate::plan::{CallCap, LimitPlan, cut};
+use crate::per_key::value_of;
+use crate::plan::{ConcurrentLimit, LimitPlan, truncate};
 
-/// What caps and figures look at in a call that is up.
+/// The attributes of an active call that concurrent call limits and statistics use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UpCall {
-    /// The site that it came in at.
+pub struct ActiveCall {
+    /// The PoP that received the call.
     pub pop: Name,
-    /// Whose it is.
+    /// The tenant that the call belongs to.
     pub tenant: Name,
-    /// The trunk that it came from.
+    /// The inbound trunk.
     pub trunk: Name,
-    /// The trunk that it goes to.
+    /// The outbound trunk of the current attempt.
     pub trunk_out: Option<Name>,
     source: IpAddr,
     caller: Box<str>,
     /// The dialled number.
     pub called: Box<str>,
-    /// The name of its route, or its prefix.
+    /// The name of the route, or its prefix if it has no name.
     pub route: Option<Name>,
-    /// When it was admitted.
+    /// The time of admission.
     pub started_at: Millis,
-    /// The targets that were tried.
+    /// The targets tried so far.
     pub attempts: Option<TrunkAttempts>,
 }
 
-impl UpCall {
-    /// A call, from its record.
+impl ActiveCall {
+    /// Extracts the attributes from a call record.
     #[must_use]
     pub fn new(record: &CallRecord) -> Self {
         let admission = &record.admission;
@@ -48,8 +48,8 @@ impl UpCall {
             trunk: admission.trunk.clone(),
             trunk_out: trunk_of(record, record.attempt),
             source: admission.hop.peer.ip(),
-            caller: cut(&admission.demand.caller).into(),
-            called: cut(&admission.demand.called).into(),
+            caller: truncate(&admission.demand.caller).into(),
+            called: truncate(&admission.demand.called).into(),
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
             started_at: admission.at,
             attempts: admission.additions.attempts.clone(),
@@ -69,49 +69,49 @@ impl UpCall {
     }
 }
 
-/// The trunk of one of a call's targets.
+/// Returns the outbound trunk of the given attempt.
 pub(crate) fn trunk_of(record: &CallRecord, attempt: u16) -> Option<Name> {
     record.targets.get(usize::from(attempt)).map(|target| target.trunk.clone())
 }
 
-/// The calls that are up.
+/// The set of active calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct UpCalls {
-    up: BTreeMap<CallId, UpCall>,
-    /// Calls by cap and value; none of them 0.
+pub(crate) struct ActiveCalls {
+    up: BTreeMap<CallId, ActiveCall>,
+    /// Number of calls by limit index and key. Counts of zero are removed.
     counts: BTreeMap<(usize, Box<str>), u32>,
 }
 
-impl UpCalls {
+impl ActiveCalls {
     pub(crate) fn len(&self) -> usize {
         self.up.len()
     }
 
-    /// The call is up, or goes to another trunk from now on.
-    pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, up: UpCall) {
+    /// Adds a call, or updates it after it has moved to another outbound trunk.
+    pub(crate) fn insert(&mut self, plan: &LimitPlan, call: CallId, up: ActiveCall) {
         self.remove(plan, call);
         self.count(plan, &up, true);
         self.up.insert(call, up);
     }
 
-    pub(crate) fn heard(&mut self, record: &CallRecord) {
+    pub(crate) fn update_attempts(&mut self, record: &CallRecord) {
         if let Some(up) = self.up.get_mut(&record.call) {
             up.attempts.clone_from(&record.admission.additions.attempts);
         }
     }
 
-    pub(crate) fn after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &UpCall)> {
+    pub(crate) fn after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
         self.up.range((call.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
     }
 
-    /// The call is over.
+    /// Removes a call that has ended. Unknown calls are ignored.
     pub(crate) fn remove(&mut self, plan: &LimitPlan, call: CallId) {
         if let Some(up) = self.up.remove(&call) {
             self.count(plan, &up, false);
         }
     }
 
-    /// Counts all calls anew, for other caps.
+    /// Recomputes all counts after the limits have changed.
     pub(crate) fn recount(&mut self, plan: &LimitPlan) {
         self.counts.clear();
         let up = std::mem::take(&mut self.up);
@@ -121,28 +121,28 @@ impl UpCalls {
         self.up = up;
     }
 
-    /// Whether one more call would be too many. A call that is up already is not counted against
-    /// itself.
-    pub(crate) fn refuses(
+    /// Returns a rejection if this call would exceed a limit. A call that is already active does
+    /// not count against itself.
+    pub(crate) fn rejects(
         &self,
         plan: &LimitPlan,
         call: CallId,
         request: &LimitRequest<'_>,
         trunk_out: Option<&str>,
-    ) -> Option<LimitRefusal> {
+    ) -> Option<LimitRejection> {
         let counted = self.up.get(&call);
-        for (at, cap) in plan.caps.iter().enumerate() {
-            let Some(value) = value_in(cap, request, trunk_out) else { continue };
+        for (at, concurrent) in plan.concurrent.iter().enumerate() {
+            let Some(value) = value_in(concurrent, request, trunk_out) else { continue };
             let before =
-                counted.and_then(|up| value_in(cap, &up.request(), up.trunk_out.as_deref()));
+                counted.and_then(|up| value_in(concurrent, &up.request(), up.trunk_out.as_deref()));
             if before.as_deref() == Some(&*value) {
                 continue;
             }
-            if self.counts.get(&(at, value)).copied().unwrap_or(0) >= cap.calls {
-                return Some(LimitRefusal {
-                    class: cap.name.clone(),
+            if self.counts.get(&(at, value)).copied().unwrap_or(0) >= concurrent.calls {
+                return Some(LimitRejection {
+                    class: concurrent.name.clone(),
                     shortage: Shortage::Calls,
-                    status: cap.status,
+                    status: concurrent.status,
                     retry_after_ms: RETRY_AFTER_MS,
                 });
             }
@@ -150,16 +150,16 @@ impl UpCalls {
         None
     }
 
-    /// What a cap counts, by value.
-    pub(crate) fn counted(&self, cap: usize) -> impl Iterator<Item = (&str, u32)> {
-        let from = (cap, Box::from(""));
-        let of_cap = self.counts.range(from..).take_while(move |((at, _), _)| *at == cap);
-        of_cap.map(|((_, value), count)| (&**value, *count))
+    /// Returns the number of active calls per key for the limit at this index.
+    pub(crate) fn counted(&self, concurrent: usize) -> impl Iterator<Item = (&str, u32)> {
+        let from = (concurrent, Box::from(""));
+        let of_limit = self.counts.range(from..).take_while(move |((at, _), _)| *at == concurrent);
+        of_limit.map(|((_, value), count)| (&**value, *count))
     }
 
-    fn count(&mut self, plan: &LimitPlan, up: &UpCall, more: bool) {
-        for (at, cap) in plan.caps.iter().enumerate() {
-            let Some(value) = value_in(cap, &up.request(), up.trunk_out.as_deref()) else {
+    fn count(&mut self, plan: &LimitPlan, up: &ActiveCall, more: bool) {
+        for (at, concurrent) in plan.concurrent.iter().enumerate() {
+            let Some(value) = value_in(concurrent, &up.request(), up.trunk_out.as_deref()) else {
                 continue;
             };
             let key = (at, value);
@@ -173,20 +173,22 @@ impl UpCalls {
     }
 }
 
-/// The value by which a cap counts a call; `None` if it does not.
+/// Returns the key under which a limit counts a call, or `None` if the limit does not match the
+/// call.
 fn value_in(
-    cap: &CallCap,
+    concurrent: &ConcurrentLimit,
     request: &LimitRequest<'_>,
     trunk_out: Option<&str>,
 ) -> Option<Box<str>> {
-    if !cap.matcher.takes(request, trunk_out) {
+    if !concurrent.matcher.matches(request, trunk_out) {
         return None;
     }
-    Some(match cap.by {
-        Some(by) => cut(&value_of(by, request, trunk_out)).into(),
+    Some(match concurrent.by {
+        Some(by) => truncate(&value_of(by, request, trunk_out)).into(),
         None => Box::from(""),
     })
 }
 
-/// Nobody knows when a call will end.
+/// The `Retry-After` of a rejection. It is a fixed value because the end of a call cannot be
+/// predicted.
 const RETRY_AFTER_MS: u64 = 1_000;

@@ -1,39 +1,39 @@
-//! What has to be written after a batch, so that the limits are the same after a restart.
+//! The records that storage persists after each batch, so that the limits survive a restart.
 
 use serde::{Deserialize, Serialize};
 
-use crate::each::BucketKey;
+use crate::per_key::BucketKey;
 use crate::lease::{LeaseKey, TokenLease};
-use crate::refusals::{InviteDigest, RememberedRefusal};
+use crate::rejections::{InviteDigest, RememberedRejection};
 use crate::table::LimitSettings;
 use crate::{Bucket, ClassLevels, LimitClock};
 
-/// The names of the records.
+/// The key of a stored record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LimitRecord {
-    /// [`LimitSettings`].
+    /// The [`LimitSettings`].
     Settings,
-    /// The clock and the classes' levels.
+    /// The clock and the bucket levels of all classes.
     Levels,
-    /// One bucket made on demand.
+    /// One bucket of a per-key limit.
     Bucket(BucketKey),
-    /// One lease.
+    /// One token lease.
     Lease(LeaseKey),
-    /// One refusal.
-    Refusal(InviteDigest),
+    /// One remembered rejection.
+    Rejection(InviteDigest),
 }
 
-/// A stored record: one of the kinds of [`LimitRecord`].
+/// The value of a stored record. There is one variant for each variant of [`LimitRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TableChange {
-    /// The configuration in force.
+    /// The active configuration.
     Settings(Box<LimitSettings>),
-    /// The clock and the classes' levels.
+    /// The clock and the bucket levels of all classes.
     Levels(LimitClock, ClassLevels),
-    /// A bucket, and when to look whether it is full.
+    /// A per-key bucket and the time of its next eviction check.
     Bucket(BucketKey, Bucket, u64),
-    /// A lease.
+    /// A token lease.
     Lease(LeaseKey, TokenLease),
-    /// A refusal.
-    Refusal(InviteDigest, RememberedRefusal),
+    /// A remembered rejection.
+    Rejection(InviteDigest, RememberedRejection),
 }

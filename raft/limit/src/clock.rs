@@ -1,127 +1,130 @@
-//! The limits' clock: how much time an entry lets pass, whoever has stamped it.
+//! The logical clock that refills the buckets. It is driven by the timestamps in log entries.
 //!
-//! An entry carries the time of the node that proposed it, and nodes' clocks differ. So no stamp is
-//! compared with another node's. Each node has a *line*: where the limits' clock stood when it was
-//! first heard, and from there on what its own clock has counted since. The limits' clock is where
-//! the line of the fastest has got to.
+//! Each entry carries the time of the node that proposed it. Node clocks differ, so timestamps of
+//! different nodes are never compared. Instead each node has a *timeline*: the logical time at
+//! which the node was first seen, plus the time that its own clock has counted since. The logical
+//! clock follows the timeline that is furthest ahead.
 //!
-//! - A node that is heard for the first time, or after a restart, lets no time pass: it is put on
-//!   the clock as it stands. That is what a takeover is to the limits: nothing.
-//! - That first entry may have been long on its way, and then the line is ahead by as much. So where
-//!   others are known, the node is *on trial* for a second: its line goes on but does not move the
-//!   clock, and when another node's later entry shows that it was ahead, it is put back by that. If
-//!   nobody else is heard meanwhile, that second passes at its end.
-//! - A stamp that would let pass more than [`limits::LIMIT_STEP_MS`] is one of a clock that was set
-//!   forward. It lets no time pass, and the node is put on the clock anew. While buckets are not
-//!   full the leader proposes a tick every [`limits::LIMIT_TICK_MS`], so true time never comes in
-//!   steps that large; all that such a jump can cost is the time since the last entry.
-//! - A stamp far behind the node's last one is of a clock that was set back: the node is put on the
-//!   clock anew. One a little behind is late, and lets no time pass.
-//! - A clock that runs slow stays behind the others without harm; so that nothing stands still when
-//!   the fast ones are gone, a node all of whose stamps of a minute were behind is put forward by
-//!   what they were behind at least.
+//! - The first timestamp of a node, or the first after its restart, does not advance the clock. It
+//!   only anchors the node's timeline. A takeover therefore creates no tokens.
+//! - That first entry may have been delayed, which would put the timeline ahead by the same amount.
+//!   If other nodes are known, the new node is therefore *on probation* for one second: its
+//!   timeline does not move the clock, and is corrected if a later entry from another node shows
+//!   that it is ahead. If no other node proposes anything, that second is added when the probation
+//!   ends.
+//! - A timestamp that would advance the clock by more than [`limits::LIMIT_STEP_MS`] means that the
+//!   node's clock was stepped forward. It is ignored, and the timeline is anchored again. Real gaps
+//!   are never that large, because the leader proposes a tick every [`limits::LIMIT_TICK_MS`] while
+//!   any bucket is not full. A step loses at most the time since the previous entry.
+//! - A timestamp far behind the node's previous one means that its clock was stepped backward, and
+//!   the timeline is anchored again. One that is slightly behind belongs to a delayed entry and is
+//!   ignored.
+//! - A slow clock falls behind the others. To keep time moving when the faster nodes are gone, a
+//!   timeline that has lagged for a whole minute is moved forward by its smallest lag in that
+//!   minute.
 //!
-//! Invariant: it never goes back, and over any time goes on by no more than what the fastest clock
-//! has counted, but for jumps below the step.
+//! Invariant: the clock never goes backward, and never advances faster than the fastest node clock,
+//! except for clock steps smaller than [`limits::LIMIT_STEP_MS`].
 
 use std::collections::BTreeMap;
 
 use holdline_model::{Millis, NodeId, limits};
 use serde::{Deserialize, Serialize};
 
-/// Milliseconds since the limits were first set, and every node's line.
+/// The logical time and the timeline of every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitClock {
     now_ms: u64,
-    lines: BTreeMap<NodeId, NodeClock>,
+    timelines: BTreeMap<NodeId, NodeClock>,
 }
 
-/// A node's clock beside the limits'.
+/// One node's timeline: the mapping from its clock to the logical clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeClock {
-    /// A stamp of the node …
+    /// The node's latest timestamp.
     stamp: u64,
-    /// … and where its line was then.
+    /// The logical time that corresponds to `stamp`.
     at_ms: u64,
-    /// When the present minute began, by the node's clock.
+    /// The start of the current one-minute lag window, on the node's clock.
     minute: u64,
-    /// By how much all stamps of this minute were behind.
+    /// The smallest lag behind the logical clock in the current window.
     behind_ms: u64,
-    /// Up to which stamp the node is on trial.
-    trial_until: u64,
+    /// The timestamp at which the node's probation ends, or 0 if it has ended.
+    probation_until: u64,
 }
 
 impl LimitClock {
-    /// Milliseconds since the limits were first set.
+    /// Returns the logical time, in milliseconds since the limits were first set.
     #[must_use]
     pub const fn now_ms(&self) -> u64 {
         self.now_ms
     }
 
-    /// Takes a stamp; returns the time that has passed since the last one, in milliseconds.
+    /// Processes a timestamp from `node`. Returns the milliseconds by which the clock advanced.
     pub fn advance(&mut self, node: NodeId, stamp: Millis) -> u64 {
         let (now_ms, stamp) = (self.now_ms, stamp.0);
-        let is_alone = self.lines.is_empty();
-        let line = self.lines.entry(node).or_insert_with(|| {
+        let is_alone = self.timelines.is_empty();
+        let timeline = self.timelines.entry(node).or_insert_with(|| {
             if is_alone {
                 NodeClock::begin(stamp, now_ms)
             } else {
-                NodeClock::on_trial(stamp, now_ms)
+                NodeClock::on_probation(stamp, now_ms)
             }
         });
-        if stamp <= line.stamp {
-            if line.stamp - stamp > limits::LIMIT_STEP_MS {
-                *line = NodeClock::begin(stamp, now_ms);
+        if stamp <= timeline.stamp {
+            if timeline.stamp - stamp > limits::LIMIT_STEP_MS {
+                *timeline = NodeClock::begin(stamp, now_ms);
             }
             return 0;
         }
-        let target = line.at_ms.saturating_add(stamp - line.stamp);
+        let target = timeline.at_ms.saturating_add(stamp - timeline.stamp);
         if target.saturating_sub(now_ms) > limits::LIMIT_STEP_MS {
-            *line = NodeClock::begin(stamp, now_ms);
+            *timeline = NodeClock::begin(stamp, now_ms);
             return 0;
         }
-        line.go_on(stamp, target, now_ms);
-        if stamp < line.trial_until {
+        timeline.advance_to(stamp, target, now_ms);
+        if stamp < timeline.probation_until {
             return 0;
         }
-        line.trial_until = 0;
+        timeline.probation_until = 0;
         self.now_ms = now_ms.max(target);
-        self.put_back_the_untried();
+        self.correct_probation_timelines();
         self.now_ms - now_ms
     }
 
-    /// How long before now the node's clock showed `stamp`, by its line, in milliseconds: how late
-    /// an entry is decided that bears it. 0 for a node that was not heard.
+    /// Returns the age in milliseconds of an entry that `node` proposed at `stamp`, or 0 if the
+    /// node is unknown.
     #[must_use]
     pub fn late_ms(&self, node: NodeId, stamp: Millis) -> u64 {
-        let Some(line) = self.lines.get(&node) else { return 0 };
-        let since = self.now_ms.saturating_add(line.stamp);
-        since.saturating_sub(line.at_ms.saturating_add(stamp.0))
+        let Some(timeline) = self.timelines.get(&node) else { return 0 };
+        let since = self.now_ms.saturating_add(timeline.stamp);
+        since.saturating_sub(timeline.at_ms.saturating_add(stamp.0))
     }
 
-    /// What a node on trial has sent came before this entry: its line cannot be ahead of it.
-    fn put_back_the_untried(&mut self) {
-        for line in self.lines.values_mut().filter(|line| line.trial_until > 0) {
-            line.at_ms = line.at_ms.min(self.now_ms);
+    /// Corrects the timelines of nodes on probation. Their entries preceded the current one, so
+    /// they cannot be ahead of it.
+    fn correct_probation_timelines(&mut self) {
+        for timeline in self.timelines.values_mut().filter(|timeline| timeline.probation_until > 0) {
+            timeline.at_ms = timeline.at_ms.min(self.now_ms);
         }
     }
 
-    /// The node's process was started again, perhaps with another time.
+    /// Drops the timeline of a node that has restarted, since its clock may have changed.
     pub fn forget(&mut self, node: NodeId) {
-        self.lines.remove(&node);
+        self.timelines.remove(&node);
     }
 }
 
 impl NodeClock {
     const fn begin(stamp: u64, now_ms: u64) -> Self {
-        Self { stamp, at_ms: now_ms, minute: stamp, behind_ms: u64::MAX, trial_until: 0 }
+        Self { stamp, at_ms: now_ms, minute: stamp, behind_ms: u64::MAX, probation_until: 0 }
     }
 
-    const fn on_trial(stamp: u64, now_ms: u64) -> Self {
-        Self { trial_until: stamp.saturating_add(TRIAL_MS), ..Self::begin(stamp, now_ms) }
+    const fn on_probation(stamp: u64, now_ms: u64) -> Self {
+        Self { probation_until: stamp.saturating_add(PROBATION_MS), ..Self::begin(stamp, now_ms) }
     }
 
-    fn go_on(&mut self, stamp: u64, target: u64, now_ms: u64) {
+    fn advance_to(&mut self, stamp: u64, target: u64, now_ms: u64) {
         (self.stamp, self.at_ms) = (stamp, target);
         self.behind_ms = self.behind_ms.min(now_ms.saturating_sub(target));
         if stamp.saturating_sub(self.minute) < MINUTE_MS {
@@ -134,14 +137,14 @@ impl NodeClock {
     }
 }
 
-/// How long a node must have been behind to be put forward.
+/// How long a timeline must lag before it is moved forward.
 const MINUTE_MS: u64 = 60_000;
 
-/// How long a node that is new to the clock does not move it: as long as it takes until the leader's
-/// tick comes, if nobody else is heard.
-const TRIAL_MS: u64 = limits::LIMIT_TICK_MS;
+/// How long a new node does not move the clock. This is the tick interval, so the leader proposes
+/// at least one entry in that time.
+const PROBATION_MS: u64 = limits::LIMIT_TICK_MS;
 
-/// Being behind by so little is put down to the way that entries take.
+/// A lag up to this is attributed to network delay and is not corrected.
 const TOLERATED_MS: u64 = 250;
 
 #[cfg(test)]
@@ -156,10 +159,11 @@ mod tests {
         clock.advance(node, Millis(stamp))
     }
 
-    /// A clock on which `nodes` have passed their trial, each of them showing a million.
-    fn tried(nodes: &[NodeId]) -> LimitClock {
+    /// Returns a clock on which `nodes` have completed their probation, each with the timestamp
+    /// 1,000,000.
+    fn settled(nodes: &[NodeId]) -> LimitClock {
         let mut clock = LimitClock::default();
-        for stamp in [1_000_000 - TRIAL_MS, 1_000_000] {
+        for stamp in [1_000_000 - PROBATION_MS, 1_000_000] {
             for node in nodes {
                 advance(&mut clock, *node, stamp);
             }
@@ -168,66 +172,66 @@ mod tests {
     }
 
     #[test]
-    fn time_passes_as_the_proposer_counts_it() {
+    fn advances_with_the_clock_of_the_proposer() {
         let mut clock = LimitClock::default();
-        assert_eq!(advance(&mut clock, A, 1_000_000), 0, "the first stamp only says where it is");
+        assert_eq!(advance(&mut clock, A, 1_000_000), 0, "the first timestamp only anchors the timeline");
         assert_eq!(advance(&mut clock, A, 1_000_007), 7);
         assert_eq!(advance(&mut clock, A, 1_000_007), 0);
-        assert_eq!(advance(&mut clock, A, 1_000_005), 0, "late, not back");
+        assert_eq!(advance(&mut clock, A, 1_000_005), 0, "a delayed entry does not move the clock backward");
         assert_eq!(advance(&mut clock, A, 1_000_010), 3);
     }
 
     #[test]
-    fn a_takeover_by_a_node_an_hour_ahead_lets_no_time_pass() {
-        let mut clock = tried(&[A]);
+    fn takeover_by_a_node_an_hour_ahead_does_not_advance_the_clock() {
+        let mut clock = settled(&[A]);
         assert_eq!(advance(&mut clock, B, 1_000_000 + HOUR_MS), 0);
-        assert_eq!(advance(&mut clock, B, 1_000_400 + HOUR_MS), 0, "it is on trial");
-        assert_eq!(advance(&mut clock, B, 1_001_000 + HOUR_MS), 1_000, "and nothing is lost");
-        assert_eq!(advance(&mut clock, A, 1_001_000), 0, "both count the same time");
+        assert_eq!(advance(&mut clock, B, 1_000_400 + HOUR_MS), 0, "the node is on probation");
+        assert_eq!(advance(&mut clock, B, 1_001_000 + HOUR_MS), 1_000, "the probation time is added afterwards");
+        assert_eq!(advance(&mut clock, A, 1_001_000), 0, "both nodes have counted the same second");
         assert_eq!(advance(&mut clock, A, 1_001_010), 10);
     }
 
     #[test]
-    fn a_first_entry_that_was_long_on_its_way_mints_nothing() {
-        let mut clock = tried(&[A]);
+    fn a_delayed_first_entry_creates_no_time() {
+        let mut clock = settled(&[A]);
         advance(&mut clock, A, 1_000_700);
-        assert_eq!(advance(&mut clock, B, 1_000_000), 0, "it was 700 ms on its way");
-        assert_eq!(advance(&mut clock, B, 1_000_710), 0, "this one was not");
+        assert_eq!(advance(&mut clock, B, 1_000_000), 0, "delayed by 700 ms");
+        assert_eq!(advance(&mut clock, B, 1_000_710), 0, "not delayed");
         assert_eq!(advance(&mut clock, A, 1_000_711), 11);
-        assert_eq!(advance(&mut clock, B, 1_001_000), 290, "it is a millisecond ahead");
+        assert_eq!(advance(&mut clock, B, 1_001_000), 290, "B is one millisecond ahead");
         assert_eq!(advance(&mut clock, A, 1_001_002), 1);
     }
 
     #[test]
-    fn an_entry_is_as_late_as_its_proposers_clock_says() {
-        let mut clock = tried(&[A, B]);
+    fn the_age_of_an_entry_is_measured_on_the_timeline_of_its_proposer() {
+        let mut clock = settled(&[A, B]);
         assert_eq!(clock.late_ms(A, Millis(1_000_000)), 0);
         advance(&mut clock, A, 1_000_600);
         assert_eq!(advance(&mut clock, B, 1_000_010), 0);
-        assert_eq!(clock.late_ms(B, Millis(1_000_010)), 590, "an outage lay between");
-        assert_eq!(clock.late_ms(B, Millis(1_000_005)), 595, "and it was overtaken");
+        assert_eq!(clock.late_ms(B, Millis(1_000_010)), 590, "delayed by an outage");
+        assert_eq!(clock.late_ms(B, Millis(1_000_005)), 595, "reordered as well");
         assert_eq!(clock.late_ms(B, Millis(1_000_700)), 0);
-        assert_eq!(clock.late_ms(NodeId(3), Millis(5)), 0, "nobody knows it");
+        assert_eq!(clock.late_ms(NodeId(3), Millis(5)), 0, "unknown node");
     }
 
     #[test]
-    fn a_clock_set_forward_and_back_neither_mints_nor_freezes() {
-        let mut clock = tried(&[A]);
-        assert_eq!(advance(&mut clock, A, 1_000_000 + HOUR_MS), 0, "nothing is minted");
-        assert_eq!(advance(&mut clock, A, 1_000_100 + HOUR_MS), 100, "and it goes on");
-        assert_eq!(advance(&mut clock, A, 1_000_200), 0, "back again");
-        assert_eq!(advance(&mut clock, A, 1_000_300), 100, "and it goes on");
+    fn clock_steps_neither_create_time_nor_stop_the_clock() {
+        let mut clock = settled(&[A]);
+        assert_eq!(advance(&mut clock, A, 1_000_000 + HOUR_MS), 0, "the forward step is ignored");
+        assert_eq!(advance(&mut clock, A, 1_000_100 + HOUR_MS), 100, "the clock advances again");
+        assert_eq!(advance(&mut clock, A, 1_000_200), 0, "the backward step is ignored");
+        assert_eq!(advance(&mut clock, A, 1_000_300), 100, "the clock advances again");
     }
 
     #[test]
-    fn a_restarted_node_may_have_another_time() {
-        let mut clock = tried(&[A]);
+    fn a_restarted_node_is_anchored_again() {
+        let mut clock = settled(&[A]);
         clock.forget(A);
         assert_eq!(advance(&mut clock, A, 1_002_000), 0);
     }
 
     #[test]
-    fn a_slow_clock_is_put_forward_once_it_was_behind_for_a_minute() {
+    fn a_slow_clock_is_corrected_after_lagging_for_a_minute() {
         let mut clock = LimitClock::default();
         advance(&mut clock, A, 0);
         advance(&mut clock, B, 0);
@@ -237,14 +241,14 @@ mod tests {
             advance(&mut clock, B, second * 990);
         }
         assert_eq!(clock.now_ms(), 121_000);
-        assert_eq!(advance(&mut clock.clone(), B, 122 * 990), 0, "it was 1,220 ms behind");
+        assert_eq!(advance(&mut clock.clone(), B, 122 * 990), 0, "B lagged by 1,220 ms");
         advance(&mut clock, A, 122_000);
         advance(&mut clock, B, 122 * 990);
-        assert!(advance(&mut clock, B, 123 * 990) > 300, "it was put forward by 620 ms");
+        assert!(advance(&mut clock, B, 123 * 990) > 300, "B was moved forward by 620 ms");
     }
 
     #[test]
-    fn stamps_that_jump_about_let_no_more_time_pass_than_the_true_clock_counts() {
+    fn erratic_timestamps_never_advance_the_clock_faster_than_real_time() {
         let mut clock = LimitClock::default();
         let mut passed = 0;
         for tick in 0..10_000_u64 {
@@ -253,7 +257,8 @@ mod tests {
             passed += advance(&mut clock, B, 5 * HOUR_MS + tick);
         }
         assert!(passed <= 10_000, "{passed}");
-        // A second of trial beside a clock that jumps costs what the jumps do.
+        // While B is on probation, each step of A's clock loses some time, up to one second in
+        // total.
         assert!(passed >= 9_000, "{passed}");
     }
 }

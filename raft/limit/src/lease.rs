@@ -1,9 +1,10 @@
-//! Tokens leased to nodes, which spend them by themselves.
+//! Token leases: tokens that a node takes in advance and spends locally, without a log entry per
+//! request.
 //!
-//! Leased tokens keep their room in the buckets that they come from, so that buckets and leases
-//! together never hold more than the burst: what a node spends late was not filled up meanwhile. The
-//! room is free again when the node says that they are spent or gives them back, when its process was
-//! started again (they count as spent), or when it has said nothing for long.
+//! Leased tokens still occupy capacity in the buckets that they came from, so buckets and leases
+//! together never exceed the burst. The capacity is released when the node reports the tokens as
+//! spent or returns them, when the node restarts, or when the lease expires. In the last two cases
+//! the tokens count as spent.
 
 use holdline_model::limit::Tokens;
 use holdline_model::{Incarnation, Name, NodeId};
@@ -12,34 +13,35 @@ use serde::{Deserialize, Serialize};
 use crate::plan::LimitPlan;
 use crate::tree::{ClassLevels, TokenSources};
 
-/// Whose lease of what.
+/// Identifies a lease.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct LeaseKey {
-    /// The node.
+    /// The node that holds the lease.
     pub node: NodeId,
-    /// The class.
+    /// The class whose tokens are leased.
     pub class: Name,
 }
 
-/// What a node has leased of a class.
+/// The tokens of one class that one node holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenLease {
-    /// Which run of its process.
+    /// The incarnation of the node's process.
     pub incarnation: Incarnation,
-    /// The last request, and what it was granted.
+    /// The sequence number of the last request, used to detect duplicates.
     pub request: u64,
-    /// What it was granted then.
+    /// The amount granted for that request.
     pub granted: Tokens,
-    /// From which classes' buckets what it holds comes.
+    /// The tokens held, by the class whose bucket they came from.
     pub(crate) buckets: Vec<(Name, u64)>,
-    /// From which classes' ceilings.
+    /// The tokens held, by the class whose ceiling they count against.
     pub(crate) ceilings: Vec<(Name, u64)>,
-    /// When its silence is taken for its end, by the limits' clock.
+    /// When the lease expires unless it is renewed, on the [`crate::LimitClock`].
     pub(crate) until_ms: u64,
 }
 
-/// Leases that are not heard of for so many times their validity count as spent.
-pub(crate) const SILENT_TIMES: u64 = 10;
+/// A lease that is not renewed for this many times `lease_ms` expires, and its tokens count as
+/// spent.
+pub(crate) const EXPIRY_FACTOR: u64 = 10;
 
 impl TokenLease {
     pub(crate) const fn new(incarnation: Incarnation) -> Self {
@@ -53,30 +55,31 @@ impl TokenLease {
         }
     }
 
-    /// What the node holds.
+    /// Returns the number of tokens that the node holds.
     #[must_use]
     pub fn held(&self) -> Tokens {
         Tokens(self.buckets.iter().map(|(_, part)| part).sum())
     }
 
-    /// Adds what was taken.
+    /// Adds newly granted tokens to the lease.
     pub(crate) fn add(
         &mut self,
         plan: &LimitPlan,
         levels: &mut ClassLevels,
-        taking: &TokenSources,
+        sources: &TokenSources,
     ) {
-        for (at, part, _) in &taking.buckets {
+        for (at, part, _) in &sources.buckets {
             levels.level_mut(*at, |level| level.leased += part);
             put(&mut self.buckets, plan, *at, *part);
         }
-        for (at, part) in &taking.ceilings {
+        for (at, part) in &sources.ceilings {
             levels.level_mut(*at, |level| level.ceiling_leased += part);
             put(&mut self.ceilings, plan, *at, *part);
         }
     }
 
-    /// An amount is spent: its room may fill up. What is nearest to the class goes first.
+    /// Marks `amount` as spent, so that its capacity can refill. The class's own tokens are spent
+    /// before borrowed ones.
     pub(crate) fn spend(&mut self, plan: &LimitPlan, levels: &mut ClassLevels, amount: u64) {
         settle(&mut self.buckets, amount, |class, part| {
             free(plan, levels, class, |level| level.leased = level.leased.saturating_sub(part));
@@ -88,8 +91,8 @@ impl TokenLease {
         });
     }
 
-    /// An amount is given back: it is in its bucket again. What is furthest from the class goes first.
-    pub(crate) fn give_back(&mut self, plan: &LimitPlan, levels: &mut ClassLevels, amount: u64) {
+    /// Returns `amount` to the buckets that it came from. Borrowed tokens are returned first.
+    pub(crate) fn return_tokens(&mut self, plan: &LimitPlan, levels: &mut ClassLevels, amount: u64) {
         self.buckets.reverse();
         settle(&mut self.buckets, amount, |class, part| {
             free(plan, levels, class, |level| {
@@ -106,7 +109,7 @@ impl TokenLease {
         });
     }
 
-    /// Takes its room in other buckets than before: the configuration was replaced.
+    /// Reserves the lease's capacity in the buckets of a new configuration.
     pub(crate) fn reserve(&self, plan: &LimitPlan, levels: &mut ClassLevels) {
         for (class, part) in &self.buckets {
             free(plan, levels, class, |level| {
@@ -131,7 +134,7 @@ fn put(parts: &mut Vec<(Name, u64)>, plan: &LimitPlan, at: usize, part: u64) {
     }
 }
 
-/// Settles an amount, part by part.
+/// Subtracts `amount` from the parts in order, and calls `act` with the share of each.
 fn settle(parts: &mut Vec<(Name, u64)>, amount: u64, mut act: impl FnMut(&Name, u64)) {
     let mut left = amount;
     for (class, held) in parts.iter_mut() {
@@ -143,7 +146,8 @@ fn settle(parts: &mut Vec<(Name, u64)>, amount: u64, mut act: impl FnMut(&Name, 
     parts.retain(|(_, held)| *held > 0);
 }
 
-/// Settles the same amount in every part: an admission passes each ceiling.
+/// Subtracts `amount` from every part, because a borrowed token counts against each ceiling on its
+/// path.
 fn settle_each(parts: &mut Vec<(Name, u64)>, amount: u64, mut act: impl FnMut(&Name, u64)) {
     for (class, held) in parts.iter_mut() {
         let part = amount.min(*held);

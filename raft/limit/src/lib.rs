@@ -1,30 +1,38 @@
-//! Limits: trees of token buckets, buckets made on demand, caps on calls that are up.
+//! Cluster-wide limits: hierarchical token buckets, per-key rate limits and concurrent call limits.
 //!
-//! A [`LimitTable`] is the replicated state of all limits. `raft/apply` asks it within the entry
-//! that admits a call, so every replica computes the same verdict from the same log; `storage` keeps
-//! its [`TableChange`]s; `holdline limit simulate` asks the very same code offline.
+//! A [`LimitTable`] is the replicated state of all limits. `raft/apply` consults it while applying
+//! the entry that admits a call, so every replica computes the same verdict from the same log.
+//! `storage` persists its [`TableChange`]s, and `holdline limit simulate` runs the same code
+//! offline.
 //!
-//! **How tokens flow.** Tokens are made at the roots of the trees only, at each root's assured rate.
-//! A class hands its children their assured rates and keeps the rest; what does not fit into a full
-//! bucket rises to the parent's. So all that a tree holds is at most its root's burst, and whatever
-//! happens beneath, what a root admits over any window is at most rate × time + burst: there is no
-//! second count that could disagree. A class takes from its own bucket, then from its parent's, as far
-//! as it may borrow; a ceiling is a bucket besides, that all it borrows must pass.
-//! What a bucket has to lend is set aside, as it comes, for those of its children that ask (in the
-//! last second), the highest priority first, in proportion to their weights: a deficit round robin
-//! whose rounds are the moments at which time passes. What one of them leaves unused goes to the
-//! others, and after a second of silence all that was set aside for it.
+//! # Token flow
 //!
-//! This crate is PURE: time comes from entries ([`LimitClock`] says how), amounts are whole numbers,
-//! and nothing is iterated in the order of a hash.
+//! Classes form trees, similar to Linux HTB. Tokens are created only at a root, at the root's
+//! assured rate. Each class passes its children their assured rates and keeps the remainder. Tokens
+//! that overflow a full bucket go to the parent's bucket. A tree therefore never holds more than
+//! its root's burst.
 //!
-//! A ceiling counts what is borrowed, at the ceiling less the assured rate, so that borrowing can never
-//! be in the way of what is assured.
+//! A request takes tokens from the bucket of its class first, then borrows from its ancestors as
+//! far as its class allows. Borrowed tokens also count against the class's ceiling, which is a
+//! second bucket that refills at the ceiling rate minus the assured rate. Borrowing therefore never
+//! reduces the assured rate.
 //!
-//! Invariant: over any window of the limits' clock, what a class admits is at most its ceiling × time +
-//! ceiling burst (+ debts beneath), and what a tree admits its root's rate × time + burst (+ debts).
-//! Invariant: a class that asks gets its assured rate, whatever others do.
-//! Invariant: a refused request has taken nothing.
+//! As a parent's bucket refills, the new tokens are reserved for the children that tried to borrow
+//! in the last second: by priority first, then in proportion to their weights (deficit round robin,
+//! with one round each time the clock advances). A child's reservation is bounded, and is released
+//! after one second without borrowing.
+//!
+//! # Determinism
+//!
+//! This crate is PURE: time comes from log entries (see [`LimitClock`]), all amounts are integers,
+//! and nothing is iterated in hash order.
+//!
+//! # Invariants
+//!
+//! - Over any window of the logical clock, a class admits at most ceiling × time + ceiling burst,
+//!   and a tree at most its root's rate × time + burst. Configured debts add to both bounds.
+//! - A class with enough demand gets its assured rate, regardless of other classes.
+//! - A rejected request consumes no tokens.
 
 #![warn(
     clippy::wildcard_enum_match_arm,
@@ -36,10 +44,10 @@ mod bucket;
 mod calls;
 mod change;
 mod clock;
-mod each;
+mod per_key;
 mod lease;
 mod plan;
-mod refusals;
+mod rejections;
 mod state;
 mod table;
 mod tree;
@@ -49,14 +57,14 @@ mod view;
 mod tests;
 
 pub use bucket::{Bucket, BucketShape};
-pub use calls::UpCall;
+pub use calls::ActiveCall;
 pub use change::{LimitRecord, TableChange};
 pub use clock::LimitClock;
-pub use each::BucketKey;
+pub use per_key::BucketKey;
 pub use lease::{LeaseKey, TokenLease};
 pub use plan::{LeasableClass, LimitPlan, check};
-pub use refusals::{InviteDigest, RememberedRefusal};
+pub use rejections::{InviteDigest, RememberedRejection};
 pub use state::LimitState;
 pub use table::{AdmissionRequest, LimitSettings, LimitTable};
 pub use tree::ClassLevels;
-pub use view::{CapView, ClassView, EachView, LimitView};
+pub use view::{ConcurrentView, ClassView, PerKeyView, LimitView};

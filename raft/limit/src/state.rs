@@ -1,14 +1,14 @@
-//! The tables with the limits among them, as `apply` sees them.
+//! The interface through which `raft/apply` reaches the limits.
 
 use holdline_model::State;
 
 use crate::LimitTable;
 
-/// The replicated tables, limits included.
+/// The replicated state, including the limits.
 pub trait LimitState: State {
-    /// Looks at the limits, or changes them. What is changed is written with the batch.
+    /// Reads or modifies the limits. Modifications are persisted with the current batch.
     ///
     /// # Errors
-    /// As the tables': fatal to the node.
+    /// A storage error, which is fatal to the node.
     fn limits<T>(&mut self, act: impl FnOnce(&mut LimitTable) -> T) -> Result<T, Self::Error>;
 }

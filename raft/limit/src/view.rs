@@ -1,98 +1,99 @@
-//! The limits as people look at them.
+//! A read-only summary of the limits, for the API and the CLI.
 
 use std::cmp::Reverse;
 
 use holdline_model::Name;
 use holdline_model::limit::{Dimension, Rate, Tokens};
 
-use crate::each::PerKeyBuckets;
+use crate::per_key::PerKeyBuckets;
 use crate::table::LimitTable;
 
-/// All limits and how they stand.
+/// All limits and their current usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LimitView {
-    /// The version of the configuration; 0 if none was ever set.
+    /// The value of [`crate::LimitSettings::version`].
     pub version: u64,
-    /// The classes, parents before children.
+    /// The classes, with parents before their children.
     pub classes: Vec<ClassView>,
-    /// The sets of buckets.
-    pub each: Vec<EachView>,
-    /// The caps.
-    pub caps: Vec<CapView>,
-    /// Calls that are up.
-    pub calls_up: u64,
+    /// The per-key limits.
+    pub per_key: Vec<PerKeyView>,
+    /// The concurrent call limits.
+    pub concurrent: Vec<ConcurrentView>,
+    /// The number of active calls in the cluster.
+    pub active_calls: u64,
 }
 
-/// A class.
+/// The configuration and usage of a class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassView {
-    /// Its name.
+    /// The name of the class.
     pub name: Name,
-    /// Its parent.
+    /// The name of its parent; `None` for a root.
     pub parent: Option<Name>,
-    /// Its assured rate.
+    /// The assured rate, including that of its children.
     pub assured: Rate,
-    /// What it and its children can save up.
+    /// The burst, including that of its children.
     pub burst: Tokens,
-    /// Its ceiling.
+    /// The maximum rate, including borrowed tokens.
     pub ceiling: Option<Rate>,
-    /// What is in its own bucket.
+    /// The tokens in its own bucket.
     pub tokens: Tokens,
-    /// What its own bucket holds.
+    /// The capacity of its own bucket.
     pub size: Tokens,
-    /// What is left of its ceiling.
+    /// The tokens that its ceiling still allows it to borrow.
     pub ceiling_tokens: Option<Tokens>,
-    /// What nodes have leased of its bucket.
+    /// The tokens of its bucket that are leased to nodes.
     pub leased: Tokens,
-    /// Whether it has asked to borrow in the last second.
+    /// Whether it has tried to borrow in the last second.
     pub borrows: bool,
-    /// Requests admitted, marked ones included.
+    /// Requests admitted, including marked ones.
     pub admitted: u64,
-    /// Requests admitted although there were no tokens.
+    /// Requests admitted without tokens and marked.
     pub marked: u64,
-    /// Requests refused.
-    pub refused: u64,
+    /// Requests rejected by this class.
+    pub rejected: u64,
 }
 
-/// A set of buckets.
+/// The configuration and usage of a per-key limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EachView {
-    /// Its name.
+pub struct PerKeyView {
+    /// The name of the limit.
     pub name: Name,
-    /// What each value of has a bucket.
+    /// The request attribute that is used as the key.
     pub by: Dimension,
-    /// How fast each fills.
+    /// The refill rate of each bucket.
     pub rate: Rate,
-    /// What each holds.
+    /// The capacity of each bucket.
     pub size: Tokens,
-    /// The emptiest buckets, by value: what is in them. At most [`EachView::SHOWN`].
+    /// The keys with the fewest tokens left, at most [`PerKeyView::SHOWN`].
     pub emptiest: Vec<(String, Tokens)>,
-    /// How many are not full.
+    /// The number of buckets that are not full. Counting stops at 100,000.
     pub count: u64,
 }
 
-/// A cap.
+/// The configuration and usage of a concurrent call limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CapView {
-    /// Its name.
+pub struct ConcurrentView {
+    /// The name of the limit.
     pub name: Name,
-    /// What it counts by.
+    /// The call attribute that is used as the key; `None` if all matching calls are counted
+    /// together.
     pub by: Option<Dimension>,
-    /// How many calls may be up.
+    /// The maximum number of active calls per key.
     pub calls: u32,
-    /// The fullest values, and how many calls are up. At most [`EachView::SHOWN`].
+    /// The keys with the most active calls, at most [`PerKeyView::SHOWN`].
     pub fullest: Vec<(String, u32)>,
 }
 
-impl EachView {
-    /// Values shown at most.
+impl PerKeyView {
+    /// The maximum number of keys listed per limit.
     pub const SHOWN: usize = 20;
-    /// Buckets looked at for that at most.
+    /// The maximum number of buckets scanned per limit.
     const LOOKED_AT: usize = 100_000;
 }
 
 impl LimitTable {
-    /// The limits as they stand.
+    /// Returns a summary of all limits.
     #[must_use]
     pub fn view(&self) -> LimitView {
         let (plan, now_ms) = (self.plan(), self.now_ms());
@@ -105,7 +106,7 @@ impl LimitTable {
                 parent: class.parent.and_then(name_of),
                 assured: Rate::Absolute(class.assured),
                 burst: Tokens(class.burst),
-                ceiling: class.ceiling.map(|shape| Rate::Absolute(shape.rate)),
+                ceiling: class.ceiling.map(|shape| Rate::Absolute(class.assured + shape.rate)),
                 tokens: Tokens(self.levels().in_bucket(at, class)),
                 size: Tokens(class.size),
                 ceiling_tokens: class.ceiling.map(|shape| left(shape.size)),
@@ -113,59 +114,59 @@ impl LimitTable {
                 borrows: level.borrows_until_ms > 0 && level.borrows_until_ms >= now_ms,
                 admitted: level.admitted,
                 marked: level.marked,
-                refused: level.refused,
+                rejected: level.rejected,
             }
         });
         LimitView {
             version: self.settings().version,
             classes: classes.collect(),
-            each: plan.each.iter().map(|each| each_view(each, self.buckets(), now_ms)).collect(),
-            caps: self.cap_views(),
-            calls_up: self.calls().len() as u64,
+            per_key: plan.per_key.iter().map(|per_key| per_key_view(per_key, self.buckets(), now_ms)).collect(),
+            concurrent: self.concurrent_views(),
+            active_calls: self.calls().len() as u64,
         }
     }
 
-    fn cap_views(&self) -> Vec<CapView> {
-        let caps = self.plan().caps.iter().enumerate();
-        let view = caps.map(|(at, cap)| {
+    fn concurrent_views(&self) -> Vec<ConcurrentView> {
+        let concurrent = self.plan().concurrent.iter().enumerate();
+        let view = concurrent.map(|(at, concurrent)| {
             let fullest = first(self.calls().counted(at), |(_, count)| Reverse(*count));
-            CapView { name: cap.name.clone(), by: cap.by, calls: cap.calls, fullest }
+            ConcurrentView { name: concurrent.name.clone(), by: concurrent.by, calls: concurrent.calls, fullest }
         });
         view.collect()
     }
 }
 
-/// The first values in the order of a key. Apply waits while they are looked for: nothing is copied or sorted but what
-/// is shown.
+/// Returns the [`PerKeyView::SHOWN`] values with the smallest keys. Apply is blocked meanwhile, so
+/// only those values are copied and sorted.
 fn first<'a, T: Copy, K: Ord>(
     values: impl Iterator<Item = (&'a str, T)>,
     key: impl Fn(&(&'a str, T)) -> K,
 ) -> Vec<(String, T)> {
-    let mut shown: Vec<(&str, T)> = Vec::with_capacity(EachView::SHOWN + 1);
+    let mut shown: Vec<(&str, T)> = Vec::with_capacity(PerKeyView::SHOWN + 1);
     for value in values {
-        // Values come in their own order, so that of equal ones the first stays before the others.
+        // Insert after equal keys, which keeps the selection stable.
         let at = shown.partition_point(|known| key(known) <= key(&value));
-        if at < EachView::SHOWN {
+        if at < PerKeyView::SHOWN {
             shown.insert(at, value);
-            shown.truncate(EachView::SHOWN);
+            shown.truncate(PerKeyView::SHOWN);
         }
     }
     shown.into_iter().map(|(value, what)| (value.to_owned(), what)).collect()
 }
 
-fn each_view(each: &crate::plan::PerKeyLimit, buckets: &PerKeyBuckets, now_ms: u64) -> EachView {
+fn per_key_view(per_key: &crate::plan::PerKeyLimit, buckets: &PerKeyBuckets, now_ms: u64) -> PerKeyView {
     let mut count = 0;
-    let looked_at = buckets.of_set(&each.name).take(EachView::LOOKED_AT);
+    let looked_at = buckets.of_limit(&per_key.name).take(PerKeyView::LOOKED_AT);
     let open = looked_at.filter_map(|(value, bucket)| {
         let mut bucket = *bucket;
-        bucket.refill(now_ms, each.shape);
+        bucket.refill(now_ms, per_key.shape);
         let is_open = !bucket.is_full();
         count += u64::from(is_open);
-        is_open.then(|| (value, Tokens(bucket.level(each.shape))))
+        is_open.then(|| (value, Tokens(bucket.level(per_key.shape))))
     });
     let emptiest = first(open, |(_, tokens)| *tokens);
-    let (rate, size) = (Rate::Absolute(each.shape.rate), Tokens(each.shape.size));
-    EachView { name: each.name.clone(), by: each.by, rate, size, emptiest, count }
+    let (rate, size) = (Rate::Absolute(per_key.shape.rate), Tokens(per_key.shape.size));
+    PerKeyView { name: per_key.name.clone(), by: per_key.by, rate, size, emptiest, count }
 }
 
 #[cfg(test)]
@@ -173,12 +174,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_many_values_only_the_first_are_kept_equal_ones_in_their_own_order() {
+    fn the_selection_equals_the_start_of_a_stable_sort() {
         let names: Vec<String> = (0..1_000).map(|n| format!("{n:04}")).collect();
         let values = names.iter().zip((0..1_000_u32).map(|n| n * 7 % 500));
         let shown = first(values.clone().map(|(name, what)| (name.as_str(), what)), |it| it.1);
         let mut sorted: Vec<_> = values.map(|(name, what)| (name.clone(), what)).collect();
         sorted.sort_by_key(|(_, what)| *what);
-        assert_eq!(shown, sorted[..EachView::SHOWN]);
+        assert_eq!(shown, sorted[..PerKeyView::SHOWN]);
     }
 }

@@ -70,10 +70,10 @@ pub const MAX_BINDINGS: u64 = 2_000_000;
 pub const MAX_LIMIT_CLASSES: usize = 1_024;
 
 /// Sets of buckets made on demand, at most.
-pub const MAX_LIMIT_EACH: usize = 64;
+pub const MAX_PER_KEY_LIMITS: usize = 64;
 
 /// Caps on calls that are up, at most.
-pub const MAX_LIMIT_CAPS: usize = 256;
+pub const MAX_CONCURRENT_LIMITS: usize = 256;
 
 /// Items that the lists of one match have together, at most.
 pub const MAX_LIMIT_MATCHES: usize = 256;
@@ -86,7 +86,7 @@ pub const MAX_LIMIT_TEXT: usize = 64;
 pub const MAX_LIMIT_BUCKETS: usize = 4_000_000;
 
 /// Refusals that are remembered, at most; each for [`TOMBSTONE_MS`].
-pub const MAX_LIMIT_REFUSALS: usize = 65_536;
+pub const MAX_LIMIT_REJECTIONS: usize = 65_536;
 
 /// Time that one entry may let pass for the buckets, in milliseconds: a clock that is further ahead
 /// is taken for one that was set.

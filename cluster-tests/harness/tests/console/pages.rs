@@ -171,8 +171,8 @@ async fn traffic(stage: &mut Stage) -> Vec<String> {
     stage.hang_up(&over).await.unwrap();
     let limits = json!({
         "class": [{"name": "all", "assured": "200/s", "burst": 100}],
-        "each": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 4}],
-        "cap": [{"name": "lines", "by": "trunk_out", "calls": 4}],
+        "per_key": [{"name": "per-source", "by": "source", "rate": "1/h", "burst": 4}],
+        "concurrent": [{"name": "lines", "by": "trunk_out", "calls": 4}],
     });
     stage.cluster.admin(1).put("/v1/limits", &limits).await.unwrap();
     run(&stage.cluster, "ban add 198.51.100.0/24");

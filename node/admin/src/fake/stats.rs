@@ -1,7 +1,7 @@
 //! Figures of the fake cluster: its records and calls, as of the end of the last record.
 
 use async_trait::async_trait;
-use holdline_limit::UpCall;
+use holdline_limit::ActiveCall;
 use holdline_model::{Name, Phase};
 use holdline_stats::{
     Breakaway, Comparison, MemoryRollups, RECENT_MS, Reading, Rollups, Seizure, StatsQuery,
@@ -19,11 +19,11 @@ impl Fake {
             rollups.fold(now, cdr).unwrap();
         }
         let up = self.calls.values().filter(|call| call.phase != Phase::Finished);
-        let seizures = |mut up: UpCall| {
+        let seizures = |mut up: ActiveCall| {
             up.attempts.get_or_insert_default();
             Seizure::of_live(&up)
         };
-        let live: Vec<_> = up.map(UpCall::new).flat_map(seizures).collect();
+        let live: Vec<_> = up.map(ActiveCall::new).flat_map(seizures).collect();
         read(Reading { rollups: &rollups, live: &live, now, is_behind: false })
     }
 }

@@ -33,7 +33,7 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<Lim
     params(ConfigQuery, ConfigHeaders),
     request_body(content = Object, description = "The keys of the `[limits]` section", example = json!({
         "class": [{"name": "all", "assured": "100/s", "burst": 200}],
-        "cap": [{"name": "lines", "by": "trunk_out", "calls": 480}],
+        "concurrent": [{"name": "lines", "by": "trunk_out", "calls": 480}],
     })),
     responses(
         (status = 200, description = "The changes and the new version", body = ConfigChangedView),

@@ -17,8 +17,8 @@ pub(super) static LIMITS: LazyLock<Value> = LazyLock::new(|| {
             {"name": "all", "assured": "10/s", "burst": 10},
             {"name": "paying", "parent": "all", "assured": "25%", "burst": 2, "ceiling": "8/s"},
         ],
-        "each": [{"name": "per-source", "by": "source", "rate": "1/s", "burst": 2}],
-        "cap": [{"name": "lines", "by": "trunk_out", "calls": 480}],
+        "per_key": [{"name": "per-source", "by": "source", "rate": "1/s", "burst": 2}],
+        "concurrent": [{"name": "lines", "by": "trunk_out", "calls": 480}],
     })
 });
 
@@ -34,13 +34,13 @@ pub(super) fn use_them(fake: &Fake) {
         caller: "100",
         called: "200",
     };
-    table.ask(NodeId(1), START, &asked);
+    table.admit_request(NodeId(1), START, &asked);
     let record: CallRecord = fake::call(1);
-    table.call_up(&record);
+    table.track_call(&record);
 }
 
 fn caps(table: &LimitTable) -> Vec<(String, u32)> {
-    let caps = &table.settings().config.cap;
+    let caps = &table.settings().config.concurrent;
     caps.iter().map(|cap| (cap.name.to_string(), cap.calls)).collect()
 }
 
@@ -53,14 +53,14 @@ async fn each_change_of_the_limits_creates_a_version_that_can_be_rolled_back() {
     assert_eq!(put(&fake, "/v1/limits", &LIMITS.to_string()).await.json()["version"], 2);
     let body = r#"{"by": "trunk_out", "calls": 500}"#;
     let set = put(&fake, &format!("{CONCURRENT}/lines"), body).await.json();
-    assert_eq!(set["changes"], json!(["changed: limits.cap \"lines\": calls 480 → 500"]));
+    assert_eq!(set["changes"], json!(["changed: limits.concurrent \"lines\": calls 480 → 500"]));
     let body = r#"{"calls": 30, "match": {"tenant": ["acme"]}}"#;
     put(&fake, &format!("{CONCURRENT}/acme"), body).await;
     assert_eq!(active(), [("lines".into(), 500), ("acme".into(), 30)]);
     use_them(&fake);
     let shown = get(&fake, "/v1/limits").await.json();
     assert_eq!(shown["classes"].as_array().unwrap().len(), 2);
-    assert_eq!(shown["caps"][0]["fullest"][0]["calls"], 1);
+    assert_eq!(shown["concurrent"][0]["fullest"][0]["calls"], 1);
     let lines = format!("{CONCURRENT}/lines");
     assert_eq!(ask(&fake, Method::DELETE, &lines).await.json()["version"], 5);
     assert_eq!(active(), [("acme".into(), 30)]);

@@ -1,6 +1,6 @@
 //! Limits as the API shows them.
 
-use holdline_limit::{CapView, ClassView, EachView};
+use holdline_limit::{ConcurrentView, ClassView, PerKeyView};
 use holdline_model::limit::LimitConfig;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -16,11 +16,11 @@ pub struct LimitsView {
     /// The classes, parents before children.
     pub classes: Vec<LimitClassView>,
     /// The sets of buckets made on demand.
-    pub each: Vec<LimitEachView>,
+    pub per_key: Vec<LimitPerKeyView>,
     /// The caps on calls that are up.
-    pub caps: Vec<LimitCapView>,
+    pub concurrent: Vec<LimitConcurrentView>,
     /// Calls that are up.
-    pub calls_up: u64,
+    pub active_calls: u64,
     /// The configuration, as it is to be given to `PUT /v1/limits` (docs/limits.md).
     #[schema(value_type = Object)]
     pub config: LimitConfig,
@@ -52,12 +52,12 @@ pub struct LimitClassView {
     /// Requests admitted although there were no tokens.
     pub marked: u64,
     /// Requests refused.
-    pub refused: u64,
+    pub rejected: u64,
 }
 
 /// A set of buckets made on demand.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LimitEachView {
+pub struct LimitPerKeyView {
     /// Its name.
     pub name: String,
     /// What each value of has a bucket.
@@ -83,7 +83,7 @@ pub struct LimitValueView {
 
 /// A cap on calls that are up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct LimitCapView {
+pub struct LimitConcurrentView {
     /// Its name.
     pub name: String,
     /// What it counts by; `null` if all together.
@@ -109,9 +109,9 @@ impl From<&LimitFacts> for LimitsView {
         Self {
             set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
             classes: facts.view.classes.iter().map(Into::into).collect(),
-            each: facts.view.each.iter().map(Into::into).collect(),
-            caps: facts.view.caps.iter().map(Into::into).collect(),
-            calls_up: facts.view.calls_up,
+            per_key: facts.view.per_key.iter().map(Into::into).collect(),
+            concurrent: facts.view.concurrent.iter().map(Into::into).collect(),
+            active_calls: facts.view.active_calls,
             config: settings.config.clone(),
         }
     }
@@ -131,13 +131,13 @@ impl From<&ClassView> for LimitClassView {
             borrows: class.borrows,
             admitted: class.admitted,
             marked: class.marked,
-            refused: class.refused,
+            rejected: class.rejected,
         }
     }
 }
 
-impl From<&EachView> for LimitEachView {
-    fn from(each: &EachView) -> Self {
+impl From<&PerKeyView> for LimitPerKeyView {
+    fn from(each: &PerKeyView) -> Self {
         let value = |(value, tokens): &(String, holdline_model::limit::Tokens)| LimitValueView {
             value: value.clone(),
             tokens: tokens.to_string(),
@@ -153,8 +153,8 @@ impl From<&EachView> for LimitEachView {
     }
 }
 
-impl From<&CapView> for LimitCapView {
-    fn from(cap: &CapView) -> Self {
+impl From<&ConcurrentView> for LimitConcurrentView {
+    fn from(cap: &ConcurrentView) -> Self {
         let count =
             |(value, calls): &(String, u32)| LimitCountView { value: value.clone(), calls: *calls };
         Self {

@@ -33,7 +33,7 @@ pub use certificate::days_left;
 pub use cluster::{ClusterHealthView, NodeView};
 pub use deck::{DeckFileView, DeckRateView, DeckView, RatedCall};
 pub use limits::{
-    LimitCapView, LimitClassView, LimitCountView, LimitEachView, LimitValueView,
+    LimitConcurrentView, LimitClassView, LimitCountView, LimitPerKeyView, LimitValueView,
     LimitsView,
 };
 pub use page::PageView;

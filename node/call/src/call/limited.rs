@@ -1,7 +1,7 @@
 //! What the limits have said: a call that is refused, held back, or may not go to a target.
 
 use bytes::Bytes;
-use holdline_model::limit::LimitRefusal;
+use holdline_model::limit::LimitRejection;
 use holdline_model::{
     Attempt, CallChange, CancelCause, Cause, CdrId, Disposition, Fail, HangupBy, Millis,
 };
@@ -13,7 +13,7 @@ use crate::{Event, Refusal};
 impl Call {
     /// A limit refuses the call, or its next target. That is committed: nobody else will answer
     /// otherwise.
-    pub(super) fn limited(&mut self, ctx: &mut Ctx<'_>, refusal: LimitRefusal) -> CallFate {
+    pub(super) fn limited(&mut self, ctx: &mut Ctx<'_>, refusal: LimitRejection) -> CallFate {
         let Some(proposal) = self.proposal.take() else { return CallFate::Keep };
         if let CallChange::Attempt(attempt) = &proposal.command.change {
             let change = self.after_full_target(attempt);
@@ -29,7 +29,7 @@ impl Call {
             return CallFate::Keep;
         }
         if let Some(invite) = &self.set_up.invite {
-            let LimitRefusal { status, retry_after_ms, .. } = refusal;
+            let LimitRejection { status, retry_after_ms, .. } = refusal;
             let refuse = Refuse::Limited { status, retry_after_ms };
             let bytes = messages::refuse(invite, self.record.admission.hop, refuse);
             ctx.event(limit_event(&refusal));
@@ -84,7 +84,7 @@ impl Call {
 }
 
 /// How a call ends that is refused after its caller was told to wait.
-fn refused(refusal: &LimitRefusal) -> Fail {
+fn refused(refusal: &LimitRejection) -> Fail {
     Fail {
         attempt: 0,
         by: HangupBy::Switch,
@@ -95,7 +95,7 @@ fn refused(refusal: &LimitRefusal) -> Fail {
     }
 }
 
-fn limit_event(refusal: &LimitRefusal) -> Event {
-    let LimitRefusal { class, shortage, status, .. } = refusal;
+fn limit_event(refusal: &LimitRejection) -> Event {
+    let LimitRejection { class, shortage, status, .. } = refusal;
     Event::Limited { class: class.clone(), shortage: *shortage, status: *status }
 }

@@ -3,7 +3,7 @@
 
 use holdline_limit::LimitTable;
 use holdline_model::limit::{
-    Borrow, CapConfig, ClassConfig, Dimension, LimitAction, LimitConfig, Match, Rate, Shortage,
+    Borrow, ConcurrentConfig, ClassConfig, Dimension, LimitAction, LimitConfig, Match, Rate, Shortage,
     Tokens,
 };
 use holdline_model::{HangupBy, Phase};
@@ -33,9 +33,9 @@ fn class() -> ClassConfig {
     }
 }
 
-fn cap(by: Dimension, calls: u32) -> CapConfig {
+fn cap(by: Dimension, calls: u32) -> ConcurrentConfig {
     let name = "lines".into();
-    CapConfig { name, matches: Match::default(), by: Some(by), calls, status: None }
+    ConcurrentConfig { name, matches: Match::default(), by: Some(by), calls, status: None }
 }
 
 fn limited(config: &LimitConfig) -> World {
@@ -56,8 +56,8 @@ fn spent(class: ClassConfig) -> World {
     world
 }
 
-fn calls_up(table: &LimitTable) -> u64 {
-    table.view().calls_up
+fn active_calls(table: &LimitTable) -> u64 {
+    table.view().active_calls
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn the_ack_of_a_refusal_is_taken_in_silence() {
 fn an_emergency_call_passes_empty_buckets_and_full_caps() {
     let config = LimitConfig {
         class: vec![class()],
-        cap: vec![cap(Dimension::Trunk, 1)],
+        concurrent: vec![cap(Dimension::Trunk, 1)],
         emergency: vec!["+1112".into()],
         ..LimitConfig::default()
     };
@@ -239,15 +239,15 @@ fn a_marked_call_bears_the_header_field_after_a_takeover_too() {
 #[test]
 fn a_cap_is_released_by_the_end_of_the_call_and_never_below_nothing() {
     let mut world =
-        limited(&LimitConfig { cap: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
+        limited(&LimitConfig { concurrent: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
     let (_, ok) = world.up();
-    assert_eq!(calls_up(&world.state.limits), 1);
+    assert_eq!(active_calls(&world.state.limits), 1);
     world.receive(caller(), invite("2"));
     world.the("503 INVITE > caller");
     let bye = request_from_caller("BYE", 2, &ok, "");
     world.receive(caller(), bye.clone());
     world.receive(caller(), bye);
-    assert_eq!(calls_up(&world.state.limits), 0);
+    assert_eq!(active_calls(&world.state.limits), 0);
     world.sent();
     world.receive(caller(), invite("3"));
     world.the("INVITE > target0");
@@ -256,21 +256,21 @@ fn a_cap_is_released_by_the_end_of_the_call_and_never_below_nothing() {
 #[test]
 fn a_cap_is_exact_after_a_takeover() {
     let mut world =
-        limited(&LimitConfig { cap: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
+        limited(&LimitConfig { concurrent: vec![cap(Dimension::Trunk, 1)], ..LimitConfig::default() });
     let (_, ok) = world.up();
     world.take_over();
     world.sent();
-    assert_eq!(calls_up(&world.state.limits), 1);
+    assert_eq!(active_calls(&world.state.limits), 1);
     world.receive(caller(), invite("2"));
     world.the("503 INVITE > caller");
     world.receive(caller(), request_from_caller("BYE", 2, &ok, ""));
-    assert_eq!(calls_up(&world.state.limits), 0);
+    assert_eq!(active_calls(&world.state.limits), 0);
 }
 
 #[test]
 fn a_full_trunk_is_passed_over_in_hunting() {
     let mut world = limited(&LimitConfig {
-        cap: vec![CapConfig {
+        concurrent: vec![ConcurrentConfig {
             matches: Match { trunk_out: vec!["carrier-a".into()], ..Match::default() },
             ..cap(Dimension::TrunkOut, 1)
         }],
@@ -289,13 +289,13 @@ fn a_full_trunk_is_passed_over_in_hunting() {
     );
     let failed = world.state.calls.values().find(|call| call.phase == Phase::Finished).unwrap();
     assert_eq!(failed.end.as_ref().unwrap().by, HangupBy::Callee);
-    assert_eq!(calls_up(&world.state.limits), 1);
+    assert_eq!(active_calls(&world.state.limits), 1);
 }
 
 #[test]
 fn a_target_that_became_full_meanwhile_fails_the_call_with_its_cdr() {
     let mut world = limited(&LimitConfig {
-        cap: vec![CapConfig {
+        concurrent: vec![ConcurrentConfig {
             matches: Match { trunk_out: vec!["carrier-b".into()], ..Match::default() },
             ..cap(Dimension::TrunkOut, 0)
         }],
@@ -308,5 +308,5 @@ fn a_target_that_became_full_meanwhile_fails_the_call_with_its_cdr() {
     assert!(said.contains(&"503 INVITE > caller".to_owned()), "{said:?}");
     let cdr = world.cdr();
     assert_eq!((cdr.hangup_by, cdr.cause.status), (HangupBy::Switch, 503));
-    assert_eq!(calls_up(&world.state.limits), 0);
+    assert_eq!(active_calls(&world.state.limits), 0);
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::limit::{CapConfig, LimitConfig, Match};
+use holdline_model::limit::{ConcurrentConfig, LimitConfig, Match};
 use holdline_model::{Disposition, HangupBy, Phase};
 use holdline_routing::{RedirectPolicy, Route, Routing, Trust};
 use holdline_sip::message::Message;
@@ -29,8 +29,8 @@ fn world() -> World {
 
 fn limit(world: &mut World, prefix: &str, calls: u32) {
     let matches = Match { called: vec![prefix.into()], ..Match::default() };
-    let cap = CapConfig { name: "premium".into(), matches, by: None, calls, status: None };
-    let config = LimitConfig { cap: vec![cap], ..LimitConfig::default() };
+    let cap = ConcurrentConfig { name: "premium".into(), matches, by: None, calls, status: None };
+    let config = LimitConfig { concurrent: vec![cap], ..LimitConfig::default() };
     world.state.limits.set(&config, START).unwrap();
 }
 

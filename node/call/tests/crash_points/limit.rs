@@ -1,7 +1,7 @@
 //! What the cluster's limits say to the call of a script.
 
 use holdline_model::limit::{
-    Borrow, CapConfig, ClassConfig, LimitAction, LimitConfig, LimitRequest, Match, Operation, Rate,
+    Borrow, ConcurrentConfig, ClassConfig, LimitAction, LimitConfig, LimitRequest, Match, Operation, Rate,
     Tokens,
 };
 use holdline_model::{Millis, NodeId};
@@ -33,9 +33,9 @@ impl Limit {
     pub(crate) fn set(self, tables: &mut MapState, now: Millis) {
         let config = match self {
             Self::Free => return,
-            Self::NoCalls => LimitConfig { cap: vec![cap(None)], ..LimitConfig::default() },
+            Self::NoCalls => LimitConfig { concurrent: vec![cap(None)], ..LimitConfig::default() },
             Self::FullTarget(target) => {
-                LimitConfig { cap: vec![cap(Some(target))], ..LimitConfig::default() }
+                LimitConfig { concurrent: vec![cap(Some(target))], ..LimitConfig::default() }
             }
             Self::NoToken => {
                 LimitConfig { class: vec![class(LimitAction::Drop)], ..LimitConfig::default() }
@@ -58,15 +58,15 @@ impl Limit {
             tables.limits.tick(node, now);
         }
         if matches!(self, Self::NoToken | Self::Holds) {
-            tables.limits.ask(NodeId(3), now, &other);
+            tables.limits.admit_request(NodeId(3), now, &other);
         }
     }
 }
 
-fn cap(target: Option<u8>) -> CapConfig {
+fn cap(target: Option<u8>) -> ConcurrentConfig {
     let trunk_out = target.map(|target| format!("out-{target}").into());
     let matches = Match { trunk_out: trunk_out.into_iter().collect(), ..Match::default() };
-    CapConfig { name: "full".into(), matches, by: None, calls: 0, status: None }
+    ConcurrentConfig { name: "full".into(), matches, by: None, calls: 0, status: None }
 }
 
 fn class(action: LimitAction) -> ClassConfig {

@@ -91,9 +91,9 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         return Ok(output.line(&answer.body)?);
     }
     let limits: LimitsView = answer.read()?;
-    output.line(&format!("{} active calls", limits.calls_up))?;
+    output.line(&format!("{} active calls", limits.active_calls))?;
     let header =
-        ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "CALLS", "MARKED", "REFUSED"];
+        ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "CALLS", "MARKED", "REJECTED"];
     let rows = limits.classes.iter().map(|class| {
         vec![
             class.name.clone(),
@@ -104,31 +104,31 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             whole(&class.leased).to_owned(),
             class.admitted.to_string(),
             class.marked.to_string(),
-            class.refused.to_string(),
+            class.rejected.to_string(),
         ]
     });
     output.table(&header, &[4, 5, 6, 7, 8], rows.collect())?;
-    if !limits.each.is_empty() {
-        let rows = limits.each.iter().map(|each| {
+    if !limits.per_key.is_empty() {
+        let rows = limits.per_key.iter().map(|each| {
             let (name, by, rate) = (each.name.clone(), each.by.clone(), each.rate.clone());
             let worst = each.emptiest.first().map(|one| one.value.clone()).unwrap_or_default();
             vec![name, by, rate, each.size.clone(), each.count.to_string(), worst]
         });
         output.table(
-            &["EACH", "BY", "RATE", "BURST", "NOT FULL", "EMPTIEST"],
+            &["PER-KEY LIMIT", "BY", "RATE", "BURST", "NOT FULL", "BUSIEST KEY"],
             &[4],
             rows.collect(),
         )?;
     }
-    if !limits.caps.is_empty() {
-        let rows = limits.caps.iter().map(|cap| {
+    if !limits.concurrent.is_empty() {
+        let rows = limits.concurrent.iter().map(|cap| {
             let most = cap.fullest.first();
             let (value, calls) =
                 most.map(|most| (most.value.clone(), most.calls)).unwrap_or_default();
             let by = cap.by.clone().unwrap_or_default();
             vec![cap.name.clone(), by, cap.calls.to_string(), calls.to_string(), value]
         });
-        output.table(&["CAP", "BY", "CALLS", "UP", "FULLEST"], &[2, 3], rows.collect())?;
+        output.table(&["CONCURRENT LIMIT", "BY", "MAX CALLS", "ACTIVE", "BUSIEST KEY"], &[2, 3], rows.collect())?;
     }
     Ok(())
 }

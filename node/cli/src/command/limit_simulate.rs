@@ -69,8 +69,8 @@ fn unknown_to_cdrs(config: &LimitConfig) -> Vec<String> {
     let looks = |matches: &Match| !matches.source.is_empty() || !matches.pop.is_empty();
     let by = |by: Dimension| matches!(by, Dimension::Source | Dimension::Pop);
     let classes = config.class.iter().filter(|class| looks(&class.matches)).map(|c| &c.name);
-    let each = config.each.iter().filter(|each| looks(&each.matches) || by(each.by));
-    let caps = config.cap.iter().filter(|cap| looks(&cap.matches) || cap.by.is_some_and(by));
+    let each = config.per_key.iter().filter(|each| looks(&each.matches) || by(each.by));
+    let caps = config.concurrent.iter().filter(|cap| looks(&cap.matches) || cap.by.is_some_and(by));
     let names: Vec<&Name> =
         classes.chain(each.map(|e| &e.name)).chain(caps.map(|c| &c.name)).collect();
     let tell = |name: &&Name| format!("\"{name}\" looks at source or pop, which no record tells");

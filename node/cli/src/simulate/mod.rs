@@ -124,7 +124,7 @@ impl SimulatedLimits {
                 && end_ms <= next
             {
                 self.up.pop();
-                self.table.call_over(call);
+                self.table.untrack_call(call);
                 continue;
             }
             if !self.table.needs_tick() {
@@ -148,7 +148,7 @@ impl SimulatedLimits {
     fn ask(&mut self, offer: &OfferedRequest) -> LimitVerdict {
         let at = stamp(self.now_ms);
         if offer.operation != Operation::Invite {
-            return self.table.ask(NODE, at, &offer.request());
+            return self.table.admit_request(NODE, at, &offer.request());
         }
         self.calls += 1;
         let call = CallId { slot: SlotId(0), nonce: self.calls };
@@ -159,7 +159,7 @@ impl SimulatedLimits {
         {
             let mut record = CallRecord::admitted(call, Step(1), Epoch(1), at, &admit);
             record.pass(passage);
-            self.table.call_up(&record);
+            self.table.track_call(&record);
             let end_ms = self.now_ms + passage.hold_ms + offer.hold_ms;
             self.up.push(Reverse((end_ms, call)));
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
-use holdline_model::limit::{LimitRefusal, LimitVerdict};
+use holdline_model::limit::{LimitRejection, LimitVerdict};
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ impl Tally {
     pub(super) fn count(&mut self, offer: &OfferedRequest, verdict: &LimitVerdict) {
         let hold_ms = match verdict {
             LimitVerdict::Admitted(passage) => Some(passage.hold_ms),
-            LimitVerdict::Refused(refusal) => {
+            LimitVerdict::Rejected(refusal) => {
                 self.refused(offer, refusal);
                 None
             }
@@ -143,7 +143,7 @@ impl Tally {
         }
     }
 
-    fn refused(&mut self, offer: &OfferedRequest, refusal: &LimitRefusal) {
+    fn refused(&mut self, offer: &OfferedRequest, refusal: &LimitRejection) {
         *self.outcome.refused_by.entry(refusal.class.clone()).or_default() += 1;
         self.outcome.first_refused.get_or_insert_with(|| SimulatedRefusal {
             at_ms: offer.at_ms,

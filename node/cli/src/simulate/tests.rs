@@ -75,7 +75,7 @@ fn what_is_held_back_or_marked_is_counted() {
 
 #[test]
 fn a_cap_counts_calls_that_are_up_and_an_emergency_passes() {
-    let limits = "emergency = [\"112\"]\n[[cap]]\nname = \"lines\"\nby = \"trunk_out\"\ncalls = 10";
+    let limits = "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\nby = \"trunk_out\"\ncalls = 10";
     let outcome = tried(
         limits,
         "trunk_out=c rate=1/s for=60s hold=20s, trunk_out=c called=112 rate=1/s from=30s for=5s hold=1s",
@@ -90,7 +90,7 @@ fn a_cap_counts_calls_that_are_up_and_an_emergency_passes() {
 #[test]
 fn sources_are_spread_and_each_has_its_bucket() {
     let limits =
-        "[[each]]\nname = \"per-source\"\nby = \"source\"\nrate = \"1/s\"\nburst = 1\nstatus = 429";
+        "[[per_key]]\nname = \"per-source\"\nby = \"source\"\nrate = \"1/s\"\nburst = 1\nstatus = 429";
     let one = tried(limits, "source=192.0.2.1 rate=10/s for=10s");
     let ten = tried(limits, "source=192.0.2.1 sources=10 rate=10/s for=10s");
     assert_eq!((one.admitted, ten.admitted), (10, 100));
@@ -196,7 +196,7 @@ fn records_are_put_to_caps_and_buckets() {
     let calls =
         cdrs::read(records().iter().map(|view| view.csv() + "\n").collect::<String>().as_bytes())
             .unwrap();
-    let limits = config("[[cap]]\nname = \"one\"\ncalls = 0");
+    let limits = config("[[concurrent]]\nname = \"one\"\ncalls = 0");
     let outcome = simulate(&limits, calls.span_ms, calls.offers.into_iter()).unwrap();
     assert_eq!((outcome.offered, outcome.refused), (3, 3));
 }
@@ -216,7 +216,7 @@ fn the_examples_are_the_same_and_can_be_simulated() {
     let block = document.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
     let example = config(block.unwrap());
     assert_eq!(config(shipped), example);
-    assert_eq!((example.class.len(), example.each.len(), example.cap.len()), (3, 1, 1));
+    assert_eq!((example.class.len(), example.per_key.len(), example.concurrent.len()), (3, 1, 1));
     let pattern = LoadPattern::from_line(
         "tenant=acme rate=40/s for=5min hold=90s, tenant=trial rate=100/s from=1min for=2min",
     )

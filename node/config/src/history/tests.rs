@@ -104,10 +104,10 @@ fn changes_are_said_in_sentences_without_secrets() {
     assert_eq!(apply(&mut history, &NewConfig::Text(shown)).unwrap().changes, [""; 0]);
     let text =
         TEXT.replace(".2.8", ".2.9").replace("hunter2", "x").replace("x = \"\"", "x = \"+33\"")
-            + "[sip]\nt1_ms = 400\n[[limits.cap]]\nname = \"all\"\ncalls = 7\n";
+            + "[sip]\nt1_ms = 400\n[[limits.concurrent]]\nname = \"all\"\ncalls = 7\n";
     let expected = [
         "changed: [sip]: t1_ms (not set) → 400",
-        "new: limits.cap \"all\": calls 7",
+        "new: limits.concurrent \"all\": calls 7",
         "new: route \"+33\": group g",
         "gone: route \"any\": group g",
         "changed: trunk \"a\": credentials.password is replaced",
@@ -134,10 +134,10 @@ fn replacing_sections_keeps_the_rest_and_a_document_without_them_resets_them() {
     let mut history = history(TEXT);
     let defaults = SharedConfig::from_toml(TEXT, Path::new(NAME)).unwrap().0.quotas;
     let sections = |text: &str| NewConfig::Sections(text.parse().unwrap());
-    let first = "[retention]\ncdrs = 'forever'\n[[limits.cap]]\nname = 'old'\ncalls = 1\n";
+    let first = "[retention]\ncdrs = 'forever'\n[[limits.concurrent]]\nname = 'old'\ncalls = 1\n";
     apply(&mut history, &sections(first)).unwrap();
-    let plan = apply(&mut history, &sections("limits.cap = [{ name = 'new', calls = 2 }]")).unwrap();
-    assert_eq!(plan.changes, ["new: limits.cap \"new\": calls 2", "gone: limits.cap \"old\": calls 1"]);
+    let plan = apply(&mut history, &sections("limits.concurrent = [{ name = 'new', calls = 2 }]")).unwrap();
+    assert_eq!(plan.changes, ["new: limits.concurrent \"new\": calls 2", "gone: limits.concurrent \"old\": calls 1"]);
     assert_eq!((plan.command.cdr_keep_ms, plan.shortens_retention), (0, false));
     assert!(history.seal.open(history.text(3).unwrap()).unwrap().starts_with(TEXT));
     for to in [NewConfig::Text(TEXT.to_owned()), NewConfig::Version(1)] {
@@ -153,9 +153,9 @@ fn a_concurrent_call_limit_is_edited_in_any_form_of_the_limits_section() {
     let other = "{ name = 'other', calls = 1 }";
     for limits in [
         String::new(),
-        format!("limits = {{ status = 429, cap = [{other}] }}\n"),
-        format!("limits.cap = [{other}]\n"),
-        "[limits]\nstatus = 429\n[[limits.cap]]\nname = 'other'\ncalls = 1\n[limits.cap.match]\ntenant = ['x']\n"
+        format!("limits = {{ status = 429, concurrent = [{other}] }}\n"),
+        format!("limits.concurrent = [{other}]\n"),
+        "[limits]\nstatus = 429\n[[limits.concurrent]]\nname = 'other'\ncalls = 1\n[limits.concurrent.match]\ntenant = ['x']\n"
             .to_owned(),
     ] {
         let mut history = history(&format!("{limits}{TEXT}"));
@@ -165,7 +165,7 @@ fn a_concurrent_call_limit_is_edited_in_any_form_of_the_limits_section() {
         };
         let keys = [("calls", "7"), ("match.tenant", "acme")];
         let keys = keys.map(|(key, text)| (key.to_owned(), Some(section.read_value(key, text))));
-        let described = "limits.cap \"lines\": calls 7; match.tenant acme";
+        let described = "limits.concurrent \"lines\": calls 7; match.tenant acme";
         assert_eq!(edit(ThingChange::Add(keys.into())), [format!("new: {described}")], "{limits}");
         assert_eq!(edit(ThingChange::Remove), [format!("gone: {described}")], "{limits}");
     }

@@ -39,16 +39,16 @@ fn held_back(visitor: &Visitor, limits: &LimitsView) -> Markup {
             @for class in limits.classes.iter().filter(|it| is_empty(&it.tokens) && (it.borrows || !is_empty(&it.size))) { tr {
                 th { "class " (class.name) }
                 td { @if class.parent.is_some() { (badge(Tone::Warn, "must borrow")) } @else { (badge(Tone::Bad, "no tokens")) } }
-                td { (class.assured) ", " (grouped(class.refused)) " refused so far" }
+                td { (class.assured) ", " (grouped(class.rejected)) " refused so far" }
                 td {}
             } }
-            @for each in &limits.each { @for bucket in each.emptiest.iter().filter(|it| is_empty(&it.tokens)) { tr {
+            @for each in &limits.per_key { @for bucket in each.emptiest.iter().filter(|it| is_empty(&it.tokens)) { tr {
                 th.number { (each.by) " " (bucket.value) }
                 td { (badge(Tone::Bad, "no tokens")) }
                 td { (each.name) ": " (each.rate) }
                 td.num { (ConsoleAction::Refill(each.name.clone()).button(visitor)) }
             } } }
-            @for cap in &limits.caps { @for full in cap.fullest.iter().filter(|it| it.calls >= cap.calls) { tr {
+            @for cap in &limits.concurrent { @for full in cap.fullest.iter().filter(|it| it.calls >= cap.calls) { tr {
                 th.number { (cap.by.as_deref().unwrap_or("all")) " " (full.value) }
                 td { (badge(Tone::Bad, "full")) }
                 td { (cap.name) ": " (cap.calls) " at once" }
@@ -69,7 +69,7 @@ fn classes(visitor: &Visitor, limits: &LimitsView) -> Markup {
             td.num { (class.assured) }
             td.num { (dash(class.ceiling.as_ref())) }
             td { (gauge(&class.tokens, &class.size)) }
-            @for count in [class.admitted, class.marked, class.refused] { td.num { (grouped(count)) } }
+            @for count in [class.admitted, class.marked, class.rejected] { td.num { (grouped(count)) } }
             td.num { (ConsoleAction::Refill(class.name.clone()).button(visitor)) }
         } } },
     )
@@ -79,7 +79,7 @@ fn buckets(limits: &LimitsView) -> Markup {
     table(
         "Name|>Rate|Emptiest|Tokens",
         NONE,
-        &html! { @for each in &limits.each { tr {
+        &html! { @for each in &limits.per_key { tr {
             @let emptiest = each.emptiest.first();
             th { (each.name) }
             td.num { (each.rate) }
@@ -93,7 +93,7 @@ fn caps(limits: &LimitsView) -> Markup {
     table(
         "Cap|Fullest|Calls",
         NONE,
-        &html! { @for cap in &limits.caps { tr {
+        &html! { @for cap in &limits.concurrent { tr {
             @let fullest = cap.fullest.first();
             th { (cap.name) }
             td.number { (dash(fullest.map(|it| &it.value))) }

@@ -1,10 +1,10 @@
-//! Collects rates in the order of a file, and makes a table of them.
+//! Collects rates in file order and builds a [`RateTable`] from them.
 
 use std::collections::{BTreeSet, HashMap};
 
 use holdline_model::Millis;
 
-use super::{ImportError, ImportReport, RowFault, RowProblem, counted, shortened};
+use super::{ImportError, ImportReport, RowError, RowProblem, counted, shortened};
 use crate::table::RateRow;
 use crate::{DialPrefix, RateStatus, RateTable, Tariff};
 
@@ -13,20 +13,20 @@ pub(super) struct TableBuilder {
     pub(super) table: RateTable,
     tariffs: HashMap<Tariff, u32>,
     destinations: HashMap<String, u32>,
-    faults: Vec<RowFault>,
-    fault_count: usize,
+    errors: Vec<RowError>,
+    error_count: usize,
 }
 
 impl TableBuilder {
     pub(super) fn add(&mut self, prefixes: &[DialPrefix], tariff: Tariff, name: &str, line: u32) {
         let table = &mut self.table;
-        let place = |length| u32::try_from(length).unwrap_or(u32::MAX);
+        let index = |length| u32::try_from(length).unwrap_or(u32::MAX);
         let tariff = *self.tariffs.entry(tariff).or_insert_with(|| {
             table.tariffs.push(tariff);
-            place(table.tariffs.len() - 1)
+            index(table.tariffs.len() - 1)
         });
         let destination = *self.destinations.entry(name.to_owned()).or_insert_with(|| {
-            let offset = place(table.destinations.len());
+            let offset = index(table.destinations.len());
             table.destinations.extend([&shortened(name), "\n"]);
             offset
         });
@@ -34,17 +34,18 @@ impl TableBuilder {
         table.rows.extend(prefixes.iter().map(row));
     }
 
-    pub(super) fn refuse(&mut self, fault: RowFault) {
-        self.fault_count += 1;
-        if self.faults.len() < MAX_FAULTS {
-            self.faults.push(fault);
+    pub(super) fn reject(&mut self, error: RowError) {
+        self.error_count += 1;
+        if self.errors.len() < MAX_ERRORS {
+            self.errors.push(error);
         }
     }
 
-    /// Sorts, and finds rows that contradict each other.
+    /// Sorts the rows and removes exact duplicates. Fails if any row is invalid or conflicts with
+    /// another.
     pub(super) fn check(&mut self, report: &mut ImportReport) -> Result<(), ImportError> {
         self.sort();
-        let (mut rows, mut refused) = (std::mem::take(&mut self.table.rows), BTreeSet::new());
+        let (mut rows, mut rejected) = (std::mem::take(&mut self.table.rows), BTreeSet::new());
         let (before, mut dates) = (rows.len(), 1);
         rows.dedup_by(|row, kept| {
             let start = |row: &RateRow| self.table.rate(row).map(|rate| rate.tariff.from);
@@ -57,25 +58,26 @@ impl TableBuilder {
                 }
                 false => (dates > MAX_DATES).then_some(RowProblem::TooManyDates),
             };
-            if let Some(problem) = problem.filter(|_| refused.insert(row.line)) {
-                self.refuse(RowFault::new(row.line, &prefix.to_string(), problem));
+            if let Some(problem) = problem.filter(|_| rejected.insert(row.line)) {
+                self.reject(RowError::new(row.line, &prefix.to_string(), problem));
             }
             is_repeated
         });
-        if self.fault_count > 0 {
-            self.faults.sort_by_key(|fault| fault.line);
-            let faults = std::mem::take(&mut self.faults);
-            return Err(ImportError::Rows { faults, count: self.fault_count });
+        if self.error_count > 0 {
+            self.errors.sort_by_key(|error| error.line);
+            let errors = std::mem::take(&mut self.errors);
+            return Err(ImportError::Rows { errors, count: self.error_count });
         }
         if rows.len() < before {
-            let repeated = counted(before - rows.len(), "rate stands", "rates stand");
-            report.warnings.push(format!("{repeated} twice, at the same price"));
+            let repeated = counted(before - rows.len(), "rate is", "rates are");
+            report.warnings.push(format!("{repeated} listed twice with the same price"));
         }
         self.table.rows = rows;
         if before == 0 { Err(ImportError::Empty) } else { Ok(()) }
     }
 
-    /// Carriers announce an increase days ahead, and list only the new price. The old one counts until then.
+    /// Keeps the rate of the previous deck for each prefix whose first rate starts in the future.
+    /// Carriers announce an increase days ahead and list only the new price.
     pub(super) fn carry_over(&mut self, old: &RateTable, now: Millis, report: &mut ImportReport) {
         let firsts = self.table.by_prefix().filter_map(|rows| self.table.rate(rows.first()?));
         let later = firsts.map(|rate| (rate.prefix, rate.tariff.from));
@@ -94,12 +96,13 @@ impl TableBuilder {
             let kept = counted(kept, "prefix keeps", "prefixes keep");
             report
                 .warnings
-                .push(format!("{kept} the price of the deck before until the new one begins"));
+                .push(format!("{kept} the price from the previous deck until the new price takes effect"));
             self.sort();
         }
     }
 
-    /// The table; and what it says at this time that may be a slip.
+    /// Returns the finished table. Adds statistics to the report, and warnings about rates that
+    /// look unintended at `now`.
     pub(super) fn finish(self, now: Millis, report: &mut ImportReport) -> RateTable {
         let (mut idle, mut free) = (0, 0);
         for rows in self.table.by_prefix() {
@@ -119,11 +122,11 @@ impl TableBuilder {
         }
         if let Some(row) = self.table.rows.first().filter(|row| row.prefix.len() == 0) {
             report.warnings.push(format!(
-                "line {}: an empty prefix is the default, for all numbers that no other prefix matches",
+                "line {}: an empty prefix is the default rate for all numbers that no other prefix matches",
                 row.line
             ));
         }
-        for (count, what) in [(idle, "no rate in force now"), (free, "a rate of 0")] {
+        for (count, what) in [(idle, "no currently effective rate"), (free, "a rate of 0")] {
             if count > 0 {
                 report
                     .warnings
@@ -140,8 +143,9 @@ impl TableBuilder {
     }
 }
 
-/// Of one prefix in a file: a lookup may walk through all.
+/// The maximum number of effective dates per prefix in a file. A lookup may have to scan all of
+/// them.
 pub(super) const MAX_DATES: usize = 64;
 
-/// That are named; the others are counted.
-const MAX_FAULTS: usize = 1_000;
+/// The maximum number of invalid rows that are listed. Further ones are only counted.
+const MAX_ERRORS: usize = 1_000;

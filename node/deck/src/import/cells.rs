@@ -1,12 +1,13 @@
-//! Cells with prices and with billing increments.
+//! Parsing of prices and billing increments.
 
 use super::{RowProblem, vocabulary};
 use crate::{InvalidPrice, Price};
 
-/// `0.0042`, `0,0042 €` or `USD 1,234.50`. `mark`: the decimal mark of most prices in the file.
+/// Parses a price such as `0.0042`, `0,0042 €` or `USD 1,234.50`. `mark` is the decimal separator
+/// that most prices in the file use.
 pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem> {
     let number = if has_unit(cell) && vocabulary::currency(cell).is_some() {
-        // Only the currency goes: the O of "$O.5" stays.
+        // Strip only the currency, so that the letter O in "$O.5" is still reported as an error.
         let is_unit = |part: &&str| part.len() == 3 && vocabulary::currency(part).is_some();
         let cell = cell.trim_start_matches("US$").trim_matches(['$', '€', '£', '₹', '₽']);
         let ends = [cell.get(..3), cell.get(cell.len().saturating_sub(3)..)];
@@ -31,7 +32,7 @@ pub(super) fn price(cell: &str, mark: Option<char>) -> Result<Price, RowProblem>
     Ok(format!("{}.{fraction}", whole.replace(other, "")).parse()?)
 }
 
-/// Whether something stands before or after the number.
+/// Returns whether the cell has text before or after its number.
 pub(super) fn has_unit(cell: &str) -> bool {
     let is_other = |c: char| !c.is_ascii_digit() && c != '.';
     cell.starts_with(is_other) || cell.ends_with(is_other)
@@ -41,7 +42,8 @@ pub(super) fn decimal_mark(cell: &str) -> Option<char> {
     cell.chars().rfind(|c| matches!(c, '.' | ','))
 }
 
-/// `6`, `60s`, or with the minimum before it: `30/6`, `60+1`, `1-1`.
+/// Parses an increment (`6`, `60s`), or a minimum and an increment (`30/6`, `60+1`, `1-1`), in
+/// seconds.
 pub(super) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
     let one = |text: &str| {
         let text = text.trim();
@@ -62,5 +64,6 @@ pub(super) fn seconds(cell: &str) -> Result<(Option<u16>, u16), RowProblem> {
     }
 }
 
-/// Of a minimum or an increment. A date that a spreadsheet has counted in days is above it.
+/// The largest minimum or increment. It also rejects cells that a spreadsheet has converted to a
+/// date serial number.
 const MAX_SECONDS: u16 = 3_600;

@@ -1,22 +1,24 @@
-//! Cells with prefixes: `+49`, `44 7`, `1-268`, `15, 160, 170-179`.
+//! Parsing of prefixes, prefix lists and ranges: `+49`, `44 7`, `1-268`, `15, 160, 170-179`.
 
 use super::RowProblem;
 use crate::DialPrefix;
 use crate::prefix::international;
 
-/// Whether a cell is one plain prefix.
+/// Returns whether the cell is a single prefix of digits, with an optional `+`.
 pub(super) fn is_code(cell: &str) -> bool {
     is_digits(cell.trim_start_matches('+'))
 }
 
-/// Whether a cell has a hyphen after its country code that cannot mean a range.
+/// Returns whether the cell has a hyphen after its country code that cannot denote a range, as in
+/// `1-268`.
 pub(super) fn is_hyphenated(cell: &str) -> bool {
     international(cell).split_once('-').is_some_and(|(country, rest)| {
         is_country(country) && is_digits(rest) && (rest.len() != country.len() || rest < country)
     })
 }
 
-/// Each of `heads` followed by each code of a cell. `hyphens_join`: `44-77` is 4477 in this file.
+/// Appends each code in the cell to each of `heads`. With `hyphens_join`, `44-77` means 4477
+/// instead of a range.
 pub(super) fn extended(
     heads: &[DialPrefix],
     cell: &str,
@@ -33,7 +35,7 @@ pub(super) fn extended(
         }
         for head in heads {
             all.push(
-                head.followed_by(code).filter(|_| !code.is_empty()).ok_or(RowProblem::Prefix)?,
+                head.append(code).filter(|_| !code.is_empty()).ok_or(RowProblem::Prefix)?,
             );
         }
         if all.len() > MAX_CODES { Err(RowProblem::Range) } else { Ok(()) }
@@ -48,7 +50,8 @@ pub(super) fn extended(
     let head = items.clone().next().and_then(|item| international(item).split_once(' '));
     let country = head.map(|(head, _)| head).filter(|head| is_first && is_country(head));
     for item in items.filter(|item| !item.is_empty()) {
-        // The 160 of `49 151, 160` is hardly North American.
+        // In `49 151, 160`, the 160 almost certainly lacks its country code and is not a North
+        // American prefix.
         if country
             .is_some_and(|country| is_digits(item) && !international(item).starts_with(country))
         {
@@ -59,7 +62,7 @@ pub(super) fn extended(
     if all.is_empty() { Err(RowProblem::Prefix) } else { Ok(all) }
 }
 
-/// A spreadsheet that took it for a number has written `4.9152E+12`, `49,152` or `4915,00`.
+/// Rejects a prefix that a spreadsheet has formatted as a number, such as `4.9152E+12` or `49,152`.
 fn check_unformatted(cell: &str, is_first: bool) -> Result<(), RowProblem> {
     if cell.contains(['e', 'E']) && cell.replace(',', ".").parse::<f64>().is_ok() {
         return Err(RowProblem::Scientific);
@@ -70,7 +73,7 @@ fn check_unformatted(cell: &str, is_first: bool) -> Result<(), RowProblem> {
     if is_first && is_grouped { Err(RowProblem::AmbiguousPrefix) } else { Ok(()) }
 }
 
-/// One item of a list.
+/// Expands one list item, which is a prefix, a range, or several prefixes separated by spaces.
 fn expand(
     item: &str,
     is_first: bool,
@@ -106,7 +109,7 @@ fn expand(
         .try_for_each(|code| add(&format!("{code:0width$}", width = first.len().min(16))))
 }
 
-/// Whether digits are as long as the country code that they begin with (E.164).
+/// Returns whether `digits` has the length of the E.164 country code that it starts with.
 fn is_country(digits: &str) -> bool {
     let length = match digits.get(..2).unwrap_or(digits).parse::<u8>() {
         Ok(1 | 7 | 10..=19 | 70..=79) => 1,
@@ -121,5 +124,5 @@ fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-/// Of one row.
+/// The maximum number of prefixes that one row may expand to.
 const MAX_CODES: usize = 100_000;

@@ -1,4 +1,5 @@
-//! Cells with dates: `2026-11-01T00:00:00Z`, `01.11.2026`, `11/1/26 12:00 AM`, `1-Nov-2026`, `20261101`, `46327`.
+//! Parsing of dates: `2026-11-01T00:00:00Z`, `01.11.2026`, `11/1/26 12:00 AM`, `1-Nov-2026`,
+//! `20261101`, `46327`.
 
 use holdline_model::Millis;
 use time::{Date, Month, Time};
@@ -6,7 +7,8 @@ use time::{Date, Month, Time};
 use super::vocabulary::CellWords;
 use crate::{DateOrder, ZoneOffset};
 
-/// When a cell's time begins. `is_end`: a day without a time counts whole.
+/// Parses a date with an optional time. With `is_end`, a date without a time means the end of that
+/// day.
 pub(super) fn read(cell: &str, order: DateOrder, zone: ZoneOffset, is_end: bool) -> Option<Millis> {
     let cell = cell.to_lowercase();
     if let (10, Ok(unix)) = (cell.len(), cell.parse::<u64>()) {
@@ -25,7 +27,7 @@ pub(super) fn read(cell: &str, order: DateOrder, zone: ZoneOffset, is_end: bool)
     Some(Millis(u64::try_from(unix).unwrap_or(0) * 1_000))
 }
 
-/// A cell read with the day first, and with the month first.
+/// Parses a date twice: with the day first, and with the month first.
 pub(super) fn both_ways(cell: &str) -> [Option<Millis>; 2] {
     [DateOrder::DayFirst, DateOrder::MonthFirst]
         .map(|order| read(cell, order, ZoneOffset::default(), false))
@@ -41,7 +43,7 @@ fn date(text: &str, order: DateOrder) -> Option<Date> {
     let parts: Vec<_> = parts.skip_while(is_weekday).take(4).collect();
     let is_name = |part: &str| part.starts_with(char::is_alphabetic);
     let (year, month, day) = match *parts.as_slice() {
-        // Spreadsheets count days from 1899-12-30.
+        // A spreadsheet serial number, which counts days from 1899-12-30.
         [days] if days.len() == 5 => {
             return Date::from_julian_day(2_415_019 + days.parse::<i32>().ok()?).ok();
         }
@@ -63,7 +65,7 @@ fn date(text: &str, order: DateOrder) -> Option<Date> {
     date.ok().filter(|_| year >= 1_900)
 }
 
-/// Seconds since midnight, and the zone if it is named.
+/// Returns the seconds since midnight, and the time zone if the text has one.
 fn time_of_day(text: &str) -> Option<(i64, Option<ZoneOffset>)> {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == ':' || c == '.');
     let mut parts = text.strip_suffix(rest)?.split([':', '.']).map(|part| part.parse::<u8>().ok());

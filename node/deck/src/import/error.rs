@@ -1,122 +1,126 @@
-//! Why a file is no deck.
+//! Errors of a rate deck import. Operators read these messages.
 
 use std::fmt;
 
 use crate::{Column, Currency, DialPrefix, InvalidPrice, MAX_RATES};
 
-/// A file is refused, as a whole.
+/// Why a file was rejected. Nothing is imported from a rejected file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
-    /// It begins as a workbook, an archive or a PDF does.
-    #[error("the file is {0}, not text: unpack it, or save it as CSV")]
+    /// The file is a workbook, an archive or a PDF.
+    #[error("the file is {0}, not text: extract it, or save it as CSV")]
     NotText(&'static str),
-    /// No heading says so.
+    /// No heading matches a required column.
     #[error(
-        "no column is known to hold the {column}; there are {headings:?}: name it, as in --column {column}=HEADING"
+        "cannot find the {column} column among the headings {headings:?}: specify it with --column {column}=HEADING"
     )]
     NoColumn {
-        /// What is looked for.
+        /// The required column.
         column: Column,
-        /// Of the line that is most like a header.
+        /// The headings of the line that most resembles a header.
         headings: Vec<String>,
     },
-    /// The layout names a column that the file has not.
+    /// The layout names a heading that the file does not have.
     #[error(
-        "the {column} is to stand under {heading:?}, but there are {headings:?}: name it anew, as in --column {column}=HEADING"
+        "the {column} column is configured as {heading:?}, but the file has the headings \
+         {headings:?}: correct it with --column {column}=HEADING"
     )]
     UnknownHeading {
-        /// What is looked for.
+        /// The column that the layout maps.
         column: Column,
-        /// Where.
+        /// The heading in the layout.
         heading: String,
-        /// What there is.
+        /// The headings in the file.
         headings: Vec<String>,
     },
-    /// The header names another currency than the layout.
+    /// The currency in the header differs from the one in the layout.
     #[error(
-        "the file's prices are in {found}, the deck's in {expected}: if it is the right file, say --currency {found}"
+        "the prices in the file are in {found}, but the deck uses {expected}: if this is the \
+         right file, use --currency {found}"
     )]
     OtherCurrency {
-        /// The file's.
+        /// The currency in the file.
         found: Currency,
-        /// The layout's.
+        /// The currency in the layout.
         expected: Currency,
     },
-    /// No call would be routed.
-    #[error("the file has no row with a prefix and a price")]
+    /// The file contains no rates.
+    #[error("the file contains no row with a prefix and a price: check that it is a rate deck in CSV format")]
     Empty,
-    /// See [`MAX_RATES`].
-    #[error("the file has more than {MAX_RATES} rates by line {0}, with its ranges written out")]
+    /// The file exceeds [`MAX_RATES`] at this line.
+    #[error("line {0}: the file has more than {MAX_RATES} rates after expanding its ranges: use \
+     shorter prefixes or split the deck")]
     TooManyRates(u32),
-    /// Rows are damaged.
-    #[error("{}", listed(.faults, *.count))]
+    /// One or more rows are invalid.
+    #[error("{}", listed(.errors, *.count))]
     Rows {
-        /// The first thousand, by line.
-        faults: Vec<RowFault>,
-        /// How many there are.
+        /// Up to 1,000 of them, ordered by line.
+        errors: Vec<RowError>,
+        /// The total number of invalid rows.
         count: usize,
     },
 }
 
-/// A damaged row.
+/// An invalid row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RowFault {
-    /// Where it begins, from 1.
+pub struct RowError {
+    /// The line on which the row starts, counted from 1.
     pub line: u32,
-    /// What stands there.
+    /// The offending text, shortened for display.
     pub value: String,
-    /// What is wrong with that.
+    /// Why it is invalid.
     pub problem: RowProblem,
 }
 
-/// What is wrong with a row.
+/// Why a row is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RowProblem {
-    #[error("a prefix in scientific notation has lost its digits: format the column as text")]
+    #[error("the prefix is in scientific notation and has lost digits: format the column as text and export the file again")]
     Scientific,
-    #[error("not a prefix of up to 15 digits, nor a list or range of them")]
+    #[error("not a valid prefix: expected up to 15 digits, or a list or range of such prefixes")]
     Prefix,
-    #[error("one prefix or several? Write one as digits alone, several with \", \" between them")]
+    #[error("this could be one prefix or several: write a single prefix as digits only, and separate several with \", \"")]
     AmbiguousPrefix,
-    #[error("no country code stands before it: mend that, or say --country-code")]
+    #[error("the prefix has no country code: add it, or use --country-code")]
     NoCountry,
-    #[error("not a range: its ends must be equally long and ascend, with at most 100000 codes")]
+    #[error("not a valid range: both ends must have the same length, be in ascending order, and span \
+     at most 100000 prefixes")]
     Range,
     #[error(transparent)]
     Price(#[from] InvalidPrice),
-    #[error("no price, and not marked as blocked")]
+    #[error("the row has no price: add one, or mark the row as blocked")]
     NoPrice,
-    #[error("thousands or decimals? The other prices have another decimal mark")]
+    #[error("the separator could mean thousands or decimals: use the same decimal separator as the other prices")]
     AmbiguousPrice,
-    #[error("another currency than the deck's {0}")]
+    #[error("the currency differs from the deck's currency {0}: convert the price")]
     Currency(Currency),
-    #[error("not seconds like 6 or 30/6; a spreadsheet may have made a date of them")]
+    #[error("not a billing increment such as 6 or 30/6: check whether a spreadsheet converted it to a date")]
     Increment,
-    #[error("not a date like 2026-11-01, or day and month are the other way round (--dates)")]
+    #[error("not a valid date: write it as 2026-11-01, or use --dates if day and month are swapped")]
     Date,
-    #[error("it ends before it begins")]
-    EndsEarly,
-    #[error("more cells than the header has: a value with the delimiter in it needs quotes")]
+    #[error("the end date is not after the effective date: correct one of them")]
+    EndsBeforeStart,
+    #[error("the row has more cells than the header: put quotes around values that contain the delimiter")]
     TooManyCells,
-    #[error("the file ends within this row: it may be cut off")]
-    CutOff,
-    #[error("a quote is not closed, and swallows the rows below")]
+    #[error("the file ends in the middle of this row: check whether it was truncated")]
+    Truncated,
+    #[error("a quote is not closed, so the following rows became part of this cell: close or remove it")]
     OpenQuote,
-    #[error("{} twice from the same day at different prices (first on line {first})", named(*.prefix))]
+    #[error("{} has two different rates with the same effective date (the first is on line {first}): remove one", named(*.prefix))]
     Duplicate { prefix: DialPrefix, first: u32 },
-    #[error("a prefix may have {} dates", super::builder::MAX_DATES)]
+    #[error("the prefix has more than {} effective dates: remove outdated rows", super::builder::MAX_DATES)]
     TooManyDates,
-    #[error("a destination without a prefix: write its prefix, or * for all other numbers")]
+    #[error("the destination has no prefix: add one, or write * for the default rate")]
     NoPrefix,
 }
 
-impl RowFault {
+impl RowError {
     pub(super) fn new(line: u32, value: &str, problem: RowProblem) -> Self {
         Self { line, value: super::shortened(value), problem }
     }
 }
 
-impl fmt::Display for RowFault {
+impl fmt::Display for RowError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: {:?}: {}", self.line, self.value, self.problem)
     }
@@ -126,9 +130,9 @@ fn named(prefix: DialPrefix) -> String {
     if prefix.len() == 0 { "the empty prefix".to_owned() } else { prefix.to_string() }
 }
 
-fn listed(faults: &[RowFault], count: usize) -> String {
-    let head = format!("{} damaged", super::counted(count, "row is", "rows are"));
-    let more = (count > faults.len()).then(|| format!("and {} more", count - faults.len()));
-    let lines = [head].into_iter().chain(faults.iter().map(RowFault::to_string)).chain(more);
+fn listed(errors: &[RowError], count: usize) -> String {
+    let head = format!("{} invalid", super::counted(count, "row is", "rows are"));
+    let more = (count > errors.len()).then(|| format!("and {} more", count - errors.len()));
+    let lines = [head].into_iter().chain(errors.iter().map(RowError::to_string)).chain(more);
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -1,54 +1,56 @@
-//! The header of a file: where it is, what separates its cells, and which column holds what.
+//! Detection of the header row, the delimiter and the meaning of each column.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::sheet::{SheetReader, SheetRow};
-use super::vocabulary::{CellWords, HeadingKind, NOT_OURS};
+use super::vocabulary::{CellWords, HeadingKind, IRRELEVANT};
 use super::{ImportError, cells, codes, dates, shortened};
 use crate::prefix::international;
 use crate::{Column, DeckLayout};
 
-/// Where what stands.
+/// The header row of a file and the columns that it maps.
 #[derive(Debug, Default)]
 pub(super) struct SheetHeader {
     pub(super) delimiter: u8,
-    /// Rates stand below this line.
+    /// The line of the header. Rates start below it.
     pub(super) line: u32,
-    /// Empty texts in a file without a header.
+    /// The headings; empty strings if the file has no header.
     pub(super) headings: Vec<String>,
-    /// Never empty lists.
+    /// The indexes of the cells that make up each column. No list is empty.
     pub(super) columns: BTreeMap<Column, Vec<usize>>,
-    /// The rows above it.
+    /// The rows above the header.
     pub(super) preamble: Vec<SheetRow>,
 }
 
 impl SheetHeader {
-    /// Tries each of the first rows with each delimiter. The one that names most is it.
+    /// Tries each of the first rows with each delimiter, and returns the candidate that maps the
+    /// most columns.
     pub(super) fn find(text: &str, layout: &DeckLayout) -> Result<Self, ImportError> {
         let text = text.get(..text.floor_char_boundary(SAMPLE_BYTES)).unwrap_or(text);
         let found = DELIMITERS.iter().filter_map(|(mark, _)| Self::with(text, *mark, layout));
         let header =
             found.min_by_key(|header| Reverse(header.score())).ok_or(ImportError::Empty)?;
-        let headings = (0..header.headings.len()).map(|place| header.name(place)).collect();
+        let headings = (0..header.headings.len()).map(|index| header.name(index)).collect();
         for (column, named) in &layout.columns {
-            if let Some(heading) = named.iter().find(|heading| header.place(heading).is_none()) {
+            if let Some(heading) = named.iter().find(|heading| header.index(heading).is_none()) {
                 let (column, heading) = (*column, heading.clone());
                 return Err(ImportError::UnknownHeading { column, heading, headings });
             }
         }
-        header.lacks().map_or(Ok(header), |column| Err(ImportError::NoColumn { column, headings }))
+        header.missing_column().map_or(Ok(header), |column| Err(ImportError::NoColumn { column, headings }))
     }
 
     fn with(text: &str, delimiter: u8, layout: &DeckLayout) -> Option<Self> {
         let mut reader = SheetReader::new(text, delimiter);
-        let rows = std::iter::from_fn(|| reader.below(0).cloned()).take(SAMPLE_ROWS);
+        let rows = std::iter::from_fn(|| reader.next_after(0).cloned()).take(SAMPLE_ROWS);
         let rows: Vec<_> = rows.filter(|row| row.record.len() <= MAX_COLUMNS).collect();
         let is_rate =
             |row: &SheetRow| row.cells().any(codes::is_code) && row.cells().any(is_decimal);
         let first_rate = rows.iter().position(is_rate).unwrap_or(rows.len());
         let tried = rows.iter().enumerate().take(MAX_PREAMBLE);
-        // A line of the preamble may look like a rate: "Account,4711,Balance,10.50".
+        // Keep trying text-only rows after the first rate, because a preamble line can look like
+        // one: "Account,4711,Balance,10.50".
         let tried = tried.filter(|(at, row)| {
             *at <= first_rate || !row.cells().any(|cell| codes::is_code(cell) || is_decimal(cell))
         });
@@ -58,7 +60,8 @@ impl SheetHeader {
                 header.headings = row.cells().map(shortened).collect();
                 header.by_headings(rows.get(at + 1..)?);
             } else {
-                // Headings that are not understood are no reason to guess without them.
+                // A full-width row above is probably a header with unknown headings. Report that
+                // instead of guessing from the data.
                 let width = row.filled().count();
                 if rows.iter().take(at).any(|above| above.filled().count() >= width) {
                     return None;
@@ -71,19 +74,19 @@ impl SheetHeader {
             Some((header, at))
         });
         let (mut header, at) = tried.min_by_key(|(header, _)| Reverse(header.score()))?;
-        if !layout.columns.contains_key(&Column::Status) && header.lacks().is_none() {
+        if !layout.columns.contains_key(&Column::Status) && header.missing_column().is_none() {
             header.find_statuses(rows.get(at + 1..)?);
         }
         Some(Self { preamble: rows.get(..at)?.to_vec(), ..header })
     }
 
     fn score(&self) -> (bool, bool, usize, usize) {
-        let is_whole = self.lacks().is_none();
+        let is_complete = self.missing_column().is_none();
         let has_headings = self.headings.iter().filter(|heading| !heading.is_empty()).count();
-        (is_whole, has_headings > 1, self.columns.len(), has_headings)
+        (is_complete, has_headings > 1, self.columns.len(), has_headings)
     }
 
-    fn lacks(&self) -> Option<Column> {
+    fn missing_column(&self) -> Option<Column> {
         let has_rate = self.has(Column::Rate) || self.has(Column::Interstate);
         (!self.has(Column::Prefix))
             .then_some(Column::Prefix)
@@ -91,22 +94,22 @@ impl SheetHeader {
     }
 
     fn by_headings(&mut self, rows: &[SheetRow]) {
-        let kinds = self.headings.iter().enumerate().filter_map(|(place, heading)| {
+        let kinds = self.headings.iter().enumerate().filter_map(|(index, heading)| {
             let (kind, rank) =
                 CellWords::of(&heading.replace(['$', '€', '£'], " usd ")).heading()?;
-            Some((Reverse(rank), place, kind))
+            Some((Reverse(rank), index, kind))
         });
         let mut kinds: Vec<_> = kinds.collect();
-        // A "rate plan" has no prices.
+        // Prefer a rate column that contains prices: "Rate Plan" does not.
         let is_priced = |at| rows.iter().any(|row| cells::price(row.cell(at), None).is_ok());
-        kinds.sort_by_cached_key(|&(rank, place, kind)| {
-            (kind == HeadingKind::Holds(Column::Rate) && !is_priced(place), rank, place)
+        kinds.sort_by_cached_key(|&(rank, index, kind)| {
+            (kind == HeadingKind::Holds(Column::Rate) && !is_priced(index), rank, index)
         });
         let all = |wanted| kinds.iter().filter(move |(.., kind)| *kind == wanted).map(|it| it.1);
-        for (_, place, kind) in &kinds {
+        for (_, index, kind) in &kinds {
             let HeadingKind::Holds(column) = *kind else { continue };
             if !self.has(column) || column == Column::Status {
-                self.columns.entry(column).or_default().push(*place);
+                self.columns.entry(column).or_default().push(*index);
             }
         }
         if let Some(effective) = self.columns.get_mut(&Column::Effective) {
@@ -114,7 +117,8 @@ impl SheetHeader {
         } else if let Some(time) = all(HeadingKind::Time).next() {
             self.columns.insert(Column::Effective, vec![time]);
         }
-        // A "country code" may be DE, and a "destination" 49.
+        // Check the data as well as the heading: a "Country Code" column may hold DE, and a
+        // "Destination" column 49.
         let is_numeric = |cell: &str| international(cell).starts_with(|c: char| c.is_ascii_digit());
         let coded = |kind| {
             all(kind).find(|at| rows.is_empty() || rows.iter().any(|row| is_numeric(row.cell(*at))))
@@ -147,27 +151,29 @@ impl SheetHeader {
         }
     }
 
-    /// A column that says `blocked` holds a status, whatever its heading is.
+    /// Treats any unused column that contains a word such as `blocked` as a status column,
+    /// regardless of its heading.
     fn find_statuses(&mut self, rows: &[SheetRow]) {
         let is_status = |cell: &str| {
             cell.chars().all(char::is_alphabetic) && CellWords::of(cell).status().is_some()
         };
-        for place in self.unused() {
-            let is_ours = !CellWords::of(&self.name(place)).has(NOT_OURS);
-            if is_ours && rows.iter().any(|row| is_status(row.cell(place))) {
-                self.columns.entry(Column::Status).or_default().push(place);
+        for index in self.unused() {
+            let is_relevant = !CellWords::of(&self.name(index)).has(IRRELEVANT);
+            if is_relevant && rows.iter().any(|row| is_status(row.cell(index))) {
+                self.columns.entry(Column::Status).or_default().push(index);
             }
         }
     }
 
     pub(super) fn unused(&self) -> Vec<usize> {
-        let is_unused = |place: &usize| !self.columns.values().flatten().any(|at| at == place);
+        let is_unused = |index: &usize| !self.columns.values().flatten().any(|at| at == index);
         (0..self.headings.len()).filter(is_unused).collect()
     }
 
-    /// Without a header. Kazoo writes such files, with the price last.
+    /// Maps the columns of a file without a header from its first row. Kazoo exports such files,
+    /// with the price last.
     fn by_contents(&mut self, row: &SheetRow) {
-        for (place, cell) in row.cells().enumerate() {
+        for (index, cell) in row.cells().enumerate() {
             let column = match cell {
                 _ if !self.has(Column::Prefix) && codes::is_code(cell) => Column::Prefix,
                 _ if is_decimal(cell) => Column::Rate,
@@ -179,59 +185,60 @@ impl SheetHeader {
                 _ if cell.starts_with(char::is_alphabetic) => Column::Destination,
                 _ => continue,
             };
-            self.assign(column, vec![place]);
+            self.assign(column, vec![index]);
         }
     }
 
     fn by_layout(&mut self, layout: &DeckLayout) {
         let named = layout.columns.iter().map(|(column, headings)| {
-            (*column, headings.iter().filter_map(|heading| self.place(heading)).collect())
+            (*column, headings.iter().filter_map(|heading| self.index(heading)).collect())
         });
         let named: Vec<(Column, Vec<usize>)> = named.collect();
-        for (column, places) in &named {
-            self.assign(*column, places.clone());
+        for (column, indexes) in &named {
+            self.assign(*column, indexes.clone());
         }
-        // One column may be named for two things.
-        self.columns.extend(named.into_iter().filter(|(_, places)| !places.is_empty()));
+        // `assign` removes a cell from other columns, but a layout may use one cell for two
+        // columns.
+        self.columns.extend(named.into_iter().filter(|(_, indexes)| !indexes.is_empty()));
     }
 
-    fn assign(&mut self, column: Column, places: Vec<usize>) {
+    fn assign(&mut self, column: Column, indexes: Vec<usize>) {
         for taken in self.columns.values_mut() {
-            taken.retain(|place| !places.contains(place));
+            taken.retain(|index| !indexes.contains(index));
         }
-        self.columns.insert(column, places);
-        self.columns.retain(|_, places| !places.is_empty());
+        self.columns.insert(column, indexes);
+        self.columns.retain(|_, indexes| !indexes.is_empty());
     }
 
-    fn place(&self, heading: &str) -> Option<usize> {
+    fn index(&self, heading: &str) -> Option<usize> {
         let wanted = shortened(heading).to_lowercase();
         let numbered = heading.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
         let named = self.headings.iter().position(|heading| heading.to_lowercase() == wanted);
-        named.or(numbered.filter(|place| *place < self.headings.len()))
+        named.or(numbered.filter(|index| *index < self.headings.len()))
     }
 
     pub(super) fn has(&self, column: Column) -> bool {
         self.columns.contains_key(&column)
     }
 
-    pub(super) fn places(&self, column: Column) -> &[usize] {
+    pub(super) fn indexes(&self, column: Column) -> &[usize] {
         self.columns.get(&column).map_or(&[], Vec::as_slice)
     }
 
-    /// Empty if there is no such column.
+    /// Returns the row's cell in `column`, or an empty string if the file has no such column.
     pub(super) fn cell<'a>(&self, row: &'a SheetRow, column: Column) -> &'a str {
-        self.places(column).first().map_or("", |place| row.cell(*place))
+        self.indexes(column).first().map_or("", |index| row.cell(*index))
     }
 
-    /// Empty if there is no such column.
+    /// Returns the heading of `column`, or an empty string if the file has no such column.
     pub(super) fn heading(&self, column: Column) -> &str {
-        self.places(column).first().and_then(|at| self.headings.get(*at)).map_or("", String::as_str)
+        self.indexes(column).first().and_then(|at| self.headings.get(*at)).map_or("", String::as_str)
     }
 
-    /// A column's heading, or its number.
-    pub(super) fn name(&self, place: usize) -> String {
-        let heading = self.headings.get(place).filter(|heading| !heading.is_empty());
-        heading.cloned().unwrap_or_else(|| (place + 1).to_string())
+    /// Returns the heading at `index`, or the column number if it has none.
+    pub(super) fn name(&self, index: usize) -> String {
+        let heading = self.headings.get(index).filter(|heading| !heading.is_empty());
+        heading.cloned().unwrap_or_else(|| (index + 1).to_string())
     }
 }
 
@@ -240,9 +247,9 @@ fn is_decimal(cell: &str) -> bool {
 }
 
 pub(super) const DELIMITERS: [(u8, &str); 4] =
-    [(b'\t', "tabs"), (b';', "semicolons"), (b'|', "bars"), (b',', "commas")];
+    [(b'\t', "tabs"), (b';', "semicolons"), (b'|', "vertical bars"), (b',', "commas")];
 
-/// How much of a file is looked at for its header.
+/// How much of a file is searched for the header.
 const SAMPLE_BYTES: usize = 256 << 10;
 const SAMPLE_ROWS: usize = 1_000;
 const MAX_PREAMBLE: usize = 100;

@@ -1,13 +1,14 @@
-//! Reads a carrier's CSV, as it comes out of a spreadsheet.
+//! Imports a carrier's rate deck from CSV, as exported by a spreadsheet.
 //!
-//! Invariant: each row is taken, or refused by its line, or told to be passed over. One that is refused refuses the file.
+//! Invariant: every row below the header is imported, rejected with its line number, or reported as
+//! skipped. One rejected row rejects the whole file.
 
 mod builder;
 mod cells;
 mod codes;
 mod dates;
 mod error;
-mod habits;
+mod conventions;
 mod header;
 mod row;
 mod sheet;
@@ -15,49 +16,51 @@ mod vocabulary;
 
 use holdline_model::Millis;
 
-pub use error::{ImportError, RowFault, RowProblem};
+pub use error::{ImportError, RowError, RowProblem};
 
 use crate::{Column, DeckLayout, MAX_RATES, RateTable};
 use builder::TableBuilder;
-use habits::SheetHabits;
+use conventions::Conventions;
 use header::{DELIMITERS, SheetHeader};
 use row::RowParser;
 use sheet::SheetReader;
 
-/// A file that is a deck.
+/// The result of a successful import.
 #[derive(Clone, Debug)]
 pub struct DeckImport {
-    /// Its rates.
+    /// The imported rates.
     pub table: RateTable,
-    /// How it was read.
+    /// How the file was interpreted.
     pub report: ImportReport,
 }
 
-/// How a file was read, for whoever is about to put it in force.
+/// How a file was interpreted, for the operator to review before activating the rates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ImportReport {
-    /// What was said, and what the file has proved: to be remembered for the carrier's next one.
+    /// The given layout plus the settings that this file confirmed. It is saved for the carrier's
+    /// next file.
     pub layout: DeckLayout,
-    /// Which headings hold what.
+    /// The headings that each column was read from.
     pub columns: Vec<(Column, Vec<String>)>,
-    /// What else was guessed, a sentence each.
+    /// Other assumptions, one sentence each.
     pub guesses: Vec<String>,
-    /// What is allowed but may be a slip.
+    /// Findings that are valid but may be mistakes.
     pub warnings: Vec<String>,
-    /// Rows that were taken.
+    /// The number of rows imported.
     pub rows: usize,
-    /// Prefixes, with lists and ranges written out.
+    /// The number of prefixes after expanding lists and ranges.
     pub prefixes: usize,
-    /// Those of them that are blocked now.
+    /// The number of prefixes that are currently blocked.
     pub blocked: usize,
-    /// Rates that come into force later.
+    /// The number of rates that take effect in the future.
     pub later: usize,
 }
 
-/// Reads a file that is to replace the rates `before`, at the time `now`.
+/// Imports a file at the time `now`. `before` is the table that it replaces, if any.
 ///
 /// # Errors
-/// All damaged rows at once; or why the file has no rows of rates.
+/// The file cannot be read as a rate deck, or has invalid rows. All invalid rows are reported
+/// together.
 pub fn import(
     file: &[u8],
     layout: DeckLayout,
@@ -67,16 +70,16 @@ pub fn import(
     let (text, encoding) = sheet::decode(file)?;
     let header = SheetHeader::find(&text, &layout)?;
     let mut report = ImportReport::new(layout, encoding, &header);
-    let habits = SheetHabits::of(&text, &header, &mut report)?;
-    let mut parser = RowParser::new(&header, &habits, &mut report);
+    let conventions = Conventions::of(&text, &header, &mut report)?;
+    let mut parser = RowParser::new(&header, &conventions, &mut report);
     let mut builder = TableBuilder::default();
-    builder.table.currency.clone_from(&habits.currency);
+    builder.table.currency.clone_from(&conventions.currency);
     builder.table.has_jurisdictions =
         header.has(Column::Interstate) || header.has(Column::Intrastate);
-    // Growing by doubling would need the memory twice.
+    // Reserve up front: growing by doubling could need twice the memory.
     builder.table.rows.reserve(text.lines().count().min(MAX_RATES));
     let (mut reader, mut skipped) = (SheetReader::new(&text, header.delimiter), 0);
-    while let Some(row) = reader.below(header.line) {
+    while let Some(row) = reader.next_after(header.line) {
         match parser.read(row) {
             Ok(Some((prefixes, tariff))) => {
                 report.rows += 1;
@@ -87,20 +90,20 @@ pub fn import(
                 skipped += 1;
                 if skipped <= MAX_SKIPPED {
                     let (line, text) = (row.line, shortened(&row.text()));
-                    report.guesses.push(format!("line {line} is no rate: {text:?}"));
+                    report.guesses.push(format!("line {line} was skipped because it is not a rate: {text:?}"));
                 }
             }
-            Err(fault) => builder.refuse(fault),
+            Err(error) => builder.reject(error),
         }
         if builder.table.rows.len() > MAX_RATES {
             return Err(ImportError::TooManyRates(row.line));
         }
     }
     if skipped > MAX_SKIPPED {
-        report.warnings.push(format!("{skipped} lines below the header are no rates"));
+        report.warnings.push(format!("{skipped} lines below the header were skipped because they are not rates"));
     }
     builder.check(&mut report)?;
-    if let Some(before) = before.filter(|before| before.currency == habits.currency) {
+    if let Some(before) = before.filter(|before| before.currency == conventions.currency) {
         builder.carry_over(before, now, &mut report);
     }
     Ok(DeckImport { table: builder.finish(now, &mut report), report })
@@ -108,18 +111,18 @@ pub fn import(
 
 impl ImportReport {
     fn new(layout: DeckLayout, encoding: &str, header: &SheetHeader) -> Self {
-        let names = |places: &Vec<usize>| places.iter().map(|at| header.name(*at)).collect();
-        let columns = header.columns.iter().map(|(column, places)| (*column, names(places)));
+        let names = |indexes: &Vec<usize>| indexes.iter().map(|at| header.name(*at)).collect();
+        let columns = header.columns.iter().map(|(column, indexes)| (*column, names(indexes)));
         let mut report = Self { layout, columns: columns.collect(), ..Self::default() };
         let delimiter = DELIMITERS.iter().find(|(mark, _)| *mark == header.delimiter);
         let delimiter = delimiter.map_or("", |(_, name)| name);
         report.guesses.push(match header.headings.iter().all(String::is_empty) {
-            true => format!("{encoding} with {delimiter}, without a header"),
-            false => format!("{encoding} with {delimiter}, the header on line {}", header.line),
+            true => format!("{encoding}, separated by {delimiter}, no header"),
+            false => format!("{encoding}, separated by {delimiter}, header on line {}", header.line),
         });
         let unused: Vec<_> = names(&header.unused());
         if !unused.is_empty() {
-            report.guesses.push(format!("columns that are not used: {}", unused.join(", ")));
+            report.guesses.push(format!("ignored columns: {}", unused.join(", ")));
         }
         let is_zone = |name: &&String| name.to_lowercase().replace([' ', '_'], "") == "timezone";
         if let Some(zone) =
@@ -127,13 +130,13 @@ impl ImportReport {
         {
             report
                 .warnings
-                .push(format!("{zone:?} is not read: if it is not UTC, say --utc-offset"));
+                .push(format!("the column {zone:?} is ignored: if the times are not in UTC, use --utc-offset"));
         }
         report
     }
 }
 
-/// A cell as it may be shown: on one line, and not long.
+/// Returns the text on one line and truncated to 80 characters, for display.
 fn shortened(text: &str) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
     let spaced = words.filter(|word| !word.is_empty()).flat_map(|word| [" ", word]).skip(1);
@@ -144,11 +147,11 @@ fn counted(count: usize, one: &str, several: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { several })
 }
 
-/// The longest file, in bytes.
+/// The maximum size of a file, in bytes.
 pub const MAX_FILE_BYTES: usize = 256 << 20;
 
-/// Rows that are passed over and shown; the others are counted.
+/// The maximum number of skipped rows that are listed. Further ones are only counted.
 const MAX_SKIPPED: usize = 10;
 
-/// Different dates or statuses that are remembered.
-const MAX_KNOWN_CELLS: usize = 10_000;
+/// The maximum number of distinct date or status cells that are cached.
+const MAX_CACHED_CELLS: usize = 10_000;

@@ -1,33 +1,35 @@
-//! One row of a file: its prefixes and their tariff, or what is wrong with it.
+//! Parsing of one row into its prefixes and their tariff.
 
 use std::collections::BTreeMap;
 
 use holdline_model::Millis;
 
-use super::habits::SheetHabits;
+use super::conventions::Conventions;
 use super::header::SheetHeader;
 use super::sheet::SheetRow;
-use super::vocabulary::{self, BLOCKED, CENTS, CellWords, DELETED, ELSEWHERE, ENABLED, TOTAL};
-use super::{ImportReport, MAX_KNOWN_CELLS, RowFault, RowProblem, cells, codes, dates};
+use super::vocabulary::{self, BLOCKED, CENTS, CellWords, DELETED, DEFAULT_DESTINATION, ENABLED, TOTAL};
+use super::{ImportReport, MAX_CACHED_CELLS, RowError, RowProblem, cells, codes, dates};
 use crate::{Column, DialPrefix, Price, RateStatus, Tariff};
 
-/// Reads the rows of one file.
+/// Parses the rows of one file.
 pub(super) struct RowParser<'a> {
     header: &'a SheetHeader,
-    habits: &'a SheetHabits,
-    /// The fraction that makes whole units per minute of a column's prices.
+    conventions: &'a Conventions,
+    /// For each price column, the fraction that converts its values to whole currency units per
+    /// minute.
     scales: BTreeMap<Column, (u64, u64)>,
-    /// Cells that were read before: a million rows have few dates and few statuses.
+    /// A cache of parsed cells, as is `statuses`. Even a million rows have only a few distinct
+    /// dates and statuses.
     dates: BTreeMap<(Column, String), Option<Millis>>,
     statuses: BTreeMap<(usize, String), Option<RateStatus>>,
-    /// What the last title said of the rows below it.
+    /// The status that the most recent section title gives to the rows below it.
     section: RateStatus,
 }
 
 impl<'a> RowParser<'a> {
     pub(super) fn new(
         header: &'a SheetHeader,
-        habits: &'a SheetHabits,
+        conventions: &'a Conventions,
         report: &mut ImportReport,
     ) -> Self {
         let in_cents =
@@ -39,7 +41,7 @@ impl<'a> RowParser<'a> {
             let mut scale = (1_u64, 1_u64);
             let has_no_unit = header.has(column) && vocabulary::currency(&heading).is_none();
             if words.has(CENTS) || (in_cents && has_no_unit) {
-                report.guesses.push(format!("the {column} is in hundredths"));
+                report.guesses.push(format!("the {column} column is in cents"));
                 scale.1 = 100;
             }
             if words.has("sec second sekunde")
@@ -48,14 +50,14 @@ impl<'a> RowParser<'a> {
             {
                 let mut numbers = heading.split(|c: char| !c.is_ascii_digit());
                 let seconds = numbers.find_map(|it| it.parse::<u8>().ok()).unwrap_or(1).max(1);
-                report.guesses.push(format!("the {column} is for {seconds} s"));
+                report.guesses.push(format!("the {column} column is the price for {seconds} s"));
                 scale = (60, scale.1 * u64::from(seconds));
             }
             scales.insert(column, scale);
         }
         Self {
             header,
-            habits,
+            conventions,
             scales,
             dates: BTreeMap::new(),
             statuses: BTreeMap::new(),
@@ -63,27 +65,28 @@ impl<'a> RowParser<'a> {
         }
     }
 
-    /// A row that is no rate may begin a section: "Deleted codes".
+    /// Starts a new section if a skipped row is a title such as "Deleted codes".
     pub(super) fn follow_title(&mut self, row: &SheetRow, report: &mut ImportReport) {
         let title = row.filled().next().filter(|_| row.filled().count() == 1);
         let Some(section) = title.and_then(|title| CellWords::of(title).section()) else { return };
         self.section = section;
         if section != RateStatus::Priced && report.warnings.len() < super::MAX_SKIPPED {
             let (line, title) = (row.line, super::shortened(&row.text()));
-            report.warnings.push(format!("line {line}: the rows under {title:?} are not priced"));
+            report.warnings.push(format!("line {line}: the rows under {title:?} are treated as blocked or deleted, not priced"));
         }
     }
 
-    /// `None`: it is prose, a total or a heading.
+    /// Parses a row. Returns `None` for a row that is not a rate, such as a note, a total or a
+    /// repeated header.
     pub(super) fn read(
         &mut self,
         row: &SheetRow,
-    ) -> Result<Option<(Vec<DialPrefix>, Tariff)>, RowFault> {
-        let whole = |problem| Err(RowFault::new(row.line, &row.text(), problem));
+    ) -> Result<Option<(Vec<DialPrefix>, Tariff)>, RowError> {
+        let whole = |problem| Err(RowError::new(row.line, &row.text(), problem));
         let width = self.header.headings.len();
         let is_row = |line: &str| line.split(char::from(self.header.delimiter)).count() >= width;
         let mut texts = row.record.iter().enumerate();
-        let prefixes = self.header.places(Column::Prefix);
+        let prefixes = self.header.indexes(Column::Prefix);
         if row.record.as_slice().contains(['\n', '\r'])
             && texts.any(|(at, cell)| {
                 !prefixes.contains(&at) && cell.split(['\n', '\r']).skip(1).any(is_row)
@@ -91,20 +94,21 @@ impl<'a> RowParser<'a> {
         {
             return whole(RowProblem::OpenQuote);
         }
-        if self.is_no_rate(row) {
+        if self.should_skip(row) {
             return Ok(None);
         }
-        if (width..row.record.len()).any(|place| !row.cell(place).is_empty()) {
+        if (width..row.record.len()).any(|index| !row.cell(index).is_empty()) {
             return whole(RowProblem::TooManyCells);
         }
         if row.is_unterminated && row.record.len() < width {
-            return whole(RowProblem::CutOff);
+            return whole(RowProblem::Truncated);
         }
         Ok(Some((self.prefixes(row)?, self.tariff(row)?)))
     }
 
-    /// A row that has a prefix or a price is never passed over, unless it says why.
-    fn is_no_rate(&mut self, row: &SheetRow) -> bool {
+    /// Returns whether to skip a row. A row with a prefix or a price is skipped only if it is a
+    /// comment, a total or an inbound rate.
+    fn should_skip(&mut self, row: &SheetRow) -> bool {
         if row.cell(0).starts_with("# ")
             || self.header.cell(row, Column::Direction).eq_ignore_ascii_case("inbound")
         {
@@ -118,7 +122,7 @@ impl<'a> RowParser<'a> {
         let is_price = |column| cells::price(self.header.cell(row, column), None).is_ok();
         let is_total = || CellWords::of(first).has(TOTAL);
         let has_price = || RATES.into_iter().any(is_price);
-        if self.header.places(Column::Prefix).iter().any(|place| is_coded(row.cell(*place))) {
+        if self.header.indexes(Column::Prefix).iter().any(|index| is_coded(row.cell(*index))) {
             return row.filled().nth(2).is_none() && !has_price() && is_total();
         }
         let has_digit =
@@ -126,57 +130,58 @@ impl<'a> RowParser<'a> {
         is_total() || !(has_price() || (has_digit && self.status(row).is_some()))
     }
 
-    fn prefixes(&self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowFault> {
-        let (mut all, places) = (vec![self.habits.country], self.header.places(Column::Prefix));
+    fn prefixes(&self, row: &SheetRow) -> Result<Vec<DialPrefix>, RowError> {
+        let (mut all, indexes) = (vec![self.conventions.country], self.header.indexes(Column::Prefix));
         let end = self.header.cell(row, Column::RangeEnd);
-        for (part, place) in places.iter().enumerate() {
-            let mut cell = row.cell(*place);
+        for (part, index) in indexes.iter().enumerate() {
+            let mut cell = row.cell(*index);
             if part == 0
-                && self.habits.country.len() > 0
-                && self.habits.country.to_string() != ITALY
+                && self.conventions.country.len() > 0
+                && self.conventions.country.to_string() != ITALY
             {
                 cell = cell.strip_prefix('0').unwrap_or(cell);
             }
             let range =
-                (part + 1 == places.len() && !end.is_empty()).then(|| format!("{cell}-{end}"));
+                (part + 1 == indexes.len() && !end.is_empty()).then(|| format!("{cell}-{end}"));
             let joined =
-                (self.habits.is_npa_nxx && cell.len() == 7).then(|| cell.replace(['-', ' '], ""));
+                (self.conventions.is_npa_nxx && cell.len() == 7).then(|| cell.replace(['-', ' '], ""));
             let cell = range.as_deref().or(joined.as_deref()).unwrap_or(cell);
-            let fault = |problem| RowFault::new(row.line, cell, problem);
+            let error = |problem| RowError::new(row.line, cell, problem);
             if part > 0 && all == [DialPrefix::default()] && !cell.is_empty() {
-                return Err(fault(RowProblem::NoCountry));
+                return Err(error(RowProblem::NoCountry));
             }
-            all = codes::extended(&all, cell, self.habits.hyphens_join).map_err(fault)?;
+            all = codes::extended(&all, cell, self.conventions.hyphens_join).map_err(error)?;
         }
         let name = self.header.cell(row, Column::Destination);
         if all == [DialPrefix::default()]
-            && places.iter().all(|place| is_blank(row.cell(*place)))
-            && !CellWords::of(name).has_only(ELSEWHERE)
+            && indexes.iter().all(|index| is_blank(row.cell(*index)))
+            && !CellWords::of(name).has_only(DEFAULT_DESTINATION)
         {
-            return Err(RowFault::new(row.line, name, RowProblem::NoPrefix));
+            return Err(RowError::new(row.line, name, RowProblem::NoPrefix));
         }
         Ok(all)
     }
 
-    fn tariff(&mut self, row: &SheetRow) -> Result<Tariff, RowFault> {
+    fn tariff(&mut self, row: &SheetRow) -> Result<Tariff, RowError> {
         let status = self.status(row).unwrap_or(self.section);
         let (mut rates, mut connect_fee, mut steps) = ([Price(0); 3], None, (0, 0));
         if status == RateStatus::Priced {
             self.check_currency(row, self.header.cell(row, Column::Currency))?;
             let [flat, inter, intra, neither] = RATES.map(|column| self.price(row, column));
             let (flat, inter, intra, neither) = (flat?, inter?, intra?, neither?);
-            // What the deck does not say costs as much as the dearest that it does.
-            let dearest = flat.or(inter.max(intra).max(neither));
-            let dearest =
-                dearest.ok_or_else(|| RowFault::new(row.line, &row.text(), RowProblem::NoPrice))?;
-            rates = [inter, intra, neither].map(|rate| rate.unwrap_or(dearest));
+            // A jurisdiction without a price gets the flat rate, or else the highest price in the
+            // row.
+            let fallback = flat.or(inter.max(intra).max(neither));
+            let fallback =
+                fallback.ok_or_else(|| RowError::new(row.line, &row.text(), RowProblem::NoPrice))?;
+            rates = [inter, intra, neither].map(|rate| rate.unwrap_or(fallback));
             (connect_fee, steps) = (self.price(row, Column::ConnectFee)?, self.steps(row)?);
         }
         let from = self.date(row, Column::Effective)?.unwrap_or_default();
         let until = self.date(row, Column::Expires)?.unwrap_or(Tariff::NO_END);
         if until <= from {
             let end = self.header.cell(row, Column::Expires);
-            return Err(RowFault::new(row.line, end, RowProblem::EndsEarly));
+            return Err(RowError::new(row.line, end, RowProblem::EndsBeforeStart));
         }
         let (connect_fee, (minimum_s, increment_s)) = (connect_fee.unwrap_or_default(), steps);
         Ok(Tariff { rates, connect_fee, minimum_s, increment_s, from, until, status })
@@ -184,81 +189,83 @@ impl<'a> RowParser<'a> {
 
     fn status(&mut self, row: &SheetRow) -> Option<RateStatus> {
         let header = self.header;
-        let prices = RATES.iter().flat_map(|column| header.places(*column));
-        let worded = prices.filter(|place| row.cell(**place).starts_with(char::is_alphabetic));
-        header.places(Column::Status).iter().chain(worded).find_map(|place| {
-            let cell = row.cell(*place);
-            remembered(&mut self.statuses, (*place, cell.to_owned()), || {
-                let (heading, words) = (CellWords::of(&header.name(*place)), CellWords::of(cell));
+        let prices = RATES.iter().flat_map(|column| header.indexes(*column));
+        let worded = prices.filter(|index| row.cell(**index).starts_with(char::is_alphabetic));
+        header.indexes(Column::Status).iter().chain(worded).find_map(|index| {
+            let cell = row.cell(*index);
+            cached(&mut self.statuses, (*index, cell.to_owned()), || {
+                let (heading, words) = (CellWords::of(&header.name(*index)), CellWords::of(cell));
                 let is_yes = words.has("yes y true 1 x ja");
                 let is_flagged = (heading.has(BLOCKED) && is_yes)
                     || words.begins_blocked()
                     || (heading.has(ENABLED) && words.has("no n false 0 nein"));
-                // "Calls without CLI are blocked" is a remark.
-                let said = words.status().filter(|_| cell.split_whitespace().count() <= 3);
+                // Longer text, such as "Calls without CLI are blocked", is a remark and not a
+                // status.
+                let stated = words.status().filter(|_| cell.split_whitespace().count() <= 3);
                 let deleted = (heading.has(DELETED) && is_yes).then_some(RateStatus::Deleted);
-                is_flagged.then_some(RateStatus::Blocked).or(deleted).or(said)
+                is_flagged.then_some(RateStatus::Blocked).or(deleted).or(stated)
             })
         })
     }
 
-    fn price(&self, row: &SheetRow, column: Column) -> Result<Option<Price>, RowFault> {
+    fn price(&self, row: &SheetRow, column: Column) -> Result<Option<Price>, RowError> {
         let cell = self.header.cell(row, column);
         if is_blank(cell) {
             return Ok(None);
         }
-        let price = cells::price(cell, Some(self.habits.decimal_mark));
-        let price = price.map_err(|problem| RowFault::new(row.line, cell, problem))?;
+        let price = cells::price(cell, Some(self.conventions.decimal_mark));
+        let price = price.map_err(|problem| RowError::new(row.line, cell, problem))?;
         self.check_currency(row, cell)?;
         let (times, over) = self.scales.get(&column).copied().unwrap_or((1, 1));
         Ok(Some(price.scaled(times, over)))
     }
 
-    fn check_currency(&self, row: &SheetRow, cell: &str) -> Result<(), RowFault> {
-        let Some(ours) = &self.habits.currency else { return Ok(()) };
-        let is_dollars = ours.as_str().ends_with('D') && cell.contains('$');
+    fn check_currency(&self, row: &SheetRow, cell: &str) -> Result<(), RowError> {
+        let Some(expected) = &self.conventions.currency else { return Ok(()) };
+        let is_dollars = expected.as_str().ends_with('D') && cell.contains('$');
         if is_dollars || !cells::has_unit(cell) {
             return Ok(());
         }
         match cell.parse().ok().or_else(|| vocabulary::currency(cell)) {
-            Some(found) if found != *ours => {
-                Err(RowFault::new(row.line, cell, RowProblem::Currency(ours.clone())))
+            Some(found) if found != *expected => {
+                Err(RowError::new(row.line, cell, RowProblem::Currency(expected.clone())))
             }
             _ => Ok(()),
         }
     }
 
-    /// The minimum and the increment. Where one is missing it is as the other.
-    fn steps(&self, row: &SheetRow) -> Result<(u16, u16), RowFault> {
+    /// Returns the minimum and the increment, in seconds. If only one is given, it is used for
+    /// both.
+    fn steps(&self, row: &SheetRow) -> Result<(u16, u16), RowError> {
         let [minimum, increment] = [Column::Minimum, Column::Increment].map(|column| {
             let cell = self.header.cell(row, column);
             let seconds = (!is_blank(cell)).then(|| cells::seconds(cell));
-            seconds.transpose().map_err(|problem| RowFault::new(row.line, cell, problem))
+            seconds.transpose().map_err(|problem| RowError::new(row.line, cell, problem))
         });
         let (minimum, increment) = (minimum?, increment?);
         let first = minimum
             .or(increment)
-            .map_or(self.habits.steps.0, |(first, step)| first.unwrap_or(step));
-        Ok((first, increment.or(minimum).map_or(self.habits.steps.1, |(_, step)| step.max(1))))
+            .map_or(self.conventions.steps.0, |(first, step)| first.unwrap_or(step));
+        Ok((first, increment.or(minimum).map_or(self.conventions.steps.1, |(_, step)| step.max(1))))
     }
 
-    fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowFault> {
-        let (habits, is_end) = (self.habits, column == Column::Expires);
-        let parts: Vec<_> = self.header.places(column).iter().map(|at| row.cell(*at)).collect();
+    fn date(&mut self, row: &SheetRow, column: Column) -> Result<Option<Millis>, RowError> {
+        let (conventions, is_end) = (self.conventions, column == Column::Expires);
+        let parts: Vec<_> = self.header.indexes(column).iter().map(|at| row.cell(*at)).collect();
         let cell =
-            if parts.is_empty() && !is_end { habits.effective.clone() } else { parts.join(" ") };
+            if parts.is_empty() && !is_end { conventions.effective.clone() } else { parts.join(" ") };
         let cell = cell.trim();
         if is_blank(cell) || UNDATED.iter().any(|word| cell.eq_ignore_ascii_case(word)) {
             return Ok(None);
         }
-        let read = || dates::read(cell, habits.dates, habits.zone, is_end);
-        let date = remembered(&mut self.dates, (column, cell.to_owned()), read);
-        date.map(Some).ok_or_else(|| RowFault::new(row.line, cell, RowProblem::Date))
+        let read = || dates::read(cell, conventions.dates, conventions.zone, is_end);
+        let date = cached(&mut self.dates, (column, cell.to_owned()), read);
+        date.map(Some).ok_or_else(|| RowError::new(row.line, cell, RowProblem::Date))
     }
 }
 
-fn remembered<K: Ord, V: Copy>(known: &mut BTreeMap<K, V>, key: K, read: impl FnOnce() -> V) -> V {
-    if known.len() >= MAX_KNOWN_CELLS {
+fn cached<K: Ord, V: Copy>(known: &mut BTreeMap<K, V>, key: K, read: impl FnOnce() -> V) -> V {
+    if known.len() >= MAX_CACHED_CELLS {
         known.clear();
     }
     *known.entry(key).or_insert_with(read)
@@ -283,5 +290,5 @@ const UNDATED: [&str; 9] = [
     "0000-00-00 00:00:00",
 ];
 
-/// Its numbers keep their 0 after the country code.
+/// Italian numbers keep their leading 0 after the country code.
 const ITALY: &str = "39";

@@ -1,4 +1,4 @@
-//! A file as rows of cells (RFC 4180, and what spreadsheets make of it): its encoding and its lines.
+//! Character decoding and row splitting: RFC 4180, plus the deviations that spreadsheets produce.
 
 use std::borrow::Cow;
 
@@ -6,17 +6,18 @@ use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1251, WINDOWS_125
 
 use super::ImportError;
 
-/// The text of a file, and the name of its encoding.
+/// Decodes a file. Returns its text and the name of the detected encoding.
 pub(super) fn decode(file: &[u8]) -> Result<(Cow<'_, str>, &'static str), ImportError> {
     let encoding = match file {
         [b'P', b'K', 3, 4, ..] => return Err(ImportError::NotText("a workbook or a ZIP archive")),
         [0xd0, 0xcf, 0x11, 0xe0, ..] => return Err(ImportError::NotText("a workbook")),
-        [0x1f, 0x8b, ..] => return Err(ImportError::NotText("packed by gzip")),
+        [0x1f, 0x8b, ..] => return Err(ImportError::NotText("a gzip archive")),
         [b'%', b'P', b'D', b'F', ..] => return Err(ImportError::NotText("a PDF")),
         [_, 0, _, 0, ..] => UTF_16LE,
         [0, _, 0, _, ..] => UTF_16BE,
         _ if Encoding::utf8_valid_up_to(file) == file.len() => UTF_8,
-        // No western word has five accented letters in a row.
+        // Five non-ASCII letters in a row indicate Cyrillic; Western European words do not have
+        // that many accents.
         _ if file.windows(5).any(|word| word.iter().all(|byte| *byte >= 0xc0)) => WINDOWS_1251,
         _ => WINDOWS_1252,
     };
@@ -25,21 +26,21 @@ pub(super) fn decode(file: &[u8]) -> Result<(Cow<'_, str>, &'static str), Import
     Ok((text, encoding.name()))
 }
 
-/// Reads one row after the other.
+/// Iterates over the non-empty rows of a file.
 pub(super) struct SheetReader<'a> {
     text: &'a [u8],
     reader: csv::Reader<&'a [u8]>,
-    /// Where the row begins.
+    /// The byte offset of the current row.
     offset: usize,
     row: SheetRow,
 }
 
-/// A row that is not empty.
+/// A non-empty row.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SheetRow {
-    /// Where it begins, from 1.
+    /// The line on which the row starts, counted from 1.
     pub(super) line: u32,
-    /// The file ends with it, without a line break.
+    /// Whether the file ends with this row and has no final line break.
     pub(super) is_unterminated: bool,
     pub(super) record: csv::StringRecord,
 }
@@ -52,11 +53,11 @@ impl<'a> SheetReader<'a> {
         Self { text, reader, offset: 0, row: SheetRow { line: 1, ..SheetRow::default() } }
     }
 
-    /// The next row below a line.
-    pub(super) fn below(&mut self, line: u32) -> Option<&SheetRow> {
+    /// Returns the next non-empty row that starts after `line`.
+    pub(super) fn next_after(&mut self, line: u32) -> Option<&SheetRow> {
         let is_break = |byte: &&u8| matches!(byte, b'\r' | b'\n');
         loop {
-            // The reader's own count of lines knows neither empty lines nor a lone CR.
+            // Count lines here, because the CSV reader's count ignores empty lines and lone CRs.
             let end = usize::try_from(self.reader.position().byte()).ok()?;
             let start = end + self.text.get(end..)?.iter().take_while(is_break).count();
             let mut last = 0;
@@ -65,7 +66,7 @@ impl<'a> SheetReader<'a> {
                 last = byte;
             }
             self.offset = start;
-            // UTF-8 in memory, with rows of any width, cannot fail.
+            // Reading valid UTF-8 from memory with flexible row widths cannot fail.
             self.reader.read_record(&mut self.row.record).ok().filter(|is_read| *is_read)?;
             self.row.is_unterminated = self.reader.position().byte() == self.text.len() as u64
                 && self.text.last().filter(is_break).is_none();
@@ -77,13 +78,13 @@ impl<'a> SheetReader<'a> {
 }
 
 impl SheetRow {
-    /// Empty if there is none.
-    pub(super) fn cell(&self, place: usize) -> &str {
-        self.record.get(place).map_or("", bare)
+    /// Returns the cell at `index`, or an empty string if the row is shorter.
+    pub(super) fn cell(&self, index: usize) -> &str {
+        self.record.get(index).map_or("", strip_text_markers)
     }
 
     pub(super) fn cells(&self) -> impl Iterator<Item = &str> {
-        self.record.iter().map(bare)
+        self.record.iter().map(strip_text_markers)
     }
 
     pub(super) fn filled(&self) -> impl Iterator<Item = &str> {
@@ -95,7 +96,7 @@ impl SheetRow {
     }
 }
 
-/// Without what keeps a spreadsheet from taking it for a number: `="0049"`, `'0049`.
-fn bare(cell: &str) -> &str {
+/// Strips the markers that make a spreadsheet treat a number as text, as in `="0049"` and `'0049`.
+fn strip_text_markers(cell: &str) -> &str {
     cell.trim_matches(|c: char| c.is_whitespace() || matches!(c, '=' | '"' | '\'' | '\u{feff}'))
 }

@@ -1,21 +1,21 @@
-//! The words of carriers: for columns, for what becomes of a prefix, for currencies.
+//! The words that carriers use for columns, prefix statuses and currencies, in several languages.
 
 use crate::{Column, Currency, RateStatus};
 
-/// A text as its words, in lower case; `RatePerMin` has three.
+/// A text split into lower-case words. Camel case is split too, so `RatePerMin` has three words.
 pub(super) struct CellWords(Vec<String>);
 
-/// What a heading says.
+/// The meaning of a heading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HeadingKind {
     Holds(Column),
-    /// The first part of a prefix.
+    /// The first part of a prefix that is split over several columns.
     CountryCode,
-    /// Its second part.
+    /// The second part of a prefix: the area code (NPA).
     AreaCode,
-    /// Its third part (NXX).
+    /// The third part of a prefix: the exchange (NXX).
     Exchange,
-    /// The time of day beside a date.
+    /// The time of day that belongs to a date column.
     Time,
 }
 
@@ -32,7 +32,8 @@ impl CellWords {
         Self(spaced.split_whitespace().map(str::to_owned).collect())
     }
 
-    /// Whether it has one of these words. `a*` is any word that begins so, `*a` one that has it anywhere.
+    /// Returns whether any word matches one of the space-separated patterns. `a*` matches words
+    /// that start with `a`, and `*a` words that contain it.
     pub(super) fn has(&self, words: &str) -> bool {
         words.split(' ').any(|wanted| {
             self.0.iter().any(|word| match (wanted.strip_suffix('*'), wanted.strip_prefix('*')) {
@@ -43,9 +44,10 @@ impl CellWords {
         })
     }
 
-    /// What stands under such a heading, and how sure that is.
+    /// Interprets the text as a heading. Returns its meaning and a rank; the higher rank wins
+    /// between competing columns.
     pub(super) fn heading(&self) -> Option<(HeadingKind, u8)> {
-        if self.0.len() > 8 || self.has(NOT_OURS) {
+        if self.0.len() > 8 || self.has(IRRELEVANT) {
             return None;
         }
         let fits = |(_, _, all): &&(_, _, &[&str])| all.iter().all(|words| self.has(words));
@@ -55,12 +57,12 @@ impl CellWords {
         Some(((*kind)?, rank * 3 + u8::from(is_better) - u8::from(is_lesser)))
     }
 
-    /// What such a cell says of its prefix.
+    /// Interprets the text as the status of a prefix.
     pub(super) fn status(&self) -> Option<RateStatus> {
         if self.has("not no non nicht") {
             return self.has("available offered supported service").then_some(RateStatus::Blocked);
         }
-        // It is not the prefix that is removed.
+        // In "Surcharge removed", the prefix itself is not deleted.
         if self.has(DELETED) && self.has("block surcharge* fee discount promo*") {
             return None;
         }
@@ -68,14 +70,16 @@ impl CellWords {
         self.has(BLOCKED).then_some(RateStatus::Blocked).or_else(deleted)
     }
 
-    /// Whether it says that all calls are blocked, and then why or since when.
+    /// Returns whether the text starts with "blocked" and adds only a reason or a date, not a
+    /// condition on the caller.
     pub(super) fn begins_blocked(&self) -> bool {
         let first = self.0.first().map_or("", String::as_str);
         matches!(first, "blocked" | "barred" | "gesperrt")
             && !self.has("cli ani origin* without if ohne")
     }
 
-    /// Whether prose says that prices are in hundredths. "A fee of 5 cents" and "rounded to cents" do not.
+    /// Returns whether a note states that prices are in cents. "A fee of 5 cents" and "rounded to
+    /// cents" do not count.
     pub(super) fn announces_cents(&self) -> bool {
         let words = self.0.iter().filter(|word| !is_among(word, "us usd eur euro gbp"));
         let mut pairs = words.clone().zip(words.skip(1));
@@ -85,12 +89,13 @@ impl CellWords {
             })
     }
 
-    /// Whether it has no other words than these.
+    /// Returns whether every word is among the space-separated `words`.
     pub(super) fn has_only(&self, words: &str) -> bool {
         self.0.iter().all(|word| is_among(word, words))
     }
 
-    /// What such a title says of the rows below it. "Europe" says nothing.
+    /// Interprets the text as a section title, and returns the status of the rows below it. A title
+    /// such as "Europe" returns `None`.
     pub(super) fn section(&self) -> Option<RateStatus> {
         let is_of_codes = self.0.len() == 1 || self.has(CODE) || self.has("dest* rates breakout*");
         let is_remark = self.0.len() > 6 || self.has("no not none marked shown in if");
@@ -102,14 +107,14 @@ impl CellWords {
         }
     }
 
-    /// The currency that it names by its letters.
+    /// Returns the currency that the text names by its code or name.
     pub(super) fn currency(&self) -> Option<Currency> {
         let code = CURRENCIES.split(' ').find(|code| self.has(code));
         code.or_else(|| self.has("euro euros eurocent*").then_some("eur"))?.parse().ok()
     }
 }
 
-/// The currency that a text names, by letters or by a sign.
+/// Returns the currency that a text names by its code, name or symbol.
 pub(super) fn currency(text: &str) -> Option<Currency> {
     let signed = || SIGNS.iter().find(|(sign, _)| text.contains(*sign))?.1.parse().ok();
     CellWords::of(text).currency().or_else(signed)
@@ -120,8 +125,8 @@ fn is_among(word: &str, words: &str) -> bool {
 }
 
 pub(super) const CENTS: &str = "cent cents ct eurocent eurocents pence";
-/// What the name of the row for all other numbers is made of.
-pub(super) const ELSEWHERE: &str = "default all any other others everything everywhere else rest of the world worldwide \
+/// The words of which the destination name of a default row may consist.
+pub(super) const DEFAULT_DESTINATION: &str = "default all any other others everything everywhere else rest of the world worldwide \
     row catch international destinations countries numbers rate alle sonstige übrige der welt";
 
 const SIGNS: [(char, &str); 5] =
@@ -136,8 +141,9 @@ pub(super) const DELETED: &str =
     "delete* remove* closed terminated discontinued gelöscht entfällt supprim* eliminad* удал*";
 pub(super) const TOTAL: &str = "total totals totale subtotal sum summe gesamt* average итого";
 
-/// Of the deck before, or of the caller.
-pub(super) const NOT_OURS: &str =
+/// Words that mark a column as irrelevant: it describes the previous deck or the call's origin, or
+/// holds an identifier.
+pub(super) const IRRELEVANT: &str =
     "old prev* prior alt alter bisher* ancien anterior origin* ani iso lata ocn id";
 const PRICE: &str = "rate* *price cost* charge* fee tarif* *preis *gebühr prix precio prezzo preço tarief \
     pris cena цена тариф стоимость";
@@ -145,7 +151,8 @@ const CODE: &str = "code* *prefix préfixe* präfix* prefijo* prefiss* prefiks *
     dialcode* dialstring digits e164 164 npanxx* код* префикс*";
 const DATE: &str = "date* datum day fecha data valid* gültig* effective дата";
 
-/// The first line decides of which a heading has a word of each list. Of two columns that with the higher number wins.
+/// Rules for headings, as (meaning, rank, word lists). The first rule applies for which the heading
+/// has a word from every list. If two headings have the same meaning, the higher rank wins.
 const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
     use Column as C;
     use HeadingKind::{AreaCode, CountryCode, Exchange, Time};
@@ -231,5 +238,5 @@ const HEADINGS: &[(Option<HeadingKind>, u8, &[&str])] = {
     ]
 };
 
-/// Of a cell that are looked at.
+/// The number of characters of a cell that are examined.
 const MAX_CHARS: usize = 200;

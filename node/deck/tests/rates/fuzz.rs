@@ -1,4 +1,5 @@
-//! Fuzzing of the importer and of the stored bytes; the lookup against a plain search. `PROPTEST_CASES` runs longer.
+//! Fuzzes the importer and the decoder, and compares lookups with a linear search. Set
+//! `PROPTEST_CASES` for a longer run.
 
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -22,14 +23,14 @@ fn edits() -> impl Strategy<Value = Vec<(Index, usize, Vec<u8>)>> {
 
 proptest! {
     #[test]
-    fn a_mutated_file_is_refused_or_survives_storage(file in select(&[US, AZ, DAMAGED]), edits in edits()) {
+    fn a_mutated_file_is_rejected_or_survives_an_encoding_round_trip(file in select(&[US, AZ, INVALID]), edits in edits()) {
         if let Ok(DeckImport { table, .. }) = read(mutated(file.as_bytes(), edits)) {
             prop_assert_eq!(RateTable::decode(&table.encode()), Ok(table));
         }
     }
 
     #[test]
-    fn mutated_bytes_are_refused_or_can_be_used(edits in edits()) {
+    fn mutated_bytes_are_rejected_or_decode_to_a_usable_table(edits in edits()) {
         if let Ok(table) = RateTable::decode(&mutated(&read(US).unwrap().table.encode(), edits)) {
             let rate = lookup(&table, "12052010123", TODAY);
             let _used = rate.map(|it| (it.destination(), it.tariff.price(Interstate, u32::MAX)));
@@ -38,19 +39,19 @@ proptest! {
     }
 
     #[test]
-    fn the_longest_prefix_and_the_latest_start_win(
+    fn the_longest_prefix_and_the_latest_effective_date_win(
         rows in btree_map(("[19][019]{0,4}", 1..5_u8), 1..999_u32, 1..120),
-        asked in vec(("[159][019]{0,17}", 1..6_u8), 50),
+        queries in vec(("[159][019]{0,17}", 1..6_u8), 50),
     ) {
         let mut file = "code,rate,date\n".to_owned();
         for ((code, day), rate) in rows.iter().rev() {
             writeln!(file, "{code},{rate},2026-01-0{day}").unwrap();
         }
         let table = read(file).unwrap().table;
-        for (number, today) in asked {
+        for (number, today) in queries {
             let best = rows.iter().rfind(|((code, day), _)| number.starts_with(code) && *day <= today);
             let best = best.map(|((code, _), rate)| format!("{code} {rate}.0000 60/60"));
-            let found = said(&table, &number, &format!("2026-01-0{today}"));
+            let found = describe(&table, &number, &format!("2026-01-0{today}"));
             prop_assert_eq!(found, best.as_deref().unwrap_or("none"));
         }
     }

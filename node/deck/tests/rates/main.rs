@@ -1,9 +1,10 @@
-//! Decks as carriers send them. `files/expected.json` says what is to come of the files beside it.
+//! Imports realistic carrier decks. `files/expected.json` has the expected results for the files in
+//! that directory.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod fuzz;
-mod habits;
+mod conventions;
 
 use std::fmt::Write as _;
 
@@ -16,7 +17,7 @@ use time::format_description::well_known::Rfc3339;
 
 const US: &str = include_str!("files/us-jurisdiction.csv");
 const AZ: &str = include_str!("files/az-spreadsheet.csv");
-const DAMAGED: &str = include_str!("files/damaged-by-a-spreadsheet.csv");
+const INVALID: &str = include_str!("files/damaged-by-a-spreadsheet.csv");
 const TODAY: &str = "2026-12-18";
 
 fn at(time: &str) -> Millis {
@@ -32,8 +33,8 @@ fn lookup<'a>(table: &'a RateTable, number: &str, time: &str) -> Option<DeckRate
     table.lookup(DialPrefix::of_number(number).unwrap(), at(time))
 }
 
-/// Prefix, rate and increments.
-fn said(table: &RateTable, number: &str, time: &str) -> String {
+/// Formats the prefix, rate and increments that a lookup finds.
+fn describe(table: &RateTable, number: &str, time: &str) -> String {
     let Some(DeckRate { prefix, tariff, .. }) = lookup(table, number, time) else {
         return "none".to_owned();
     };
@@ -49,7 +50,7 @@ fn said(table: &RateTable, number: &str, time: &str) -> String {
 }
 
 #[test]
-fn decks_answer_what_is_expected_of_them() {
+fn sample_decks_give_the_expected_lookups_and_prices() {
     let all: Value = serde_json::from_str(include_str!("files/expected.json")).unwrap();
     for (name, file) in [("us-jurisdiction.csv", US), ("az-spreadsheet.csv", AZ)] {
         let (expected, deck) = (&all[name], read(file).unwrap());
@@ -80,64 +81,64 @@ fn decks_answer_what_is_expected_of_them() {
     let report = read(AZ).unwrap().report;
     assert_eq!((report.rows, report.prefixes, report.blocked, report.later), (6, 25, 2, 1));
     let guesses = [
-        "UTF-8 with semicolons, the header on line 4",
-        "prices have a decimal comma",
+        "UTF-8, separated by semicolons, header on line 4",
+        "prices use a decimal comma",
         "prices are in EUR",
         "dates have the day first",
-        "line 12 is no rate: \"Total: 6 destinations\"",
+        "line 12 was skipped because it is not a rate: \"Total: 6 destinations\"",
     ];
     assert_eq!(report.guesses, guesses);
 }
 
 #[test]
-fn each_damaged_row_is_named_and_the_mended_deck_is_taken() {
-    let expected = "4 rows are damaged\n\
-        line 2: \"4.9152E+12\": a prefix in scientific notation has lost its digits: format the column as text\n\
-        line 4: \"33\": 33 twice from the same day at different prices (first on line 3)\n\
-        line 7: \"-0.01\": a price below zero\n\
-        line 8: \"0.0O5\": not a number: there is a letter O in it";
+fn every_invalid_row_is_reported_and_the_corrected_deck_is_accepted() {
+    let expected = "4 rows are invalid\n\
+        line 2: \"4.9152E+12\": the prefix is in scientific notation and has lost digits: format the column as text and export the file again\n\
+        line 4: \"33\": 33 has two different rates with the same effective date (the first is on line 3): remove one\n\
+        line 7: \"-0.01\": the price is negative\n\
+        line 8: \"0.0O5\": not a number: it contains the letter O";
     for end in ["\n", "\r\n", "\r"] {
-        assert_eq!(read(DAMAGED.replace('\n', end)).unwrap_err().to_string(), expected);
+        assert_eq!(read(INVALID.replace('\n', end)).unwrap_err().to_string(), expected);
     }
-    let mends = [("4.9152E+12", "49152"), ("0.0049", "0.0041"), ("-0.01", "0.01"), ("O5", "05")];
+    let fixes = [("4.9152E+12", "49152"), ("0.0049", "0.0041"), ("-0.01", "0.01"), ("O5", "05")];
     let deck =
-        read(mends.iter().fold(DAMAGED.to_owned(), |file, (a, b)| file.replace(a, b))).unwrap();
-    assert_eq!(said(&deck.table, "+447700", TODAY), "447 0.0150 60/60");
-    assert_eq!(said(&deck.table, "+81", TODAY), " 0.5000 60/60");
+        read(fixes.iter().fold(INVALID.to_owned(), |file, (a, b)| file.replace(a, b))).unwrap();
+    assert_eq!(describe(&deck.table, "+447700", TODAY), "447 0.0150 60/60");
+    assert_eq!(describe(&deck.table, "+81", TODAY), " 0.5000 60/60");
     assert!(deck.report.warnings.iter().any(|it| it.starts_with("line 6: an empty prefix")));
 }
 
 #[test]
-fn an_announced_price_leaves_the_old_one_in_force_until_it_begins() {
+fn the_old_price_stays_effective_until_an_announced_price_starts() {
     let old = read("code,rate\n49,0.01\n4915,0.02\n33,0.03\n34,0.04\n").unwrap().table;
     let file = b"code,rate,date\n49,0.01,\n4915,0.05,2027-01-01\n33,0.02,\n39,0.1,2027-01-01\n";
     let after = |old| import(file, DeckLayout::default(), Some(old), at(TODAY)).unwrap().table;
     let new = after(&old);
-    assert_eq!(said(&new, "+49151", "2026-12-31T23:59"), "4915 0.0200 60/60");
-    assert_eq!(said(&new, "+49151", "2027-01-01"), "4915 0.0500 60/60");
-    assert_eq!([said(&new, "+34", TODAY), said(&new, "+39", TODAY)], ["none", "none"]);
+    assert_eq!(describe(&new, "+49151", "2026-12-31T23:59"), "4915 0.0200 60/60");
+    assert_eq!(describe(&new, "+49151", "2027-01-01"), "4915 0.0500 60/60");
+    assert_eq!([describe(&new, "+34", TODAY), describe(&new, "+39", TODAY)], ["none", "none"]);
     assert_eq!(old.changes(&new), RateChanges { added: 1, removed: 1, increased: 1, decreased: 1 });
-    assert_eq!(after(&new), new, "the same file again changes nothing");
+    assert_eq!(after(&new), new, "importing the same file again changes nothing");
 }
 
 #[test]
-fn area_codes_tell_the_jurisdiction() {
+fn area_codes_determine_the_jurisdiction() {
     let callers = ["+12515550100", "13125550100", "+18005550100", "anonymous", "+4930123"];
     let found = callers.map(|caller| Jurisdiction::of(caller, "+12052010123"));
     assert_eq!(found, [Intrastate, Interstate, Indeterminate, Indeterminate, Indeterminate]);
 }
 
-/// If this fails, stored decks cannot be read any more.
+/// A failure means that the encoding has changed and stored decks can no longer be read.
 #[test]
-fn rates_have_golden_bytes() {
+fn the_encoding_is_stable() {
     let file = "code,name,inter,intra,ij,setup,increment,date\n12,x,1e-12,2e-12,3e-12,4e-12,30/6,1970-01-01 0:00:01";
     let golden = b"\x01\x01\x03USD\x02x\n\x01\x01\x02\x03\x04\x1e\x06\xe8\x07\0\0\x01\x23\0\0";
     assert_eq!(read(file).unwrap().table.encode(), golden);
 }
 
 #[test]
-#[ignore = "needs an optimised program: make chaos"]
-#[expect(clippy::disallowed_methods, reason = "it measures")]
+#[ignore = "needs a release build: make chaos"]
+#[expect(clippy::disallowed_methods, reason = "this test measures elapsed time")]
 fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
     let mut seed = 1_u64;
     let mut number = || {
@@ -150,7 +151,7 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
         codes.insert(number()[..lengths.next().unwrap()].to_owned());
     }
     let numbers: Vec<_> = (0..1_000_000).map(|_| number()).collect();
-    // As carriers price, and the worst case: no two prefixes share a price.
+    // A realistic number of distinct prices, then the worst case in which every prefix has its own.
     for prices in [36_000, 1_000_000] {
         let mut file = "prefix,destination,rate,increment,effective_date\n".to_owned();
         for (row, code) in codes.iter().enumerate() {
@@ -166,7 +167,7 @@ fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
             assert_eq!(found.count(), 1_000);
             (start.elapsed() - began) / 1_000
         });
-        // The median, since some batches wait for the processor.
+        // Use the median, because some batches are preempted.
         let each = *batches.collect::<Vec<_>>().select_nth_unstable(500).1;
         let mib = table.memory_bytes() >> 20;
         let (load, stored) = (loaded - imported, bytes.len() >> 20);

@@ -45,7 +45,7 @@ impl RouteApi for NodeApi {
         self.read(move |state| {
             let mut found = engine.test_route(now, hop, &view, &call);
             if let Some(record) = &found.record {
-                found.limits = state.limits(|table| table.asked_for(record))?;
+                found.limits = state.limits(|table| table.applicable_limits(record))?;
             }
             Ok::<_, StateError>(found)
         })

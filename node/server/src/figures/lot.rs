@@ -1,6 +1,6 @@
 //! A lot: the next call detail records, and the calls that were up before they were read.
 
-use holdline_limit::UpCall;
+use holdline_limit::ActiveCall;
 use holdline_model::{CallId, Cdr, CdrId, Millis};
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
 
@@ -9,7 +9,7 @@ use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
 pub(super) struct FigureLot {
     pub(super) at: Millis,
     /// Some of them may have ended since, and be among `cdrs`.
-    pub(super) up: Vec<(CallId, UpCall)>,
+    pub(super) up: Vec<(CallId, ActiveCall)>,
     /// The last of the records that should have come first, and are purged.
     pub(super) purged: Option<CdrId>,
     pub(super) cdrs: Vec<Cdr>,

@@ -69,7 +69,7 @@ impl Allowances {
         let plan = Arc::clone(table.plan());
         let mut leased_tokens = self.leased_tokens.lock().unwrap_or_else(PoisonError::into_inner);
         let classes: Vec<ClassTokens> = plan
-            .lendings()
+            .leasable_classes()
             .map(|lending| ClassTokens {
                 name: lending.name.clone(),
                 leased_tokens: Arc::clone(leased_tokens.entry(lending.name.clone()).or_default()),

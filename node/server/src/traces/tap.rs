@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_call::{Authentication, CallEngine, DropReason, Event, Input, Refusal};
-use holdline_model::limit::LimitRefusal;
+use holdline_model::limit::LimitRejection;
 use holdline_model::{
     CallChange, CallCommand, CallId, CallRecord, Epoch, Hop, Millis, Name, Reply, SlotId,
 };
@@ -112,11 +112,11 @@ impl TraceTap {
     ) {
         let TappedProposal { call, change, trunk } = proposal;
         match reply {
-            Reply::Refused(LimitRefusal { class, status, .. }) if trunk.is_some() => {
+            Reply::Refused(LimitRejection { class, status, .. }) if trunk.is_some() => {
                 let ending = CallEnding::refused(*status, "limited", class.clone());
                 self.ended(now, call, trunk.as_ref(), ending);
             }
-            Reply::Refused(LimitRefusal { class, .. }) => {
+            Reply::Refused(LimitRejection { class, .. }) => {
                 self.remark(now, call, format!("limit {class} is reached on the next trunk"));
             }
             Reply::Rejected(why) => {

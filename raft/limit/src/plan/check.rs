@@ -1,21 +1,21 @@
-//! Whether a configuration can work. Each fault names the values that contradict each other.
+//! Validation of a limits configuration. Each error names the values that conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::limit::{
-    ClassConfig, Dimension, EachConfig, LimitAction, LimitConfig, LimitFault, Match, Operation,
+    ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitFault, Match, Operation,
     Rate, Tokens,
 };
 use holdline_model::{Name, limits};
 
 use super::{Class, Penalty};
 
-/// What concerns the configuration as a whole.
+/// Validates sizes, names, statuses and match lists.
 pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitFault> {
     for (what, count, max) in [
         ("classes", config.class.len(), limits::MAX_LIMIT_CLASSES),
-        ("sets of buckets", config.each.len(), limits::MAX_LIMIT_EACH),
-        ("caps", config.cap.len(), limits::MAX_LIMIT_CAPS),
+        ("per-key limits", config.per_key.len(), limits::MAX_PER_KEY_LIMITS),
+        ("concurrent call limits", config.concurrent.len(), limits::MAX_CONCURRENT_LIMITS),
         ("emergency numbers", config.emergency.len(), limits::MAX_LIMIT_MATCHES),
     ] {
         at_most(what.into(), count, max)?;
@@ -32,15 +32,15 @@ pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitFault> {
         status(&class.name, class.status)?;
         mark(&class.name, class.mark.as_ref())?;
     }
-    for each in &config.each {
-        list(&each.name, &each.matches)?;
-        no_trunk_out(&each.name, &each.matches, Some(each.by))?;
-        status(&each.name, each.status)?;
-        mark(&each.name, each.mark.as_ref())?;
+    for per_key in &config.per_key {
+        list(&per_key.name, &per_key.matches)?;
+        no_trunk_out(&per_key.name, &per_key.matches, Some(per_key.by))?;
+        status(&per_key.name, per_key.status)?;
+        mark(&per_key.name, per_key.mark.as_ref())?;
     }
-    for cap in &config.cap {
-        list(&cap.name, &cap.matches)?;
-        status(&cap.name, cap.status)?;
+    for concurrent in &config.concurrent {
+        list(&concurrent.name, &concurrent.matches)?;
+        status(&concurrent.name, concurrent.status)?;
     }
     Ok(())
 }
@@ -54,10 +54,10 @@ fn at_most(what: Name, count: usize, max: usize) -> Result<(), LimitFault> {
 
 fn names(config: &LimitConfig) -> Result<(), LimitFault> {
     let classes = config.class.iter().map(|class| ("class", &class.name));
-    let each = config.each.iter().map(|each| ("set of buckets", &each.name));
-    let caps = config.cap.iter().map(|cap| ("cap", &cap.name));
+    let per_key = config.per_key.iter().map(|per_key| ("per-key limit", &per_key.name));
+    let concurrent = config.concurrent.iter().map(|concurrent| ("concurrent call limit", &concurrent.name));
     let mut seen = BTreeSet::new();
-    for (what, name) in classes.chain(each).chain(caps) {
+    for (what, name) in classes.chain(per_key).chain(concurrent) {
         if name.is_empty() || name.len() > limits::MAX_LIMIT_TEXT {
             let len = u32::try_from(name.len()).unwrap_or(u32::MAX);
             let max = u32::try_from(limits::MAX_LIMIT_TEXT).unwrap_or(u32::MAX);
@@ -79,7 +79,7 @@ fn list(name: &Name, matches: &Match) -> Result<(), LimitFault> {
         + matches.source.len()
         + matches.caller.len()
         + matches.called.len();
-    at_most(format!("items in the match of \"{name}\"").into(), count, limits::MAX_LIMIT_MATCHES)
+    at_most(format!("entries in the match of \"{name}\"").into(), count, limits::MAX_LIMIT_MATCHES)
 }
 
 fn no_trunk_out(name: &Name, matches: &Match, by: Option<Dimension>) -> Result<(), LimitFault> {
@@ -96,7 +96,8 @@ fn status(name: &Name, status: Option<u16>) -> Result<(), LimitFault> {
     }
 }
 
-/// A header field on one line: a token, a colon, and text without control characters.
+/// Checks that `mark` is a single-line header field whose name starts with `X-`, so that it cannot
+/// inject or override SIP headers.
 fn mark(name: &Name, mark: Option<&Name>) -> Result<(), LimitFault> {
     let Some(mark) = mark else { return Ok(()) };
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-.!%*_+`'~".contains(&byte);
@@ -112,7 +113,8 @@ fn mark(name: &Name, mark: Option<&Name>) -> Result<(), LimitFault> {
     Err(LimitFault::Mark { class: name.clone(), mark: mark.clone() })
 }
 
-/// The classes, parents before children, otherwise as they were written.
+/// Sorts the classes so that parents precede their children. Otherwise the configured order is
+/// kept.
 pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitFault> {
     let by_name: BTreeMap<&Name, &ClassConfig> =
         classes.iter().map(|class| (&class.name, class)).collect();
@@ -146,7 +148,8 @@ pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitF
     Ok(ordered)
 }
 
-/// A rate in absolute terms.
+/// Converts a rate, which may be a percentage of the parent's, to billionths of a token per
+/// millisecond.
 pub(super) fn resolve(name: &Name, rate: Rate, parent: Option<u64>) -> Result<u64, LimitFault> {
     match (rate, parent) {
         (Rate::Share(_), None) => {
@@ -156,8 +159,8 @@ pub(super) fn resolve(name: &Name, rate: Rate, parent: Option<u64>) -> Result<u6
     }
 }
 
-/// The cost of the dearest operation that a match is for.
-pub(super) fn dearest(config: &LimitConfig, matches: &Match) -> Tokens {
+/// Returns the highest cost among the operations that `matches` selects.
+pub(super) fn max_cost(config: &LimitConfig, matches: &Match) -> Tokens {
     let all = [
         Operation::Invite,
         Operation::Register,
@@ -166,19 +169,19 @@ pub(super) fn dearest(config: &LimitConfig, matches: &Match) -> Tokens {
         Operation::Subscribe,
         Operation::Api,
     ];
-    let meant = all
+    let selected = all
         .iter()
         .filter(|operation| matches.operation.is_empty() || matches.operation.contains(operation));
     let cost = |operation| config.cost.get(operation).copied().unwrap_or(Tokens::ONE);
-    meant.map(cost).max().unwrap_or(Tokens::ONE)
+    selected.map(cost).max().unwrap_or(Tokens::ONE)
 }
 
-/// What concerns one class by itself.
+/// Validates one class in isolation.
 pub(super) fn class(
     class: &ClassConfig,
     assured: u64,
     ceiling: Option<u64>,
-    dearest: Tokens,
+    max_cost: Tokens,
 ) -> Result<(), LimitFault> {
     let name = || class.name.clone();
     if !(1..=MAX_WEIGHT).contains(&class.weight) {
@@ -186,7 +189,7 @@ pub(super) fn class(
     }
     if assured > 0 || class.parent.is_none() {
         bounds(&class.name, assured)?;
-        enough(&class.name, assured, (class.burst, class.debt), dearest)?;
+        enough(&class.name, assured, (class.burst, class.debt), max_cost)?;
     }
     if let Some(ceiling) = ceiling {
         bounds(&class.name, ceiling)?;
@@ -195,30 +198,31 @@ pub(super) fn class(
             return Err(LimitFault::CeilingBelowAssured { class: name(), ceiling, assured });
         }
         let bursts = Bursts::new(class, assured);
-        if ceiling > assured && bursts.borrowed(ceiling, assured) < dearest.0 {
+        if ceiling > assured && bursts.borrowed(ceiling, assured) < max_cost.0 {
             let (burst, ceiling_burst) = (Tokens(bursts.own), Tokens(bursts.ceiling));
-            let fault =
-                LimitFault::CeilingBurst { class: name(), ceiling_burst, burst, cost: dearest };
-            return Err(fault);
+            let error =
+                LimitFault::CeilingBurst { class: name(), ceiling_burst, burst, cost: max_cost };
+            return Err(error);
         }
     }
     let why = match class.action {
         LimitAction::Delay if assured == 0 => {
-            "but no assured rate at which the held could be released"
+            "but no assured rate at which delayed requests could be released"
         }
         LimitAction::Delay if !(1..=MAX_WAIT_MS).contains(&class.max_wait_ms) => {
-            "but no max_wait_ms from 1 to 30000"
+            "but max_wait_ms is not between 1 and 30000"
         }
         LimitAction::Drop | LimitAction::Delay | LimitAction::Mark => return Ok(()),
     };
     Err(LimitFault::Action { class: name(), action: "delay".into(), why: why.into() })
 }
 
-/// What a class can save up.
+/// The burst sizes of a class.
 pub(super) struct Bursts {
-    /// Of its own. Without tokens of its own it has no bucket; its burst is its ceiling's then.
+    /// The burst of its own bucket. This is 0 for a class without an assured rate, whose `burst`
+    /// then applies to its ceiling.
     pub(super) own: u64,
-    /// Together with what it borrows.
+    /// The burst including borrowed tokens.
     ceiling: u64,
 }
 
@@ -230,22 +234,22 @@ impl Bursts {
         Self { own, ceiling }
     }
 
-    /// What it may borrow at once.
+    /// Returns how many tokens the class may borrow in one burst.
     pub(super) const fn borrowed(&self, ceiling: u64, assured: u64) -> u64 {
         if ceiling > assured { self.ceiling.saturating_sub(self.own) } else { 0 }
     }
 }
 
-/// What concerns one set of buckets by itself.
-pub(super) fn each(config: &LimitConfig, each: &EachConfig, rate: u64) -> Result<(), LimitFault> {
-    bounds(&each.name, rate)?;
-    enough(&each.name, rate, (each.burst, each.debt), dearest(config, &each.matches))?;
-    match each.action {
+/// Validates one per-key limit.
+pub(super) fn per_key_limit(config: &LimitConfig, per_key: &PerKeyConfig, rate: u64) -> Result<(), LimitFault> {
+    bounds(&per_key.name, rate)?;
+    enough(&per_key.name, rate, (per_key.burst, per_key.debt), max_cost(config, &per_key.matches))?;
+    match per_key.action {
         LimitAction::Drop | LimitAction::Mark => Ok(()),
         LimitAction::Delay => Err(LimitFault::Action {
-            class: each.name.clone(),
+            class: per_key.name.clone(),
             action: "delay".into(),
-            why: "which only classes can have".into(),
+            why: "which only classes support".into(),
         }),
     }
 }
@@ -272,7 +276,8 @@ fn enough(
     Err(LimitFault::Burst { class, rate, burst: Tokens(total), cost })
 }
 
-/// What concerns parents and children: works out what each class keeps for itself.
+/// Checks that children fit within their parent's rate and burst, and computes the share that each
+/// class keeps for itself.
 pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), LimitFault> {
     let mut children: Vec<(u64, u64)> = vec![(0, 0); classes.len()];
     for class in classes.iter() {
@@ -293,7 +298,7 @@ pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), Li
             return Err(LimitFault::BurstSum { class: name, burst: own, children });
         }
         if matches!(class.penalty, Penalty::Delay { .. }) && !class.children.is_empty() {
-            let why = "but children: only classes without any can hold requests".into();
+            let why = "but it has children: only leaf classes can delay requests".into();
             return Err(LimitFault::Action { class: name, action: "delay".into(), why });
         }
         class.own_rate = class.assured - assured;

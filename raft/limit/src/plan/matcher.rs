@@ -1,9 +1,9 @@
-//! Which requests are meant.
+//! Matching of requests against a `match` table.
 
 use holdline_model::limit::{LimitFault, LimitRequest, Match, Operation};
 use holdline_model::{Cidr, Name};
 
-/// A [`Match`], made ready.
+/// A [`Match`] with its CIDR prefixes parsed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Matcher {
     operation: Vec<Operation>,
@@ -19,9 +19,9 @@ pub(crate) struct Matcher {
 impl Matcher {
     pub(crate) fn new(name: &Name, matches: &Match) -> Result<Self, LimitFault> {
         let block = |text: &String| {
-            let fault =
+            let error =
                 || LimitFault::Source { class: name.clone(), source_text: text.as_str().into() };
-            text.parse::<Cidr>().map_err(|_| fault())
+            text.parse::<Cidr>().map_err(|_| error())
         };
         Ok(Self {
             operation: matches.operation.clone(),
@@ -35,13 +35,14 @@ impl Matcher {
         })
     }
 
-    /// Whether it is only for some operations.
+    /// Returns whether the match lists operations explicitly.
     pub(crate) const fn names_operation(&self) -> bool {
         !self.operation.is_empty()
     }
 
-    /// Whether a request is meant; `trunk_out` is where the call goes, if that matters.
-    pub(crate) fn takes(&self, request: &LimitRequest<'_>, trunk_out: Option<&str>) -> bool {
+    /// Returns whether the request matches. A match on `trunk_out` fails if no outbound trunk is
+    /// given.
+    pub(crate) fn matches(&self, request: &LimitRequest<'_>, trunk_out: Option<&str>) -> bool {
         (self.operation.is_empty() || self.operation.contains(&request.operation))
             && is_one_of(&self.pop, request.pop)
             && is_one_of(&self.tenant, request.tenant)

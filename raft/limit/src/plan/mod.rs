@@ -1,5 +1,5 @@
-//! A configuration, checked and made ready: names resolved, shares turned into rates, parents before
-//! children.
+//! A validated limits configuration, with names resolved to indexes and percentages converted to
+//! rates.
 
 mod check;
 mod matcher;
@@ -7,7 +7,7 @@ mod matcher;
 use std::collections::BTreeMap;
 
 use holdline_model::limit::{
-    Borrow, CapConfig, ClassConfig, Dimension, EachConfig, LimitAction, LimitConfig, LimitFault,
+    Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitFault,
     LimitRequest, Operation, Tokens,
 };
 use holdline_model::{Name, limits};
@@ -15,39 +15,41 @@ use holdline_model::{Name, limits};
 pub(crate) use matcher::Matcher;
 
 use crate::BucketShape;
-use crate::tree::take::upwards;
+use crate::tree::take::path_to_root;
 
-/// A valid configuration, ready to be used.
+/// A validated limits configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitPlan {
-    /// Parents before children.
+    /// Ordered so that parents precede their children.
     pub(crate) classes: Vec<Class>,
     pub(crate) roots: Vec<usize>,
-    pub(crate) each: Vec<PerKeyLimit>,
-    pub(crate) caps: Vec<CallCap>,
+    pub(crate) per_key: Vec<PerKeyLimit>,
+    pub(crate) concurrent: Vec<ConcurrentLimit>,
     pub(crate) cost: BTreeMap<Operation, Tokens>,
     pub(crate) lease_ms: u64,
     emergency: Vec<String>,
 }
 
-/// A class of a tree.
+/// A node of a class tree. Rates are in billionths of a token per millisecond, amounts in
+/// billionths of a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Class {
     pub(crate) name: Name,
     pub(crate) parent: Option<usize>,
     pub(crate) children: Vec<usize>,
     pub(crate) matcher: Matcher,
-    /// Its assured rate.
+    /// The assured rate, including that of its children.
     pub(crate) assured: u64,
-    /// The part of it that is not its children's.
+    /// The assured rate minus that of its children.
     pub(crate) own_rate: u64,
-    /// Its burst, its children's included.
+    /// The burst, including that of its children.
     pub(crate) burst: u64,
-    /// The part of it that is not its children's: the size of its bucket, without the debt.
+    /// The capacity of its own bucket: the burst minus that of its children, without the debt.
     pub(crate) size: u64,
     pub(crate) debt: u64,
-    /// What it may borrow: a bucket that fills at its ceiling less its assured rate. Its own tokens pass
-    /// it without being counted, so that no brother's borrowing can be in the way of what is assured.
+    /// The bucket that limits borrowing. It refills at the ceiling minus the assured rate. The
+    /// class's own tokens bypass it, so borrowing by one child cannot reduce the assured rate of
+    /// another.
     pub(crate) ceiling: Option<BucketShape>,
     pub(crate) borrow: Borrow,
     pub(crate) priority: u8,
@@ -55,7 +57,7 @@ pub(crate) struct Class {
     pub(crate) penalty: Penalty,
 }
 
-/// Buckets made on demand.
+/// A rate limit with a separate bucket for each key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PerKeyLimit {
     pub(crate) name: Name,
@@ -65,9 +67,9 @@ pub(crate) struct PerKeyLimit {
     pub(crate) penalty: Penalty,
 }
 
-/// A cap on calls that are up.
+/// A concurrent call limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct CallCap {
+pub(crate) struct ConcurrentLimit {
     pub(crate) name: Name,
     pub(crate) matcher: Matcher,
     pub(crate) by: Option<Dimension>,
@@ -75,43 +77,43 @@ pub(crate) struct CallCap {
     pub(crate) status: u16,
 }
 
-/// A class, as a node that leases tokens of it sees it.
+/// The properties of a class that a node needs in order to lease its tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeasableClass<'a> {
-    /// Its name.
+    /// The name of the class.
     pub name: &'a Name,
-    /// What is leased at least, when anything is: enough for the dearest operation, and so little that
-    /// several nodes can hold as much at the same time.
+    /// The smallest amount to lease: enough for the most expensive operation, yet small enough that
+    /// several nodes can hold it at once.
     pub least: Tokens,
-    /// With which status requests are refused when there are no tokens; `None`: they pass, marked
-    /// requests being beside the limits.
+    /// The status for rejecting a request when no tokens are left. `None` for a class that only
+    /// marks, whose requests always pass.
     pub status: Option<u16>,
 }
 
-/// What happens to a request for which there are no tokens.
+/// The action for a request that exceeds a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Penalty {
-    /// It is refused with this status.
+    /// Reject it with this status.
     Drop { status: u16 },
-    /// It is held, so long at most, else refused with this status.
+    /// Delay it by up to `max_wait_ms`, or reject it with `status` if it would have to wait longer.
     Delay { max_wait_ms: u64, status: u16 },
-    /// It gets this header field.
+    /// Admit it and add this header field.
     Mark { header: Name },
 }
 
-/// Checks a configuration.
+/// Validates a configuration.
 ///
 /// # Errors
-/// The first fault found, with the values that contradict each other.
+/// The first error found, with the values that conflict.
 pub fn check(config: &LimitConfig) -> Result<LimitPlan, LimitFault> {
     LimitPlan::new(config)
 }
 
 impl LimitPlan {
-    /// Checks a configuration and makes it ready.
+    /// Validates a configuration and compiles it.
     ///
     /// # Errors
-    /// The first fault found, with the values that contradict each other.
+    /// The first error found, with the values that conflict.
     pub fn new(config: &LimitConfig) -> Result<Self, LimitFault> {
         check::whole(config)?;
         let order = check::order(&config.class)?;
@@ -131,12 +133,12 @@ impl LimitPlan {
         let roots = (0..classes.len()).filter(|at| classes.get(*at).is_some_and(is_root));
         Ok(Self {
             roots: roots.collect(),
-            each: config
-                .each
+            per_key: config
+                .per_key
                 .iter()
-                .map(|each| make_each(config, each))
+                .map(|per_key| make_per_key(config, per_key))
                 .collect::<Result<_, _>>()?,
-            caps: config.cap.iter().map(|cap| make_cap(config, cap)).collect::<Result<_, _>>()?,
+            concurrent: config.concurrent.iter().map(|concurrent| make_concurrent(config, concurrent)).collect::<Result<_, _>>()?,
             classes,
             cost: config.cost.clone(),
             lease_ms: config.lease_ms,
@@ -144,20 +146,21 @@ impl LimitPlan {
         })
     }
 
-    /// The plan before anything was configured.
+    /// Returns a plan without any limits.
     pub(crate) fn unlimited() -> Self {
         Self {
             classes: Vec::new(),
             roots: Vec::new(),
-            each: Vec::new(),
-            caps: Vec::new(),
+            per_key: Vec::new(),
+            concurrent: Vec::new(),
             cost: BTreeMap::new(),
             lease_ms: LimitConfig::default().lease_ms,
             emergency: Vec::new(),
         }
     }
 
-    /// Whether calls to a number are never limited. Service URNs for emergencies (RFC 5031) never are.
+    /// Returns whether `called` is a configured emergency number or an emergency service URN (RFC
+    /// 5031). Such calls are never limited.
     #[must_use]
     pub fn is_emergency(&self, called: &str) -> bool {
         called
@@ -169,15 +172,15 @@ impl LimitPlan {
             })
     }
 
-    /// What an operation costs.
+    /// Returns the cost of an operation, one token by default.
     #[must_use]
     pub fn cost(&self, operation: Operation) -> Tokens {
         self.cost.get(&operation).copied().unwrap_or(Tokens::ONE)
     }
 
-    /// The classes, one of each tree, whose tokens a request needs, as places in [`LimitPlan::lendings`]; a
-    /// tree whose root does not match does not mind. A node leases tokens of these for what does not
-    /// ride on an admission.
+    /// Returns the class that a request belongs to in each matching tree, as indexes into
+    /// [`LimitPlan::leasable_classes`]. For requests other than call admissions, a node leases
+    /// tokens from these classes.
     pub fn classes_of<'a>(
         &'a self,
         request: &'a LimitRequest<'_>,
@@ -185,13 +188,14 @@ impl LimitPlan {
         self.roots.iter().filter_map(|root| self.leaf(*root, request))
     }
 
-    /// The class that lets the fewest of such requests pass, and how many an hour at best.
+    /// Returns the lowest maximum rate, in requests per hour, that any class allows for this
+    /// request, and that class.
     #[must_use]
     pub fn bottleneck(&self, request: &LimitRequest<'_>) -> Option<(u64, &Name)> {
-        let refuses = |leaf: &usize| {
+        let rejects = |leaf: &usize| {
             self.classes.get(*leaf).is_some_and(|it| !matches!(it.penalty, Penalty::Mark { .. }))
         };
-        let classes = self.classes_of(request).filter(refuses).flat_map(|leaf| upwards(self, leaf));
+        let classes = self.classes_of(request).filter(rejects).flat_map(|leaf| path_to_root(self, leaf));
         let rates = classes.filter_map(|(_, class)| {
             let borrows = class.parent.is_some() && class.borrow != Borrow::Never;
             let per_ms =
@@ -203,48 +207,51 @@ impl LimitPlan {
         rates.min()
     }
 
-    /// What a node that leases tokens has to know of each class, in the order of the plan.
-    pub fn lendings(&self) -> impl Iterator<Item = LeasableClass<'_>> {
+    /// Returns the leasing properties of every class, in plan order.
+    pub fn leasable_classes(&self) -> impl Iterator<Item = LeasableClass<'_>> {
         self.classes.iter().enumerate().map(|(at, class)| {
-            let mut sizes = upwards(self, at).map(|(_, class)| class.size);
+            let mut sizes = path_to_root(self, at).map(|(_, class)| class.size);
             let burst = sizes.find(|size| *size > 0).unwrap_or(class.size);
             let over = match class.penalty {
                 Penalty::Drop { status } | Penalty::Delay { status, .. } => Some(status),
                 Penalty::Mark { .. } => None,
             };
-            let most = LEAST_SLICE.max(self.dearest());
-            let least = (burst / SLICES).clamp(self.dearest(), most);
+            let most = MAX_FIRST_SLICE.max(self.max_cost());
+            let least = (burst / SLICES).clamp(self.max_cost(), most);
             LeasableClass { name: &class.name, least: Tokens(least), status: over }
         })
     }
 
-    /// The class of a tree that a request belongs to: from the root down, the first child that matches.
-    /// What is no call belongs to a tree only if a class on this way names its operation, or if its cost
-    /// is given: who limits calls does not mean the probes of trunks, and whoever looks at the API.
+    /// Returns the class of a request within one tree, by descending from the root to the first
+    /// matching child at each level.
+    ///
+    /// A request other than an INVITE belongs to the tree only if a class on that path lists its
+    /// operation or the operation has a configured cost. Otherwise a limit intended for calls would
+    /// also throttle OPTIONS pings and the API.
     pub(crate) fn leaf(&self, root: usize, request: &LimitRequest<'_>) -> Option<usize> {
-        let mut is_meant =
+        let mut applies =
             request.operation == Operation::Invite || self.cost.contains_key(&request.operation);
         let matches = |at: &usize| {
-            self.classes.get(*at).is_some_and(|class| class.matcher.takes(request, None))
+            self.classes.get(*at).is_some_and(|class| class.matcher.matches(request, None))
         };
         let mut at = Some(root).filter(matches)?;
         loop {
             let class = self.classes.get(at)?;
-            is_meant |= class.matcher.names_operation();
+            applies |= class.matcher.names_operation();
             match class.children.iter().copied().find(|child| matches(child)) {
                 Some(child) => at = child,
-                None => return Some(at).filter(|_| is_meant),
+                None => return Some(at).filter(|_| applies),
             }
         }
     }
 
-    /// The cost of the dearest operation.
-    pub(crate) fn dearest(&self) -> u64 {
+    /// Returns the cost of the most expensive operation.
+    pub(crate) fn max_cost(&self) -> u64 {
         self.cost.values().map(|cost| cost.0).chain([Tokens::ONE.0]).max().unwrap_or(Tokens::ONE.0)
     }
 
-    /// The cost of the cheapest operation, the least that is worth leasing.
-    pub(crate) fn cheapest(&self) -> u64 {
+    /// Returns the cost of the cheapest operation, which is the smallest amount worth leasing.
+    pub(crate) fn min_cost(&self) -> u64 {
         self.cost.values().map(|cost| cost.0).chain([Tokens::ONE.0]).min().unwrap_or(1).max(1)
     }
 
@@ -262,11 +269,11 @@ fn make_class(
     class: &ClassConfig,
     parent: Option<&Class>,
 ) -> Result<Class, LimitFault> {
-    let dearest = check::dearest(config, &class.matches);
+    let max_cost = check::max_cost(config, &class.matches);
     let resolve = |rate| check::resolve(&class.name, rate, parent.map(|parent| parent.assured));
     let assured = resolve(class.assured)?;
     let ceiling = class.ceiling.map(resolve).transpose()?;
-    check::class(class, assured, ceiling, dearest)?;
+    check::class(class, assured, ceiling, max_cost)?;
     let bursts = check::Bursts::new(class, assured);
     Ok(Class {
         name: class.name.clone(),
@@ -275,7 +282,8 @@ fn make_class(
         matcher: Matcher::new(&class.name, &class.matches)?,
         assured,
         own_rate: assured,
-        // Without tokens of its own it has no bucket; its burst is that of its ceiling.
+        // A class without an assured rate has no bucket of its own; its burst applies to its
+        // ceiling.
         burst: bursts.own,
         size: 0,
         debt: class.debt.0,
@@ -293,26 +301,26 @@ fn make_class(
     })
 }
 
-fn make_each(config: &LimitConfig, each: &EachConfig) -> Result<PerKeyLimit, LimitFault> {
-    let rate = check::resolve(&each.name, each.rate, None)?;
-    check::each(config, each, rate)?;
-    let status = each.status.unwrap_or(config.status);
+fn make_per_key(config: &LimitConfig, per_key: &PerKeyConfig) -> Result<PerKeyLimit, LimitFault> {
+    let rate = check::resolve(&per_key.name, per_key.rate, None)?;
+    check::per_key_limit(config, per_key, rate)?;
+    let status = per_key.status.unwrap_or(config.status);
     Ok(PerKeyLimit {
-        name: each.name.clone(),
-        matcher: Matcher::new(&each.name, &each.matches)?,
-        by: each.by,
-        shape: BucketShape { rate, size: each.burst.0.saturating_add(each.debt.0) },
-        penalty: penalty((each.action, status), 0, each.mark.as_ref(), &each.name),
+        name: per_key.name.clone(),
+        matcher: Matcher::new(&per_key.name, &per_key.matches)?,
+        by: per_key.by,
+        shape: BucketShape { rate, size: per_key.burst.0.saturating_add(per_key.debt.0) },
+        penalty: penalty((per_key.action, status), 0, per_key.mark.as_ref(), &per_key.name),
     })
 }
 
-fn make_cap(config: &LimitConfig, cap: &CapConfig) -> Result<CallCap, LimitFault> {
-    Ok(CallCap {
-        name: cap.name.clone(),
-        matcher: Matcher::new(&cap.name, &cap.matches)?,
-        by: cap.by,
-        calls: cap.calls,
-        status: cap.status.unwrap_or(config.status),
+fn make_concurrent(config: &LimitConfig, concurrent: &ConcurrentConfig) -> Result<ConcurrentLimit, LimitFault> {
+    Ok(ConcurrentLimit {
+        name: concurrent.name.clone(),
+        matcher: Matcher::new(&concurrent.name, &concurrent.matches)?,
+        by: concurrent.by,
+        calls: concurrent.calls,
+        status: concurrent.status.unwrap_or(config.status),
     })
 }
 
@@ -332,14 +340,15 @@ fn penalty(
     }
 }
 
-/// A node takes no larger part of a bucket than this at first …
+/// The minimum lease is the bucket's capacity divided by this number, but at most
+/// [`MAX_FIRST_SLICE`].
 const SLICES: u64 = 16;
 
-/// … and no more than this.
-const LEAST_SLICE: u64 = 4 * Tokens::ONE.0;
+/// The upper bound of the minimum lease, unless one operation costs more.
+const MAX_FIRST_SLICE: u64 = 4 * Tokens::ONE.0;
 
-/// A text as far as the limits look at it.
-pub(crate) fn cut(text: &str) -> &str {
+/// Truncates a key or number to [`limits::MAX_LIMIT_TEXT`] bytes, at a character boundary.
+pub(crate) fn truncate(text: &str) -> &str {
     let mut end = text.len().min(limits::MAX_LIMIT_TEXT);
     while !text.is_char_boundary(end) {
         end -= 1;

@@ -1,21 +1,21 @@
-//! The verdict on an admission: everything is looked at first, then everything is taken, or nothing.
+//! Call admission. All limits are checked first; tokens are taken only if every check passes.
 
 use std::net::IpAddr;
 
 use holdline_model::limit::{
-    Demand, LimitRefusal, LimitRequest, LimitVerdict, Operation, Passage, Shortage,
+    Demand, LimitRejection, LimitRequest, LimitVerdict, Operation, Passage, Shortage,
 };
 use holdline_model::{Admit, CallId, CallRecord, Millis, Name, NodeId};
 
 use super::LimitTable;
 use crate::bucket::Bucket;
 use crate::change::LimitRecord;
-use crate::each::{BucketKey, value_of};
-use crate::plan::{LimitPlan, Penalty, cut};
-use crate::refusals::InviteDigest;
+use crate::per_key::{BucketKey, value_of};
+use crate::plan::{LimitPlan, Penalty, truncate};
+use crate::rejections::InviteDigest;
 use crate::tree::{MAX_RETRY_AFTER_MS, TokenSources};
 
-/// An admission as the limits are asked for it.
+/// The attributes of a new call that the limits match on.
 #[derive(Clone, Copy, Debug)]
 pub struct AdmissionRequest<'a> {
     tenant: &'a Name,
@@ -24,18 +24,18 @@ pub struct AdmissionRequest<'a> {
     demand: &'a Demand,
 }
 
-/// What an admission takes when nothing is in the way.
+/// The tokens that an admission will take once all checks have passed.
 #[derive(Default)]
 struct AdmissionTokens {
-    /// By tree: the leaf, and what comes from where.
+    /// For each tree: the request's class and the source of its tokens.
     classes: Vec<(usize, TokenSources)>,
-    /// By set: which, and the bucket as it will be.
+    /// For each per-key limit: its index, the bucket's key, and the bucket after the deduction.
     buckets: Vec<(usize, BucketKey, Bucket)>,
     passage: Passage,
 }
 
 impl<'a> AdmissionRequest<'a> {
-    /// What an admission needs.
+    /// Extracts the attributes from an admission command.
     #[must_use]
     pub const fn new(admit: &'a Admit) -> Self {
         let Admit { tenant, trunk, demand, .. } = admit;
@@ -59,16 +59,17 @@ impl<'a> AdmissionRequest<'a> {
             tenant: self.tenant,
             trunk: self.trunk,
             source: self.source,
-            caller: cut(&self.demand.caller),
-            called: cut(&self.demand.called),
+            caller: truncate(&self.demand.caller),
+            called: truncate(&self.demand.called),
         }
     }
 }
 
 impl LimitPlan {
-    /// The limits that a call to these trunks asks, for people.
+    /// Describes the limits that apply to a call to any of these trunks, for route tests and
+    /// traces.
     #[must_use]
-    pub fn asked_for<'a>(
+    pub fn applicable_limits<'a>(
         &self,
         request: &LimitRequest<'_>,
         trunks: impl Iterator<Item = &'a str> + Clone,
@@ -77,130 +78,133 @@ impl LimitPlan {
             return Vec::new();
         }
         let classes = self.classes_of(request).filter_map(|at| self.classes.get(at));
-        let each = self.each.iter().filter(|each| each.matcher.takes(request, None));
+        let per_key = self.per_key.iter().filter(|per_key| per_key.matcher.matches(request, None));
         let trunks = trunks.map(Some).chain([None]);
-        let caps =
-            self.caps.iter().filter(|cap| trunks.clone().any(|to| cap.matcher.takes(request, to)));
+        let concurrent =
+            self.concurrent.iter().filter(|concurrent| trunks.clone().any(|to| concurrent.matcher.matches(request, to)));
         classes
             .map(|class| format!("class \"{}\"", class.name))
             .chain(
-                each.map(|each| {
-                    format!("\"{}\" for {}", each.name, value_of(each.by, request, None))
+                per_key.map(|per_key| {
+                    format!("\"{}\" for {}", per_key.name, value_of(per_key.by, request, None))
                 }),
             )
-            .chain(caps.map(|cap| format!("cap \"{}\" of {} calls", cap.name, cap.calls)))
+            .chain(concurrent.map(|concurrent| format!("concurrent call limit \"{}\" ({} calls)", concurrent.name, concurrent.calls)))
             .collect()
     }
 }
 
 impl LimitTable {
-    /// The verdict on a new call. What it needs is taken, unless it is refused; a refusal is
-    /// remembered, so that the same INVITE is refused again, whoever proposes it.
+    /// Decides whether to admit a new call, and takes its tokens if so. A rejection is remembered,
+    /// so the same INVITE is rejected again no matter which node proposes it.
     pub fn admit(&mut self, node: NodeId, at: Millis, call: CallId, admit: &Admit) -> LimitVerdict {
         if self.settings.version == 0 {
             return LimitVerdict::Admitted(Passage::default());
         }
-        self.pass(node, at);
-        self.forget(NOTES);
+        self.advance(node, at);
+        self.evict(EVICTION_CHECKS);
         let transaction = InviteDigest::of(admit);
-        if let Some(refusal) = self.refusals.get(transaction) {
-            return LimitVerdict::Refused(refusal.clone());
+        if let Some(rejection) = self.rejections.get(transaction) {
+            return LimitVerdict::Rejected(rejection.clone());
         }
         let request = AdmissionRequest::new(admit).request();
         if self.plan.is_emergency(request.called) {
             return LimitVerdict::Admitted(Passage::default());
         }
-        match self.pass_caps(call, &request, admit).and_then(|first| {
-            let mut basket = self.fill_basket(&request)?;
-            basket.passage.first = first;
-            basket.passage.late_ms = self.clock.late_ms(node, at);
-            Ok(basket)
+        match self.first_available_target(call, &request, admit).and_then(|first| {
+            let mut tokens = self.check_rate_limits(&request)?;
+            tokens.passage.first = first;
+            tokens.passage.late_ms = self.clock.late_ms(node, at);
+            Ok(tokens)
         }) {
-            Ok(basket) => LimitVerdict::Admitted(self.take(basket)),
-            Err(refusal) => self.refuse(transaction, refusal),
+            Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
+            Err(rejection) => self.reject(transaction, rejection),
         }
     }
 
-    /// The limits that the admission of a call asks, for people. Nothing is taken.
+    /// Describes the limits that apply to a call. Takes no tokens.
     #[must_use]
-    pub fn asked_for(&self, record: &CallRecord) -> Vec<String> {
+    pub fn applicable_limits(&self, record: &CallRecord) -> Vec<String> {
         let trunks = record.targets.iter().map(|target| target.trunk.as_str());
-        self.plan.asked_for(&AdmissionRequest::of_record(record).request(), trunks)
+        self.plan.applicable_limits(&AdmissionRequest::of_record(record).request(), trunks)
     }
 
-    /// The first target to which the call may go, in the order that the proposer has chosen.
-    fn pass_caps(
+    /// Returns the index of the first target for which no concurrent call limit is reached, or the
+    /// rejection of the first target.
+    fn first_available_target(
         &self,
         call: CallId,
         request: &LimitRequest<'_>,
         admit: &Admit,
-    ) -> Result<u16, LimitRefusal> {
+    ) -> Result<u16, LimitRejection> {
         let trunks = admit.targets.iter().map(|target| Some(target.trunk.as_str()));
         let nowhere = admit.targets.is_empty().then_some(None);
-        let mut first_refusal = None;
+        let mut first_rejection = None;
         for (at, trunk_out) in (0_u16..).zip(trunks.chain(nowhere)) {
-            match self.calls.refuses(&self.plan, call, request, trunk_out) {
+            match self.calls.rejects(&self.plan, call, request, trunk_out) {
                 None => return Ok(at),
-                Some(refusal) => first_refusal = first_refusal.or(Some(refusal)),
+                Some(rejection) => first_rejection = first_rejection.or(Some(rejection)),
             }
         }
-        first_refusal.map_or(Ok(0), Err)
+        first_rejection.map_or(Ok(0), Err)
     }
 
-    /// The verdict on a request that is not remembered: for replays of what has happened elsewhere.
-    pub fn ask(&mut self, node: NodeId, at: Millis, request: &LimitRequest<'_>) -> LimitVerdict {
-        self.pass(node, at);
-        self.forget(NOTES);
+    /// Like [`LimitTable::admit`], but checks only rate limits and does not remember rejections.
+    /// Used for offline simulation.
+    pub fn admit_request(&mut self, node: NodeId, at: Millis, request: &LimitRequest<'_>) -> LimitVerdict {
+        self.advance(node, at);
+        self.evict(EVICTION_CHECKS);
         if self.plan.is_emergency(request.called) {
             return LimitVerdict::Admitted(Passage::default());
         }
-        match self.fill_basket(request) {
-            Ok(basket) => LimitVerdict::Admitted(self.take(basket)),
-            Err(refusal) => LimitVerdict::Refused(refusal),
+        match self.check_rate_limits(request) {
+            Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
+            Err(rejection) => LimitVerdict::Rejected(rejection),
         }
     }
 
-    fn refuse(&mut self, transaction: InviteDigest, refusal: LimitRefusal) -> LimitVerdict {
-        self.refusals.put(transaction, refusal.clone(), self.clock.now_ms());
-        self.dirty.insert(LimitRecord::Refusal(transaction));
-        LimitVerdict::Refused(refusal)
+    fn reject(&mut self, transaction: InviteDigest, rejection: LimitRejection) -> LimitVerdict {
+        self.rejections.put(transaction, rejection.clone(), self.clock.now_ms());
+        self.dirty.insert(LimitRecord::Rejection(transaction));
+        LimitVerdict::Rejected(rejection)
     }
 
-    fn fill_basket(&mut self, request: &LimitRequest<'_>) -> Result<AdmissionTokens, LimitRefusal> {
-        let mut basket = AdmissionTokens::default();
+    fn check_rate_limits(&mut self, request: &LimitRequest<'_>) -> Result<AdmissionTokens, LimitRejection> {
+        let mut tokens = AdmissionTokens::default();
         let (plan, now_ms) = (self.plan.clone(), self.clock.now_ms());
         let cost = plan.cost(request.operation).0;
         for root in &plan.roots {
             let Some(leaf) = plan.leaf(*root, request) else { continue };
-            let taking = self.levels.look(&plan, leaf, cost, now_ms).map_err(|short| {
-                self.levels.level_mut(short.class, |level| level.refused += 1);
-                short.refusal(&plan)
+            let sources = self.levels.find_tokens(&plan, leaf, cost, now_ms).map_err(|short| {
+                self.levels.level_mut(short.class, |level| level.rejected += 1);
+                short.rejection(&plan)
             })?;
-            basket.passage.hold_ms = basket.passage.hold_ms.max(taking.hold_ms);
-            for at in &taking.marks {
+            tokens.passage.hold_ms = tokens.passage.hold_ms.max(sources.hold_ms);
+            for at in &sources.marks {
                 if let Some(Penalty::Mark { header }) = plan.classes.get(*at).map(|c| &c.penalty) {
-                    basket.passage.marks.push(header.clone());
+                    tokens.passage.marks.push(header.clone());
                 }
             }
-            basket.classes.push((leaf, taking));
+            tokens.classes.push((leaf, sources));
         }
-        for (at, each) in plan.each.iter().enumerate() {
-            // Buckets on demand are for calls: a node could not lease tokens of each.
-            if request.operation != Operation::Invite || !each.matcher.takes(request, None) {
+        for (at, per_key) in plan.per_key.iter().enumerate() {
+            // Per-key limits apply only to calls, because a node cannot lease tokens for every
+            // possible key.
+            if request.operation != Operation::Invite || !per_key.matcher.matches(request, None) {
                 continue;
             }
-            let value = value_of(each.by, request, None);
-            let (key, mut bucket) = self.buckets.look(each, &value, now_ms);
-            let wait_ms = bucket.wait_ms(cost, each.shape);
-            match &each.penalty {
+            let value = value_of(per_key.by, request, None);
+            let (key, mut bucket) = self.buckets.peek(per_key, &value, now_ms);
+            let wait_ms = bucket.wait_ms(cost, per_key.shape);
+            match &per_key.penalty {
                 _ if wait_ms == 0 => {
                     bucket.take(cost);
-                    basket.buckets.push((at, key, bucket));
+                    tokens.buckets.push((at, key, bucket));
                 }
-                Penalty::Mark { header } => basket.passage.marks.push(header.clone()),
+                Penalty::Mark { header } => tokens.passage.marks.push(header.clone()),
                 Penalty::Drop { status } | Penalty::Delay { status, .. } => {
-                    return Err(LimitRefusal {
-                        class: each.name.clone(),
+                    return Err(LimitRejection {
+                        class: per_key.name.clone(),
                         shortage: Shortage::Tokens,
                         status: *status,
                         retry_after_ms: wait_ms.clamp(1, MAX_RETRY_AFTER_MS),
@@ -208,22 +212,23 @@ impl LimitTable {
                 }
             }
         }
-        Ok(basket)
+        Ok(tokens)
     }
 
-    fn take(&mut self, basket: AdmissionTokens) -> Passage {
-        for (leaf, taking) in &basket.classes {
-            self.levels.take(&self.plan, *leaf, taking);
+    fn take(&mut self, tokens: AdmissionTokens) -> Passage {
+        for (leaf, sources) in &tokens.classes {
+            self.levels.take(&self.plan, *leaf, sources);
         }
-        for (at, key, bucket) in basket.buckets {
-            if let Some(each) = self.plan.each.get(at) {
+        for (at, key, bucket) in tokens.buckets {
+            if let Some(per_key) = self.plan.per_key.get(at) {
                 self.dirty.insert(LimitRecord::Bucket(key.clone()));
-                self.buckets.put(each, key, bucket);
+                self.buckets.put(per_key, key, bucket);
             }
         }
-        basket.passage
+        tokens.passage
     }
 }
 
-/// Notes of buckets that one admission looks at: more than it can make.
-const NOTES: usize = 2 * holdline_model::limits::MAX_LIMIT_EACH;
+/// The number of eviction checks per admission: more than the number of buckets that an admission
+/// can create.
+const EVICTION_CHECKS: usize = 2 * holdline_model::limits::MAX_PER_KEY_LIMITS;

@@ -1,4 +1,4 @@
-//! Leasing tokens to a node.
+//! Granting and settling token leases.
 
 use std::sync::Arc;
 
@@ -7,22 +7,23 @@ use holdline_model::limit::{LeaseTokens, LimitFault, TokenGrant, Tokens};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
-use crate::lease::{LeaseKey, SILENT_TIMES, TokenLease};
+use crate::lease::{LeaseKey, EXPIRY_FACTOR, TokenLease};
 use crate::tree::TokenSources;
 
 impl LimitTable {
-    /// Settles what a node says of its lease, and grants what there is of what it wants. That the
-    /// run is the node's last one is for the caller to check.
+    /// Settles the tokens that a node reports as spent or returned, then grants as much of its
+    /// request as is available. A duplicate request returns the previous grant. The caller checks
+    /// that the incarnation is current.
     ///
     /// # Errors
-    /// [`Rejection::Limits`] if there is no such class.
+    /// [`Rejection::Limits`] if the class does not exist.
     pub fn lease(&mut self, command: &LeaseTokens) -> Result<TokenGrant, Rejection> {
         let Some(at) = self.plan.class_named(&command.class) else {
-            let fault = LimitFault::UnknownClass { class: command.class.clone() };
-            return Err(Rejection::Limits(Box::new(fault)));
+            let error = LimitFault::UnknownClass { class: command.class.clone() };
+            return Err(Rejection::Limits(Box::new(error)));
         };
-        self.pass(command.node, command.at);
-        self.end_silent_leases();
+        self.advance(command.node, command.at);
+        self.expire_leases();
         let key = LeaseKey { node: command.node, class: command.class.clone() };
         let known = self.leases.get(&key);
         let mut lease = match known.filter(|lease| lease.incarnation == command.incarnation) {
@@ -37,28 +38,28 @@ impl LimitTable {
         }
         let plan = Arc::clone(&self.plan);
         lease.spend(&plan, &mut self.levels, command.spent.0);
-        lease.give_back(&plan, &mut self.levels, command.returned.0);
+        lease.return_tokens(&plan, &mut self.levels, command.returned.0);
         let granted = self.lend(at, command.want, &mut lease);
         let now_ms = self.clock.now_ms();
         lease.request = command.request;
         lease.granted = granted;
-        lease.until_ms = now_ms.saturating_add(plan.lease_ms.saturating_mul(SILENT_TIMES));
+        lease.until_ms = now_ms.saturating_add(plan.lease_ms.saturating_mul(EXPIRY_FACTOR));
         self.leases.insert(key.clone(), lease);
         self.dirty.extend([LimitRecord::Levels, LimitRecord::Lease(key)]);
         Ok(self.grant(granted, command.want, at))
     }
 
-    /// As much as there is, in steps of half of what is left to try.
+    /// Grants as much of `want` as is available, halving the amount each time it does not fit.
     fn lend(&mut self, class: usize, want: Tokens, lease: &mut TokenLease) -> Tokens {
         let (plan, now_ms) = (Arc::clone(&self.plan), self.clock.now_ms());
         let mut granted = 0_u64;
-        let (mut step, least) = (want.0, plan.cheapest());
+        let (mut step, least) = (want.0, plan.min_cost());
         while step > 0 && granted < want.0 {
             let amount = step.min(want.0 - granted);
-            match self.levels.look(&plan, class, amount, now_ms) {
-                Ok(taking) if is_whole(&taking) => {
-                    self.levels.draw(&taking);
-                    lease.add(&plan, &mut self.levels, &taking);
+            match self.levels.find_tokens(&plan, class, amount, now_ms) {
+                Ok(sources) if is_available_now(&sources) => {
+                    self.levels.draw(&sources);
+                    lease.add(&plan, &mut self.levels, &sources);
                     granted += amount;
                 }
                 Ok(_) | Err(_) if step <= least => break,
@@ -79,15 +80,15 @@ impl LimitTable {
         }
     }
 
-    pub(super) fn end_silent_leases(&mut self) {
+    pub(super) fn expire_leases(&mut self) {
         let now_ms = self.clock.now_ms();
-        let silent = self.leases.iter().filter(|(_, lease)| lease.until_ms <= now_ms);
-        for key in silent.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+        let expired = self.leases.iter().filter(|(_, lease)| lease.until_ms <= now_ms);
+        for key in expired.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.drop_lease(&key);
         }
     }
 
-    /// What is leased is spent.
+    /// Removes a lease and counts its tokens as spent.
     pub(super) fn drop_lease(&mut self, key: &LeaseKey) {
         if let Some(mut lease) = self.leases.remove(key) {
             let plan = Arc::clone(&self.plan);
@@ -97,7 +98,8 @@ impl LimitTable {
     }
 }
 
-/// Leased is only what there is: a class that marks or delays lends nothing that is not there.
-fn is_whole(taking: &TokenSources) -> bool {
-    taking.marks.is_empty() && taking.hold_ms == 0
+/// Returns whether the tokens are available now. Marking and delaying admit requests without
+/// tokens, which must not be leased.
+fn is_available_now(sources: &TokenSources) -> bool {
+    sources.marks.is_empty() && sources.hold_ms == 0
 }

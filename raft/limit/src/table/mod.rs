@@ -1,7 +1,7 @@
 //! The state of all limits.
 //!
-//! What must survive is written as [`TableChange`]s; the calls that are up are not among them, since they
-//! follow from the calls' records.
+//! It is persisted as [`TableChange`]s. The active calls are not, because they are rebuilt from the
+//! call records.
 
 mod admit;
 mod lease;
@@ -10,33 +10,34 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdline_model::limit::{LimitConfig, LimitFault, LimitRefusal};
+use holdline_model::limit::{LimitConfig, LimitFault, LimitRejection};
 use holdline_model::{CallId, CallRecord, Millis, Name, NodeId, Rejection};
 use serde::{Deserialize, Serialize};
 
 use crate::LimitClock;
-use crate::calls::{UpCall, UpCalls};
+use crate::calls::{ActiveCall, ActiveCalls};
 use crate::change::LimitRecord;
-use crate::each::PerKeyBuckets;
+use crate::per_key::PerKeyBuckets;
 use crate::lease::{LeaseKey, TokenLease};
 use crate::plan::LimitPlan;
-use crate::refusals::RecentRefusals;
+use crate::rejections::RecentRejections;
 use crate::tree::{ClassLevel, ClassLevels};
 
 pub use admit::AdmissionRequest;
 
-/// The configuration in force.
+/// The active limits configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitSettings {
-    /// Counts the changes; 0 before the first.
+    /// Incremented whenever the limits change; 0 before the first change. This is not the version
+    /// of the cluster configuration.
     pub version: u64,
-    /// When it was set, by the proposer's clock.
+    /// The time of the last change, on the proposer's clock.
     pub set_at: Millis,
-    /// As it was given.
+    /// The limits as configured.
     pub config: LimitConfig,
 }
 
-/// All limits and their state.
+/// All limits and their current state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitTable {
     settings: Arc<LimitSettings>,
@@ -44,8 +45,8 @@ pub struct LimitTable {
     clock: LimitClock,
     levels: ClassLevels,
     buckets: PerKeyBuckets,
-    calls: UpCalls,
-    refusals: RecentRefusals,
+    calls: ActiveCalls,
+    rejections: RecentRejections,
     leases: BTreeMap<LeaseKey, TokenLease>,
     dirty: BTreeSet<LimitRecord>,
 }
@@ -58,8 +59,8 @@ impl Default for LimitTable {
             clock: LimitClock::default(),
             levels: ClassLevels::default(),
             buckets: PerKeyBuckets::default(),
-            calls: UpCalls::default(),
-            refusals: RecentRefusals::default(),
+            calls: ActiveCalls::default(),
+            rejections: RecentRejections::default(),
             leases: BTreeMap::new(),
             dirty: BTreeSet::new(),
         }
@@ -67,32 +68,33 @@ impl Default for LimitTable {
 }
 
 impl LimitTable {
-    /// The configuration in force.
+    /// Returns the active configuration.
     #[must_use]
     pub const fn settings(&self) -> &Arc<LimitSettings> {
         &self.settings
     }
 
-    /// The configuration in force, ready to be used.
+    /// Returns the compiled form of the active configuration.
     #[must_use]
     pub const fn plan(&self) -> &Arc<LimitPlan> {
         &self.plan
     }
 
-    /// Whether time would change anything, so that the leader is to let it pass.
+    /// Returns whether the state changes with time, in which case the leader must propose ticks.
     #[must_use]
     pub fn needs_tick(&self) -> bool {
         !self.levels.is_at_rest() || self.buckets.len() > 0 || !self.leases.is_empty()
     }
 
-    /// Lets time pass: `stamp` is the time of `node`, which proposed the entry.
+    /// Advances the clock, refills the buckets and evicts expired state. `stamp` is the time on
+    /// `node`, which proposed the entry.
     pub fn tick(&mut self, node: NodeId, stamp: Millis) {
-        self.pass(node, stamp);
-        self.end_silent_leases();
-        self.forget(TICK_NOTES);
+        self.advance(node, stamp);
+        self.expire_leases();
+        self.evict(TICK_EVICTION_CHECKS);
     }
 
-    /// A node's process was started again: what an earlier run of it had leased is spent.
+    /// Handles the restart of a node. Tokens leased by its previous incarnation count as spent.
     pub fn node_up(&mut self, node: NodeId) {
         self.clock.forget(node);
         self.dirty.insert(LimitRecord::Levels);
@@ -107,13 +109,13 @@ impl LimitTable {
     /// # Errors
     /// [`Rejection::Limits`] if it is invalid. Nothing is changed then.
     pub fn set(&mut self, config: &LimitConfig, at: Millis) -> Result<(), Rejection> {
-        let plan = LimitPlan::new(config).map_err(|fault| Rejection::Limits(Box::new(fault)))?;
+        let plan = LimitPlan::new(config).map_err(|error| Rejection::Limits(Box::new(error)))?;
         self.levels = self.carried_over(&plan);
         for lease in self.leases.values() {
             lease.reserve(&plan, &mut self.levels);
         }
-        let gone = self.buckets.retain(|each| plan.each.iter().any(|kept| kept.name == *each));
-        self.dirty.extend(gone.into_iter().map(LimitRecord::Bucket));
+        let removed = self.buckets.retain(|per_key| plan.per_key.iter().any(|kept| kept.name == *per_key));
+        self.dirty.extend(removed.into_iter().map(LimitRecord::Bucket));
         self.calls.recount(&plan);
         self.plan = Arc::new(plan);
         let version = self.settings.version + 1;
@@ -122,8 +124,9 @@ impl LimitTable {
         Ok(())
     }
 
-    /// What the classes of a new plan begin with: what they had, as far as there is room. A class that
-    /// is new in a tree that is not begins with nothing, so that a change makes no tokens.
+    /// Returns the initial levels under a new plan. Existing classes keep their tokens, up to their
+    /// new capacity. A new class in an existing tree starts empty, so that changing the
+    /// configuration creates no tokens.
     fn carried_over(&self, plan: &LimitPlan) -> ClassLevels {
         let mut levels = ClassLevels::full(plan);
         let mut is_new_tree = vec![true; plan.classes.len()];
@@ -142,11 +145,11 @@ impl LimitTable {
                     let ceiling = class.ceiling.map_or(0, |shape| shape.size);
                     let before = planned.ceiling.map_or(ceiling, |shape| shape.size);
                     *level = ClassLevel {
-                        missing: short_of(class.size, planned.size, old.missing),
-                        ceiling_missing: short_of(ceiling, before, old.ceiling_missing),
+                        missing: resized_deficit(class.size, planned.size, old.missing),
+                        ceiling_missing: resized_deficit(ceiling, before, old.ceiling_missing),
                         admitted: old.admitted,
                         marked: old.marked,
-                        refused: old.refused,
+                        rejected: old.rejected,
                         ..ClassLevel::default()
                     };
                 }
@@ -157,29 +160,30 @@ impl LimitTable {
         levels
     }
 
-    /// Fills buckets: of a class and all beneath it, of a set, or all.
+    /// Refills the named class and its descendants, the named per-key limit, or all buckets if
+    /// `name` is `None`.
     ///
     /// # Errors
-    /// [`Rejection::Limits`] if there is no such class or set.
+    /// [`Rejection::Limits`] if no class or per-key limit has that name.
     pub fn reset(&mut self, name: Option<&Name>) -> Result<(), Rejection> {
         let class = name.and_then(|name| self.plan.class_named(name));
-        let each = |one: &Name| name.is_none_or(|name| name == one);
-        let is_each = self.plan.each.iter().any(|set| Some(&set.name) == name);
+        let is_selected = |one: &Name| name.is_none_or(|name| name == one);
+        let is_per_key = self.plan.per_key.iter().any(|set| Some(&set.name) == name);
         if let Some(name) = name
             && class.is_none()
-            && !is_each
+            && !is_per_key
         {
-            let fault = LimitFault::UnknownClass { class: name.clone() };
-            return Err(Rejection::Limits(Box::new(fault)));
+            let error = LimitFault::UnknownClass { class: name.clone() };
+            return Err(Rejection::Limits(Box::new(error)));
         }
-        if !is_each {
+        if !is_per_key {
             let plan = Arc::clone(&self.plan);
             self.levels.reset(&plan, class);
             self.dirty.insert(LimitRecord::Levels);
         }
         if class.is_none() {
-            let gone = self.buckets.retain(|one| !each(one));
-            self.dirty.extend(gone.into_iter().map(LimitRecord::Bucket));
+            let removed = self.buckets.retain(|one| !is_selected(one));
+            self.dirty.extend(removed.into_iter().map(LimitRecord::Bucket));
         }
         Ok(())
     }
@@ -196,62 +200,64 @@ impl LimitTable {
         &self.buckets
     }
 
-    pub(crate) const fn calls(&self) -> &UpCalls {
+    pub(crate) const fn calls(&self) -> &ActiveCalls {
         &self.calls
     }
 
-    /// Why a call may not go to its next target, if it may not.
+    /// Returns a rejection if failing over to the target `attempt` would exceed a concurrent call
+    /// limit.
     #[must_use]
-    pub fn attempt(&self, record: &CallRecord, attempt: u16) -> Option<LimitRefusal> {
+    pub fn attempt(&self, record: &CallRecord, attempt: u16) -> Option<LimitRejection> {
         let trunk_out = crate::calls::trunk_of(record, attempt);
         let request = AdmissionRequest::of_record(record).request();
         if self.plan.is_emergency(request.called) {
             return None;
         }
-        self.calls.refuses(&self.plan, record.call, &request, trunk_out.as_deref())
+        self.calls.rejects(&self.plan, record.call, &request, trunk_out.as_deref())
     }
 
-    /// A call is up, or goes to another trunk.
-    pub fn call_up(&mut self, record: &CallRecord) {
-        self.calls.insert(&self.plan, record.call, UpCall::new(record));
+    /// Counts a call that was admitted or has moved to another outbound trunk.
+    pub fn track_call(&mut self, record: &CallRecord) {
+        self.calls.insert(&self.plan, record.call, ActiveCall::new(record));
     }
 
-    /// More is known of a call's attempts.
-    pub fn call_heard(&mut self, record: &CallRecord) {
-        self.calls.heard(record);
+    /// Updates the recorded attempts of an active call.
+    pub fn update_attempts(&mut self, record: &CallRecord) {
+        self.calls.update_attempts(record);
     }
 
-    /// The calls that are up, by id, after this one.
-    pub fn calls_after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &UpCall)> {
+    /// Returns the active calls in ID order, starting after `call`.
+    pub fn calls_after(&self, call: Option<CallId>) -> impl Iterator<Item = (&CallId, &ActiveCall)> {
         self.calls.after(call)
     }
 
-    /// A call is over.
-    pub fn call_over(&mut self, call: CallId) {
+    /// Stops counting a call that has ended.
+    pub fn untrack_call(&mut self, call: CallId) {
         self.calls.remove(&self.plan, call);
     }
 
-    fn pass(&mut self, node: NodeId, stamp: Millis) {
+    fn advance(&mut self, node: NodeId, stamp: Millis) {
         let passed_ms = self.clock.advance(node, stamp);
         self.levels.refill(&self.plan, passed_ms, self.clock.now_ms());
         self.dirty.insert(LimitRecord::Levels);
     }
 
-    fn forget(&mut self, notes: usize) {
+    fn evict(&mut self, eviction_checks: usize) {
         let now_ms = self.clock.now_ms();
-        let gone = self.buckets.forget_full(&self.plan, now_ms, notes);
-        self.dirty.extend(gone.into_iter().map(LimitRecord::Bucket));
-        let gone = self.refusals.forget_old(now_ms);
-        self.dirty.extend(gone.into_iter().map(LimitRecord::Refusal));
+        let removed = self.buckets.evict_full(&self.plan, now_ms, eviction_checks);
+        self.dirty.extend(removed.into_iter().map(LimitRecord::Bucket));
+        let removed = self.rejections.evict_expired(now_ms);
+        self.dirty.extend(removed.into_iter().map(LimitRecord::Rejection));
     }
 }
 
-/// What a bucket of `size` is short of when it holds what one of size `before` held.
-const fn short_of(size: u64, before: u64, missing: u64) -> u64 {
+/// Returns the deficit of a bucket that is resized from `before` to `size` and keeps its tokens and
+/// its debt.
+const fn resized_deficit(size: u64, before: u64, missing: u64) -> u64 {
     let overdrawn = missing.saturating_sub(before);
     let held = before.saturating_sub(missing);
     size.saturating_sub(held) + overdrawn
 }
 
-/// Notes of buckets that one tick looks at.
-const TICK_NOTES: usize = 8_192;
+/// The number of eviction checks per tick.
+const TICK_EVICTION_CHECKS: usize = 8_192;

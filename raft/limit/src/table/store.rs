@@ -1,4 +1,4 @@
-//! What is written, and how a table is made from it again.
+//! Persisting a table and restoring it.
 
 use std::sync::Arc;
 
@@ -10,13 +10,14 @@ use crate::change::{LimitRecord, TableChange};
 use crate::plan::LimitPlan;
 
 impl LimitTable {
-    /// What has to be written since this was last asked: the record's value, or `None` if it is gone.
+    /// Returns the records that changed since the last call. `None` means that the record was
+    /// deleted.
     pub fn take_changes(&mut self) -> Vec<(LimitRecord, Option<TableChange>)> {
         let dirty = std::mem::take(&mut self.dirty);
         dirty.into_iter().map(|record| (self.value(&record), record)).map(|(v, r)| (r, v)).collect()
     }
 
-    /// Whether anything has to be written.
+    /// Returns whether there are changes to persist.
     #[must_use]
     pub fn is_changed(&self) -> bool {
         !self.dirty.is_empty()
@@ -27,23 +28,25 @@ impl LimitTable {
             LimitRecord::Settings => TableChange::Settings(Box::new((*self.settings).clone())),
             LimitRecord::Levels => TableChange::Levels(self.clock.clone(), self.levels.clone()),
             LimitRecord::Bucket(key) => {
-                let (bucket, note_ms) = self.buckets.stored(key)?;
-                TableChange::Bucket(key.clone(), bucket, note_ms)
+                let (bucket, check_at_ms) = self.buckets.stored(key)?;
+                TableChange::Bucket(key.clone(), bucket, check_at_ms)
             }
             LimitRecord::Lease(key) => {
                 TableChange::Lease(key.clone(), self.leases.get(key)?.clone())
             }
-            LimitRecord::Refusal(key) => TableChange::Refusal(*key, self.refusals.stored(*key)?),
+            LimitRecord::Rejection(key) => TableChange::Rejection(*key, self.rejections.stored(*key)?),
         })
     }
 
-    /// A table from what was written, in any order, and the calls that are stored.
+    /// Rebuilds a table from its stored records, in any order. Add the active calls with
+    /// [`LimitTable::restore_call`].
     ///
     /// # Errors
-    /// If the stored configuration is faulty: another version of the software wrote it.
+    /// The stored configuration is invalid, which can happen only if another version of Holdline
+    /// wrote it.
     pub fn restore(stored: impl IntoIterator<Item = TableChange>) -> Result<Self, LimitFault> {
         let mut table = Self::default();
-        let mut refusals = Vec::new();
+        let mut rejections = Vec::new();
         for change in stored {
             match change {
                 TableChange::Settings(settings) => {
@@ -51,24 +54,24 @@ impl LimitTable {
                     table.settings = Arc::from(settings);
                 }
                 TableChange::Levels(clock, levels) => (table.clock, table.levels) = (clock, levels),
-                TableChange::Bucket(key, bucket, note_ms) => {
-                    table.buckets.restore(key, bucket, note_ms);
+                TableChange::Bucket(key, bucket, check_at_ms) => {
+                    table.buckets.restore(key, bucket, check_at_ms);
                 }
                 TableChange::Lease(key, lease) => {
                     table.leases.insert(key, lease);
                 }
-                TableChange::Refusal(key, refused) => refusals.push((key, refused)),
+                TableChange::Rejection(key, rejected) => rejections.push((key, rejected)),
             }
         }
-        table.refusals.restore(refusals);
+        table.rejections.restore(rejections);
         table.levels.classes.resize(table.plan.classes.len(), Default::default());
         Ok(table)
     }
 
-    /// A stored call is read while a table is restored.
+    /// Counts a stored call, unless it has ended.
     pub fn restore_call(&mut self, record: &CallRecord) {
         if record.phase != Phase::Finished {
-            self.call_up(record);
+            self.track_call(record);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tokens leased to nodes.
+//! Token leases.
 
 use holdline_model::limit::{
     ClassConfig, LeaseTokens, LimitAction, LimitConfig, LimitRequest, Match, Operation, TokenGrant,
@@ -24,7 +24,7 @@ fn lease(
         want: Tokens::whole(want),
         at: Millis(world.now),
     };
-    world.table.lease(&command).expect("the class is there")
+    world.table.lease(&command).expect("the class exists")
 }
 
 fn limits() -> LimitConfig {
@@ -32,32 +32,32 @@ fn limits() -> LimitConfig {
 }
 
 #[test]
-fn a_lease_takes_what_there_is_and_a_repeated_request_takes_nothing() {
+fn a_lease_grants_the_available_tokens_and_a_duplicate_request_takes_none() {
     let mut world = World::new(&limits());
     let grant = lease(&mut world, 1, 1, (0, 0, 4));
     assert_eq!((grant.granted, grant.retry_after_ms), (Tokens::whole(4), 0));
-    assert_eq!(lease(&mut world, 1, 1, (0, 0, 4)).granted, Tokens::whole(4), "the same again");
+    assert_eq!(lease(&mut world, 1, 1, (0, 0, 4)).granted, Tokens::whole(4), "a duplicate request");
     let grant = lease(&mut world, 2, 1, (0, 0, 100));
     assert!(grant.granted >= Tokens::whole(5) && grant.granted <= Tokens::whole(6), "{grant:?}");
     assert!(grant.retry_after_ms > 0);
 }
 
 #[test]
-fn what_is_leased_keeps_its_room_until_it_is_accounted_for() {
+fn leased_tokens_occupy_capacity_until_they_are_settled() {
     let mut world = World::new(&limits());
     lease(&mut world, 1, 1, (0, 0, 4));
     world.pass(5_000);
-    assert_eq!(world.admitted("acme", 100), 6, "bucket and lease together hold the burst");
+    assert_eq!(world.admitted("acme", 100), 6, "bucket and lease add up to the burst");
     world.pass(5_000);
     lease(&mut world, 1, 2, (3, 0, 0));
     world.pass(5_000);
-    assert_eq!(world.admitted("acme", 100), 9, "three were spent, one is still out");
+    assert_eq!(world.admitted("acme", 100), 9, "three were spent and one is still leased");
     lease(&mut world, 1, 3, (0, 1, 0));
-    assert_eq!(world.admitted("acme", 100), 1, "what is given back is there at once");
+    assert_eq!(world.admitted("acme", 100), 1, "returned tokens are available immediately");
 }
 
 #[test]
-fn a_dead_nodes_lease_counts_as_spent() {
+fn the_lease_of_a_restarted_node_counts_as_spent() {
     let mut world = World::new(&limits());
     lease(&mut world, 2, 1, (0, 0, 10));
     world.table.node_up(NodeId(2));
@@ -67,7 +67,7 @@ fn a_dead_nodes_lease_counts_as_spent() {
 }
 
 #[test]
-fn a_silent_nodes_lease_counts_as_spent_in_the_end() {
+fn an_expired_lease_counts_as_spent() {
     let mut world = World::new(&limits());
     lease(&mut world, 2, 1, (0, 0, 10));
     for _ in 0..25 {
@@ -79,7 +79,7 @@ fn a_silent_nodes_lease_counts_as_spent_in_the_end() {
 }
 
 #[test]
-fn nobody_gives_back_more_than_was_leased() {
+fn a_node_cannot_return_more_than_it_leased() {
     let mut world = World::new(&limits());
     world.admitted("acme", 100);
     lease(&mut world, 1, 1, (0, 1_000, 0));
@@ -87,7 +87,7 @@ fn nobody_gives_back_more_than_was_leased() {
 }
 
 #[test]
-fn what_is_too_little_for_a_whole_token_is_leased_where_an_operation_costs_less() {
+fn a_fraction_of_a_token_is_leased_if_an_operation_costs_less_than_one() {
     let mut limits = config(vec![ClassConfig {
         burst: Tokens(Tokens::ONE.0 / 2),
         matches: Match { operation: vec![Operation::Register], ..Match::default() },
@@ -100,16 +100,16 @@ fn what_is_too_little_for_a_whole_token_is_leased_where_an_operation_costs_less(
 }
 
 #[test]
-fn a_lease_is_no_request() {
+fn a_lease_does_not_count_as_an_admitted_request() {
     let mut world = World::new(&limits());
     lease(&mut world, 1, 1, (0, 0, 4));
     let view = world.table.view();
-    let class = view.classes.first().expect("there is one");
+    let class = view.classes.first().expect("the class exists");
     assert_eq!((class.admitted, class.leased), (0, Tokens::whole(4)));
 }
 
 #[test]
-fn several_nodes_can_hold_a_slice_and_each_slice_pays_for_the_dearest_operation() {
+fn the_minimum_lease_is_a_small_slice_that_covers_the_most_expensive_operation() {
     let mark = ClassConfig { action: LimitAction::Mark, ..class("mark", Some("large"), 10, 10) };
     let all = |name, rate, burst| ClassConfig {
         matches: Match { operation: vec![Operation::Options], ..Match::default() },
@@ -121,14 +121,14 @@ fn several_nodes_can_hold_a_slice_and_each_slice_pays_for_the_dearest_operation(
         mark,
         ClassConfig { status: Some(429), ..tenant("poor", "small", 0, 5) },
     ]);
-    let plan = crate::LimitPlan::new(&limits).expect("it is valid");
-    let lendings: Vec<_> = plan.lendings().collect();
+    let plan = crate::LimitPlan::new(&limits).expect("the configuration is valid");
+    let leasable_classes: Vec<_> = plan.leasable_classes().collect();
     let of =
-        |name: &str| *lendings.iter().find(|lending| lending.name.as_str() == name).expect("there");
+        |name: &str| *leasable_classes.iter().find(|class| class.name.as_str() == name).expect("there");
     assert_eq!((of("large").least, of("large").status), (Tokens::whole(4), Some(503)));
     assert_eq!(of("small").least, Tokens::ONE);
     assert_eq!((of("poor").least, of("poor").status), (Tokens::ONE, Some(429)));
-    assert_eq!(of("mark").status, None, "what marks lets pass");
+    assert_eq!(of("mark").status, None, "a marking class rejects nothing");
     let request = LimitRequest {
         operation: Operation::Options,
         pop: "fra",
@@ -138,18 +138,18 @@ fn several_nodes_can_hold_a_slice_and_each_slice_pays_for_the_dearest_operation(
         caller: "",
         called: "",
     };
-    let names: Vec<_> = plan.classes_of(&request).map(|at| lendings[at].name.as_str()).collect();
-    assert_eq!(names, ["mark", "poor"], "one of each tree");
+    let names: Vec<_> = plan.classes_of(&request).map(|at| leasable_classes[at].name.as_str()).collect();
+    assert_eq!(names, ["mark", "poor"], "one class per tree");
 }
 
 #[test]
-fn what_is_no_call_is_limited_only_where_its_operation_is_named_or_costs_something() {
+fn other_operations_than_calls_are_limited_only_if_listed_or_given_a_cost() {
     let named = |operation| Match { operation: vec![operation], ..Match::default() };
     let phones =
         ClassConfig { matches: named(Operation::Register), ..class("phones", Some("all"), 1, 1) };
     let mut limits = config(vec![class("all", None, 10, 10), phones]);
     let classes = |limits: &LimitConfig, operation| {
-        let plan = crate::LimitPlan::new(limits).expect("it is valid");
+        let plan = crate::LimitPlan::new(limits).expect("the configuration is valid");
         let request = LimitRequest {
             operation,
             pop: "fra",
@@ -159,7 +159,7 @@ fn what_is_no_call_is_limited_only_where_its_operation_is_named_or_costs_somethi
             caller: "",
             called: "",
         };
-        let names: Vec<_> = plan.lendings().map(|lending| lending.name.to_string()).collect();
+        let names: Vec<_> = plan.leasable_classes().map(|class| class.name.to_string()).collect();
         plan.classes_of(&request).map(|at| names[at].clone()).collect::<Vec<_>>()
     };
     assert_eq!(classes(&limits, Operation::Invite), ["all"]);

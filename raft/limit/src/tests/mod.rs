@@ -1,6 +1,7 @@
-//! Input → exact output, on virtual time; then thousands of random trees, traffics and takeovers.
+//! Exact input and output tests on virtual time, and property tests with random trees, traffic and
+//! takeovers.
 
-mod caps;
+mod concurrent;
 mod leases;
 mod properties;
 mod replay;
@@ -10,17 +11,17 @@ mod trees;
 use std::net::IpAddr;
 
 use holdline_model::limit::{
-    Borrow, CapConfig, ClassConfig, Demand, EachConfig, LimitAction, LimitConfig, LimitRefusal,
+    Borrow, ConcurrentConfig, ClassConfig, Demand, PerKeyConfig, LimitAction, LimitConfig, LimitRejection,
     LimitRequest, LimitVerdict, Match, Operation, Rate, Tokens,
 };
 use holdline_model::{Admit, CallId, CallRecord, Epoch, Hop, Millis, NodeId, SlotId, Step, Target};
 
 use crate::LimitTable;
 
-/// When virtual time begins, by the nodes' clocks.
+/// The initial timestamp on the nodes' clocks.
 const START: u64 = 1_700_000_000_000;
 
-/// A class with nothing but a rate and a burst.
+/// Returns a class with only a rate and a burst.
 fn class(name: &str, parent: Option<&str>, assured: u64, burst: u64) -> ClassConfig {
     ClassConfig {
         name: name.into(),
@@ -41,7 +42,7 @@ fn class(name: &str, parent: Option<&str>, assured: u64, burst: u64) -> ClassCon
     }
 }
 
-/// The same, for one tenant.
+/// Returns a class that matches the tenant of the same name.
 fn tenant(name: &str, parent: &str, assured: u64, burst: u64) -> ClassConfig {
     let matches = Match { tenant: vec![name.into()], ..Match::default() };
     ClassConfig { matches, ..class(name, Some(parent), assured, burst) }
@@ -51,7 +52,7 @@ fn config(classes: Vec<ClassConfig>) -> LimitConfig {
     LimitConfig { class: classes, ..LimitConfig::default() }
 }
 
-/// A table and a clock.
+/// A limit table with a virtual clock.
 struct World {
     table: LimitTable,
     now: u64,
@@ -73,11 +74,11 @@ impl World {
         self.table.tick(self.node, Millis(self.now));
     }
 
-    fn ask(&mut self, tenant: &str) -> LimitVerdict {
-        self.ask_from(tenant, "192.0.2.1", "100")
+    fn send(&mut self, tenant: &str) -> LimitVerdict {
+        self.request_from(tenant, "192.0.2.1", "100")
     }
 
-    fn ask_from(&mut self, tenant: &str, source: &str, called: &str) -> LimitVerdict {
+    fn request_from(&mut self, tenant: &str, source: &str, called: &str) -> LimitVerdict {
         let source: IpAddr = source.parse().expect("an address");
         let request = LimitRequest {
             operation: Operation::Invite,
@@ -88,23 +89,23 @@ impl World {
             caller: "200",
             called,
         };
-        self.table.ask(self.node, Millis(self.now), &request)
+        self.table.admit_request(self.node, Millis(self.now), &request)
     }
 
-    /// How many of `count` requests are admitted.
+    /// Returns how many of `count` requests are admitted.
     fn admitted(&mut self, tenant: &str, count: usize) -> usize {
-        (0..count).filter(|_| is_admitted(&self.ask(tenant))).count()
+        (0..count).filter(|_| is_admitted(&self.send(tenant))).count()
     }
 
-    /// Why one is refused.
-    fn refusal(&mut self, tenant: &str) -> LimitRefusal {
-        match self.ask(tenant) {
-            LimitVerdict::Refused(refusal) => refusal,
+    /// Sends a request that must be rejected, and returns the rejection.
+    fn rejection(&mut self, tenant: &str) -> LimitRejection {
+        match self.send(tenant) {
+            LimitVerdict::Rejected(rejection) => rejection,
             LimitVerdict::Admitted(passage) => panic!("admitted: {passage:?}"),
         }
     }
 
-    /// A new INVITE.
+    /// Returns a new INVITE.
     fn invite(&mut self, targets: &[&str]) -> (CallId, Admit) {
         self.calls += 1;
         (CallId { slot: SlotId(0), nonce: self.calls }, invite(self.calls, targets))
@@ -115,7 +116,7 @@ impl World {
         if let LimitVerdict::Admitted(passage) = &verdict {
             let mut record = CallRecord::admitted(call, Step(1), Epoch(1), Millis(self.now), admit);
             record.pass(passage);
-            self.table.call_up(&record);
+            self.table.track_call(&record);
         }
         verdict
     }
@@ -140,8 +141,8 @@ fn invite(number: u64, targets: &[&str]) -> Admit {
     }
 }
 
-fn each(name: &str, by: holdline_model::limit::Dimension, rate: u64, burst: u64) -> EachConfig {
-    EachConfig {
+fn per_key(name: &str, by: holdline_model::limit::Dimension, rate: u64, burst: u64) -> PerKeyConfig {
+    PerKeyConfig {
         name: name.into(),
         matches: Match::default(),
         by,
@@ -154,6 +155,6 @@ fn each(name: &str, by: holdline_model::limit::Dimension, rate: u64, burst: u64)
     }
 }
 
-fn cap(name: &str, by: Option<holdline_model::limit::Dimension>, calls: u32) -> CapConfig {
-    CapConfig { name: name.into(), matches: Match::default(), by, calls, status: None }
+fn concurrent(name: &str, by: Option<holdline_model::limit::Dimension>, calls: u32) -> ConcurrentConfig {
+    ConcurrentConfig { name: name.into(), matches: Match::default(), by, calls, status: None }
 }

@@ -1,9 +1,9 @@
-//! Random trees, traffic and takeovers, thousands of seeds: no window of any length is overshot, no
-//! class is starved, nothing is left lying.
+//! Property tests with random trees, traffic and takeovers: no window exceeds its limit, no class
+//! is starved, and no capacity goes unused.
 //!
-//! That *every* window keeps `admitted ≤ rate × time + burst` is the same as that a meter, which grows
-//! by what is admitted and falls at the rate, never shows more than the burst: it is checked at
-//! every admission.
+//! `admitted ≤ rate × time + burst` holds for *every* window exactly if a meter that rises with
+//! each admission and drains at the rate never exceeds the burst. The meter is checked at every
+//! admission.
 
 use holdline_model::limit::{Borrow, ClassConfig, LimitRequest, LimitVerdict, Match, Rate, Tokens};
 use holdline_model::limit::{LimitConfig, Operation};
@@ -12,12 +12,12 @@ use holdline_model::{Millis, NodeId};
 use super::{START, class, config};
 use crate::{Bucket, BucketShape, LimitPlan, LimitTable};
 
-/// How long a node is known before its clock moves the limits'.
-const TRIAL_MS: u64 = holdline_model::limits::LIMIT_TICK_MS;
+/// The probation time of a new node's clock.
+const PROBATION_MS: u64 = holdline_model::limits::LIMIT_TICK_MS;
 
-/// How many seeds; each is a tree, its traffic and its takeovers.
+/// The number of runs. Each seed determines a tree, its traffic and its takeovers.
 const SEEDS: u64 = 2_000;
-/// How long each lasts, in virtual milliseconds.
+/// The duration of a run, in virtual milliseconds.
 const LASTS_MS: u64 = 6_000;
 
 struct Random(u64);
@@ -35,7 +35,7 @@ impl Random {
     }
 }
 
-/// A random tree: up to four levels, the leaves told apart by tenant.
+/// Returns a random tree of up to four levels, whose leaves are selected by tenant.
 fn tree(random: &mut Random) -> LimitConfig {
     let rate = 20 + random.below(400);
     let mut classes = vec![class("0", None, rate, 20 + random.below(80))];
@@ -51,7 +51,6 @@ fn tree(random: &mut Random) -> LimitConfig {
             let name = at.to_string();
             let parent_name = classes.get(parent).map(|class| class.name.clone());
             let mut child = class(&name, parent_name.as_deref(), assured, burst);
-            // Tenants are named by their path, so that a prefix of it is each ancestor's match.
             child.borrow = match random.below(8) {
                 0 => Borrow::Never,
                 1 => Borrow::Sibling,
@@ -72,12 +71,12 @@ fn tree(random: &mut Random) -> LimitConfig {
             }
         }
     }
-    let_tenants_lead(&mut classes);
+    assign_tenants(&mut classes);
     config(classes)
 }
 
-/// Each leaf is a tenant, and each class matches the tenants of the leaves beneath it.
-fn let_tenants_lead(classes: &mut [ClassConfig]) {
+/// Gives each leaf its own tenant, and makes each class match the tenants of all leaves below it.
+fn assign_tenants(classes: &mut [ClassConfig]) {
     let names: Vec<_> = classes.iter().map(|c| (c.name.clone(), c.parent.clone())).collect();
     for (name, _) in &names {
         let is_leaf = !names.iter().any(|(_, parent)| parent.as_ref() == Some(name));
@@ -97,33 +96,33 @@ fn let_tenants_lead(classes: &mut [ClassConfig]) {
     }
 }
 
-/// What a class may admit, as its configuration says it, and what it has admitted.
+/// Measures the admissions of a class against its configured rate and burst.
 struct RateMeter {
     name: String,
-    /// Tenants that are its own.
+    /// The tenants that belong to the class.
     tenants: Vec<String>,
     rate: u64,
     burst: u64,
-    shows: u128,
+    level: u128,
     at_ms: u64,
 }
 
 impl RateMeter {
     fn admitted(&mut self, now_ms: u64) -> Result<(), String> {
         let fallen = u128::from(self.rate) * u128::from(now_ms - self.at_ms);
-        self.shows = self.shows.saturating_sub(fallen) + u128::from(Tokens::ONE.0);
+        self.level = self.level.saturating_sub(fallen) + u128::from(Tokens::ONE.0);
         self.at_ms = now_ms;
-        if self.shows <= u128::from(self.burst) {
+        if self.level <= u128::from(self.burst) {
             return Ok(());
         }
         Err(format!(
-            "class {} has admitted {} with a burst of {}",
-            self.name, self.shows, self.burst
+            "class {}: the meter is at {}, above the burst of {}",
+            self.name, self.level, self.burst
         ))
     }
 }
 
-/// One for each class whose own limits say something.
+/// Returns a meter for each class that has a hard upper bound.
 fn meters(limits: &LimitConfig) -> Vec<RateMeter> {
     let plan = LimitPlan::new(limits).expect("the generator makes valid trees");
     let mut meters = Vec::new();
@@ -144,29 +143,30 @@ fn meters(limits: &LimitConfig) -> Vec<RateMeter> {
             tenants: class.matches.tenant.iter().map(ToString::to_string).collect(),
             rate: limit.0,
             burst: limit.1,
-            shows: 0,
+            level: 0,
             at_ms: 0,
         });
     }
     meters
 }
 
-struct Asker {
+struct Client {
     tenant: String,
-    /// A bucket of its own, of its assured rate and burst, and what it would have admitted alone.
+    /// A reference bucket with the class's assured rate and burst. `owed` counts what that bucket
+    /// alone would have admitted.
     shape: BucketShape,
     alone: Bucket,
     owed: u64,
-    /// It asks for all it can get; others ask now and then.
+    /// Whether the tenant sends as many requests as are admitted, or only occasional ones.
     greedy: bool,
     admitted: u64,
 }
 
-fn askers(limits: &LimitConfig, random: &mut Random) -> Vec<Asker> {
+fn clients(limits: &LimitConfig, random: &mut Random) -> Vec<Client> {
     let plan = LimitPlan::new(limits).expect("the generator makes valid trees");
     let leaves = plan.classes.iter().filter(|class| class.children.is_empty());
     leaves
-        .map(|class| Asker {
+        .map(|class| Client {
             tenant: class.name.to_string(),
             shape: BucketShape { rate: class.assured, size: class.burst },
             alone: Bucket::default(),
@@ -177,7 +177,8 @@ fn askers(limits: &LimitConfig, random: &mut Random) -> Vec<Asker> {
         .collect()
 }
 
-/// The nodes' clocks: each hours away from the others, and one of them jumps, unless they are calm.
+/// Three node clocks that are hours apart. Unless `calm` is set, the owner's clock is stepped at
+/// random.
 struct Clocks {
     offsets: [u64; 3],
     owner: usize,
@@ -190,7 +191,7 @@ impl Clocks {
         Self { offsets: [offset(), offset(), offset()], owner: 0, calm: random.below(2) == 0 }
     }
 
-    fn stir(&mut self, random: &mut Random) {
+    fn perturb(&mut self, random: &mut Random) {
         match random.below(400) {
             0 => self.owner = usize::try_from(random.below(3)).unwrap(),
             1 if !self.calm => self.offsets[self.owner] += 3_600_000,
@@ -205,7 +206,7 @@ impl Clocks {
     }
 }
 
-fn ask(table: &mut LimitTable, (node, stamp): (NodeId, Millis), tenant: &str) -> bool {
+fn send(table: &mut LimitTable, (node, stamp): (NodeId, Millis), tenant: &str) -> bool {
     let request = LimitRequest {
         operation: Operation::Invite,
         pop: "fra",
@@ -215,20 +216,20 @@ fn ask(table: &mut LimitTable, (node, stamp): (NodeId, Millis), tenant: &str) ->
         caller: "1",
         called: "2",
     };
-    matches!(table.ask(node, stamp, &request), LimitVerdict::Admitted(_))
+    matches!(table.admit_request(node, stamp, &request), LimitVerdict::Admitted(_))
 }
 
-/// One run; what went wrong, if something did.
+/// Runs one seed and returns the first violation.
 fn run(seed: u64) -> Result<(), String> {
     let mut random = Random(seed);
     let limits = tree(&mut random);
-    let (mut meters, mut askers) = (meters(&limits), askers(&limits, &mut random));
+    let (mut meters, mut clients) = (meters(&limits), clients(&limits, &mut random));
     let mut clocks = Clocks::new(&mut random);
     let mut table = LimitTable::default();
     table.set(&limits, Millis(START)).expect("the generator makes valid trees");
-    // All nodes are known for a second: a new one's clock does not count at once.
+    // Complete the probation of all nodes first.
     let mut now_ms = 0;
-    for at_ms in [0, TRIAL_MS] {
+    for at_ms in [0, PROBATION_MS] {
         now_ms = at_ms;
         for owner in 0..3 {
             clocks.owner = owner;
@@ -238,28 +239,28 @@ fn run(seed: u64) -> Result<(), String> {
     }
     while now_ms < LASTS_MS {
         now_ms += 1 + random.below(20);
-        clocks.stir(&mut random);
+        clocks.perturb(&mut random);
         let stamp = clocks.stamp(now_ms);
         table.tick(stamp.0, stamp.1);
         if table.now_ms() > now_ms || (clocks.calm && table.now_ms() != now_ms) {
-            return Err(format!("time was made: {} of {now_ms} ms", table.now_ms()));
+            return Err(format!("the logical clock is at {} ms after {now_ms} ms", table.now_ms()));
         }
-        for asker in &mut askers {
-            asker.alone.refill(table.now_ms(), asker.shape);
-            while asker.alone.level(asker.shape) >= Tokens::ONE.0 {
-                asker.alone.take(Tokens::ONE.0);
-                asker.owed += 1;
+        for client in &mut clients {
+            client.alone.refill(table.now_ms(), client.shape);
+            while client.alone.level(client.shape) >= Tokens::ONE.0 {
+                client.alone.take(Tokens::ONE.0);
+                client.owed += 1;
             }
-            let tries = if asker.greedy { 1_000 } else { random.below(3) };
+            let tries = if client.greedy { 1_000 } else { random.below(3) };
             for _ in 0..tries {
-                if !ask(&mut table, stamp, &asker.tenant) {
+                if !send(&mut table, stamp, &client.tenant) {
                     break;
                 }
-                asker.admitted += 1;
-                // While no clock jumps, the limits' clock shows the true time at every moment.
+                client.admitted += 1;
+                // Without clock steps, the logical clock always equals real time.
                 let meter_ms = if clocks.calm { now_ms } else { table.now_ms() };
                 let mine = |meter: &&mut RateMeter| {
-                    meter.tenants.is_empty() || meter.tenants.contains(&asker.tenant)
+                    meter.tenants.is_empty() || meter.tenants.contains(&client.tenant)
                 };
                 for meter in meters.iter_mut().filter(mine) {
                     meter.admitted(meter_ms)?;
@@ -267,22 +268,23 @@ fn run(seed: u64) -> Result<(), String> {
             }
         }
     }
-    for asker in askers.iter().filter(|asker| asker.greedy) {
-        let Asker { tenant, admitted, owed, .. } = asker;
+    for client in clients.iter().filter(|client| client.greedy) {
+        let Client { tenant, admitted, owed, .. } = client;
         if admitted < owed {
-            return Err(format!("tenant {tenant} got {admitted}, alone it would have got {owed}"));
+            return Err(format!("tenant {tenant} got {admitted} admissions but is assured {owed}"));
         }
     }
-    works_on(&limits, &mut random)
+    check_work_conservation(&limits, &mut random)
 }
 
-/// One class alone, which may borrow all the way and has no ceiling on it, gets the whole rate.
-fn works_on(limits: &LimitConfig, random: &mut Random) -> Result<(), String> {
+/// Checks work conservation: a single active class that may borrow without a ceiling gets the
+/// root's full rate.
+fn check_work_conservation(limits: &LimitConfig, random: &mut Random) -> Result<(), String> {
     let plan = LimitPlan::new(limits).expect("the generator makes valid trees");
     let open: Vec<_> = (0..plan.classes.len())
         .filter(|at| plan.classes.get(*at).is_some_and(|class| class.children.is_empty()))
         .filter(|at| {
-            crate::tree::take::upwards(&plan, *at).all(|(_, class)| {
+            crate::tree::take::path_to_root(&plan, *at).all(|(_, class)| {
                 class.parent.is_none()
                     || (class.ceiling.is_none() && class.borrow == Borrow::Parent)
             })
@@ -295,22 +297,22 @@ fn works_on(limits: &LimitConfig, random: &mut Random) -> Result<(), String> {
     let mut table = LimitTable::default();
     table.set(limits, Millis(START)).expect("the generator makes valid trees");
     table.tick(NodeId(1), Millis(START));
-    while ask(&mut table, (NodeId(1), Millis(START)), &tenant) {}
+    while send(&mut table, (NodeId(1), Millis(START)), &tenant) {}
     let mut admitted = 0;
     for now_ms in 1..=2_000 {
-        while ask(&mut table, (NodeId(1), Millis(START + now_ms)), &tenant) {
+        while send(&mut table, (NodeId(1), Millis(START + now_ms)), &tenant) {
             admitted += 1;
         }
     }
     let all = plan.classes.first().map_or(0, |root| root.assured) * 2_000 / Tokens::ONE.0;
-    if admitted + 2 < all { Err(format!("{tenant} alone got {admitted} of {all}")) } else { Ok(()) }
+    if admitted + 2 < all { Err(format!("{tenant} was the only active class but got {admitted} of {all}")) } else { Ok(()) }
 }
 
 #[test]
-fn no_window_is_overshot_no_class_is_starved_and_nothing_is_left_lying() {
+fn limits_are_never_exceeded_no_class_starves_and_no_capacity_is_wasted() {
     for seed in 0..SEEDS {
-        if let Err(fault) = run(seed) {
-            panic!("seed {seed}: {fault}");
+        if let Err(error) = run(seed) {
+            panic!("seed {seed}: {error}");
         }
     }
 }

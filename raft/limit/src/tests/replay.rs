@@ -1,14 +1,14 @@
-//! A table made from what was written goes on as the one that wrote it.
+//! A table that is restored from storage behaves exactly like the original.
 
 use std::collections::BTreeMap;
 
 use holdline_model::NodeId;
 use holdline_model::limit::{Dimension, LimitConfig, LimitVerdict};
 
-use super::{World, class, each, invite, tenant};
+use super::{World, class, per_key, invite, tenant};
 use crate::{LimitRecord, LimitTable, TableChange};
 
-/// The records as they lie on disk.
+/// The stored records.
 #[derive(Default)]
 struct Disk(BTreeMap<LimitRecord, TableChange>);
 
@@ -23,17 +23,17 @@ impl Disk {
     }
 
     fn read(&self) -> LimitTable {
-        LimitTable::restore(self.0.values().cloned()).expect("it was valid when it was written")
+        LimitTable::restore(self.0.values().cloned()).expect("the stored configuration is valid")
     }
 }
 
 #[test]
-fn a_restarted_replica_says_what_the_others_say() {
+fn a_restored_replica_returns_the_same_verdicts() {
     let mut limits = LimitConfig {
         class: vec![class("all", None, 50, 30), tenant("acme", "all", 10, 5)],
         ..LimitConfig::default()
     };
-    limits.each.push(each("source", Dimension::Source, 5, 5));
+    limits.per_key.push(per_key("source", Dimension::Source, 5, 5));
     let mut one = World::new(&limits);
     let mut disk = Disk::default();
     let mut verdicts = [0, 0];

@@ -1,19 +1,19 @@
-//! Replacing and resetting limits; what is refused.
+//! Validating, replacing and resetting limits.
 
 use holdline_model::limit::{
     ClassConfig, Dimension, LimitAction, LimitConfig, LimitFault, Match, Rate, Tokens,
 };
 use holdline_model::{Millis, Name, Rejection};
 
-use super::{World, cap, class, config, each, tenant};
+use super::{World, concurrent, class, config, per_key, tenant};
 use crate::check;
 
-fn fault(classes: Vec<ClassConfig>) -> String {
-    check(&config(classes)).expect_err("it is faulty").to_string()
+fn error(classes: Vec<ClassConfig>) -> String {
+    check(&config(classes)).expect_err("the configuration is invalid").to_string()
 }
 
 #[test]
-fn faults_name_both_values() {
+fn errors_name_the_conflicting_values() {
     let all = || class("all", None, 100, 40);
     for (classes, words) in [
         (vec![all(), all()], ["\"all\"", "twice"]),
@@ -64,50 +64,50 @@ fn faults_name_both_values() {
         ),
         (vec![class("", None, 1, 1)], ["0 bytes", "64"]),
     ] {
-        let text = fault(classes);
+        let text = error(classes);
         for word in words {
             assert!(text.contains(word), "{word:?} is not in: {text}");
         }
     }
     let many = (0..1_025).map(|n| class(&n.to_string(), None, 1, 1)).collect();
-    assert!(fault(many).contains("1025"));
+    assert!(error(many).contains("1025"));
     let lease = LimitConfig { lease_ms: 5, ..LimitConfig::default() };
-    assert!(check(&lease).expect_err("it is faulty").to_string().contains("lease_ms is 5"));
+    assert!(check(&lease).expect_err("the configuration is invalid").to_string().contains("lease_ms is 5"));
 }
 
 #[test]
-fn a_faulty_or_outdated_change_changes_nothing() {
+fn an_invalid_configuration_changes_nothing() {
     let mut world = World::new(&config(vec![class("all", None, 10, 5)]));
     world.admitted("acme", 3);
     let before = world.table.clone();
-    let faulty = config(vec![class("all", None, 10, 0)]);
-    assert!(matches!(world.table.set(&faulty, Millis(0)), Err(Rejection::Limits(_))));
+    let invalid = config(vec![class("all", None, 10, 0)]);
+    assert!(matches!(world.table.set(&invalid, Millis(0)), Err(Rejection::Limits(_))));
     assert_eq!(world.table, before);
 }
 
 #[test]
-fn a_change_keeps_the_tokens_and_makes_none() {
+fn a_new_configuration_keeps_existing_tokens_and_creates_none() {
     let mut world = World::new(&config(vec![class("all", None, 10, 20)]));
     assert_eq!(world.admitted("acme", 15), 15);
     let wider = config(vec![class("all", None, 10, 100), tenant("acme", "all", 5, 10)]);
     world.table.set(&wider, Millis(0)).unwrap();
-    assert_eq!(world.admitted("acme", 100), 5, "what was left");
+    assert_eq!(world.admitted("acme", 100), 5, "the tokens that were left");
     world.pass(2_000);
-    assert_eq!(world.admitted("acme", 100), 20, "at the old rate, which is the new one");
+    assert_eq!(world.admitted("acme", 100), 20, "the rate is unchanged");
     world.table.set(&config(vec![class("all", None, 10, 3)]), Millis(0)).unwrap();
     world.pass(5_000);
     assert_eq!(world.admitted("acme", 100), 3);
 }
 
 #[test]
-fn a_reset_fills_a_class_and_those_beneath_it() {
+fn a_reset_refills_a_class_and_its_descendants() {
     let mut limits = config(vec![
         class("all", None, 10, 20),
         tenant("a", "all", 2, 4),
         tenant("b", "all", 2, 4),
     ]);
-    limits.each.push(each("source", Dimension::Source, 1, 50));
-    limits.cap.push(cap("cap", None, 100));
+    limits.per_key.push(per_key("source", Dimension::Source, 1, 50));
+    limits.concurrent.push(concurrent("cap", None, 100));
     let mut world = World::new(&limits);
     world.admitted("a", 100);
     world.admitted("b", 100);
@@ -115,10 +115,10 @@ fn a_reset_fills_a_class_and_those_beneath_it() {
     assert_eq!((world.admitted("a", 100), world.admitted("b", 100)), (4, 0));
     world.table.reset(Some(&"all".into())).unwrap();
     assert_eq!(world.admitted("a", 100), 16);
-    assert_eq!(world.table.view().each[0].count, 1);
+    assert_eq!(world.table.view().per_key[0].count, 1);
     world.table.reset(Some(&"source".into())).unwrap();
-    assert_eq!(world.table.view().each[0].count, 0);
+    assert_eq!(world.table.view().per_key[0].count, 0);
     let unknown: Name = "c".into();
-    let fault = LimitFault::UnknownClass { class: unknown.clone() };
-    assert_eq!(world.table.reset(Some(&unknown)), Err(Rejection::Limits(Box::new(fault))));
+    let error = LimitFault::UnknownClass { class: unknown.clone() };
+    assert_eq!(world.table.reset(Some(&unknown)), Err(Rejection::Limits(Box::new(error))));
 }

@@ -1,61 +1,61 @@
-//! The buckets of the classes: how they fill, who may take from them.
+//! The buckets of the class trees.
 //!
-//! Filling is exact whatever the order of events: while nobody takes, a bucket's level after some
-//! time is the smaller of its size and its level plus all that came; what is more rises to the parent.
-//! So one pass from the leaves to the roots, once per moment, does it.
+//! Refilling is exact for any interval in which no tokens are taken: a bucket's new level is its
+//! old level plus its inflow, up to its capacity, and the overflow goes to its parent. One pass
+//! from the leaves to the roots per clock advance is therefore enough.
 
 mod refill;
 pub(crate) mod take;
 
-use holdline_model::limit::{LimitRefusal, Shortage};
+use holdline_model::limit::{LimitRejection, Shortage};
 use serde::{Deserialize, Serialize};
 
 use crate::bucket::wait_ms;
 use crate::plan::{Class, LimitPlan};
 
-/// The state of all classes' buckets, in the order of the plan.
+/// The bucket levels of all classes, in plan order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClassLevels {
     pub(crate) classes: Vec<ClassLevel>,
 }
 
-/// The state of one class's buckets. A class that is at rest is all zeros.
+/// The bucket levels and counters of one class. The default value is a full bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClassLevel {
-    /// What its bucket is short of being full; more than its size when it is overdrawn.
+    /// The deficit of the class's bucket. It exceeds the capacity when the bucket is overdrawn.
     pub(crate) missing: u64,
-    /// What its ceiling's bucket is short of being full.
+    /// The deficit of the ceiling's bucket.
     pub(crate) ceiling_missing: u64,
-    /// The part of `missing` that nodes have leased, and that does not fill up.
+    /// The part of `missing` that is leased to nodes and therefore does not refill.
     pub(crate) leased: u64,
-    /// The same of `ceiling_missing`.
+    /// The part of `ceiling_missing` that is leased to nodes.
     pub(crate) ceiling_leased: u64,
-    /// What of its parent's bucket is set aside for it.
+    /// The tokens in the parent's bucket that are reserved for this class.
     pub(crate) reserved: u64,
-    /// Until when it counts as one that borrows; 0 if it never did.
+    /// Until when the class counts as a borrower; 0 if it has never borrowed.
     pub(crate) borrows_until_ms: u64,
-    /// Requests admitted, marked ones included.
+    /// Requests admitted, including marked ones.
     pub(crate) admitted: u64,
-    /// Requests admitted although there were no tokens.
+    /// Requests admitted without tokens and marked.
     pub(crate) marked: u64,
-    /// Requests refused by this class.
-    pub(crate) refused: u64,
+    /// Requests rejected by this class.
+    pub(crate) rejected: u64,
 }
 
-/// Where an amount comes from: taken as a whole, or not at all.
+/// The buckets that supply an amount. Either all parts are taken or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TokenSources {
-    /// From these classes' buckets, with the child that borrows, if one does.
+    /// The supplying class, the amount, and the child that borrows it, if any.
     pub(crate) buckets: Vec<(usize, u64, Option<usize>)>,
-    /// From these classes' ceilings.
+    /// The classes whose ceilings are charged, and the amounts.
     pub(crate) ceilings: Vec<(usize, u64)>,
-    /// Classes that mark.
+    /// The classes that mark the request.
     pub(crate) marks: Vec<usize>,
-    /// How long the request is held.
+    /// How long the request is delayed.
     pub(crate) hold_ms: u64,
 }
 
-/// Why an amount cannot be taken: which class refuses.
+/// The class that cannot supply an amount, and the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClassShortage {
     pub(crate) class: usize,
@@ -64,11 +64,11 @@ pub(crate) struct ClassShortage {
     pub(crate) status: u16,
 }
 
-/// How long a class that has asked counts as one that borrows, in milliseconds.
+/// How long a class counts as a borrower after it last tried to borrow, in milliseconds.
 pub(crate) const BORROWS_MS: u64 = 1_000;
 
 impl ClassLevels {
-    /// Full buckets.
+    /// Returns levels with every bucket full.
     pub(crate) fn full(plan: &LimitPlan) -> Self {
         Self { classes: vec![ClassLevel::default(); plan.classes.len()] }
     }
@@ -83,7 +83,7 @@ impl ClassLevels {
         }
     }
 
-    /// Whether time changes nothing.
+    /// Returns whether a refill would change nothing.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.classes.iter().all(|level| {
             level.missing <= level.leased
@@ -92,12 +92,13 @@ impl ClassLevels {
         })
     }
 
-    /// What is in a class's bucket; nothing if it is overdrawn.
+    /// Returns the tokens in a class's bucket, or 0 if it is overdrawn.
     pub(crate) fn in_bucket(&self, class: usize, plan: &Class) -> u64 {
         plan.size.saturating_sub(self.level(class).missing)
     }
 
-    /// Fills a class's bucket and ceiling, and those of all beneath it.
+    /// Refills the bucket and ceiling of a class and its descendants, or of all classes. Leased
+    /// tokens stay deducted.
     pub(crate) fn reset(&mut self, plan: &LimitPlan, class: Option<usize>) {
         let mut within = vec![false; plan.classes.len()];
         for (at, planned) in plan.classes.iter().enumerate() {
@@ -116,8 +117,8 @@ impl ClassLevels {
 }
 
 impl ClassShortage {
-    pub(crate) fn refusal(self, plan: &LimitPlan) -> LimitRefusal {
-        LimitRefusal {
+    pub(crate) fn rejection(self, plan: &LimitPlan) -> LimitRejection {
+        LimitRejection {
             class: plan.classes.get(self.class).map(|class| class.name.clone()).unwrap_or_default(),
             shortage: self.shortage,
             status: self.status,
@@ -126,10 +127,11 @@ impl ClassShortage {
     }
 }
 
-/// The longest time that a refusal asks to wait.
+/// The upper bound of `Retry-After`: one hour.
 pub(crate) const MAX_RETRY_AFTER_MS: u64 = 3_600_000;
 
-/// How long an amount takes that several buckets fill up together.
+/// Returns the time to accrue `amount` at `rate`. Without a rate the time is unknown, and one
+/// second is suggested.
 pub(crate) const fn retry_ms(amount: u64, rate: u64) -> u64 {
     if rate == 0 { BORROWS_MS } else { wait_ms(amount, rate) }
 }

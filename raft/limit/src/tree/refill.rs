@@ -1,25 +1,25 @@
-//! Buckets are refilled as time passes: tokens are made at the roots, handed down by assured rates, and what does not
-//! fit rises.
+//! Refilling: each class accrues its share of the root's rate, and overflow goes to the parent.
 
 use super::ClassLevels;
 use crate::plan::{Class, LimitPlan};
 
 impl ClassLevels {
-    /// Lets `passed_ms` pass, up to `now_ms`.
+    /// Refills all buckets for the `passed_ms` milliseconds that end at `now_ms`.
     pub(crate) fn refill(&mut self, plan: &LimitPlan, passed_ms: u64, now_ms: u64) {
         if passed_ms == 0 || self.is_at_rest() {
             return;
         }
-        let mut risen = vec![0_u64; plan.classes.len()];
-        // Children come after their parents: backwards, each is done before its parent.
+        let mut overflow = vec![0_u64; plan.classes.len()];
+        // Children follow their parents in the plan, so the reverse order computes each overflow
+        // before its parent needs it.
         for (at, class) in plan.classes.iter().enumerate().rev() {
             let own = class.own_rate.saturating_mul(passed_ms);
-            let came = own.saturating_add(risen.get(at).copied().unwrap_or(0));
-            let stays = self.pour(at, came);
-            if let Some(above) = class.parent.and_then(|parent| risen.get_mut(parent)) {
-                *above = above.saturating_add(came - stays);
+            let inflow = own.saturating_add(overflow.get(at).copied().unwrap_or(0));
+            let kept = self.add_tokens(at, inflow);
+            if let Some(above) = class.parent.and_then(|parent| overflow.get_mut(parent)) {
+                *above = above.saturating_add(inflow - kept);
             }
-            self.set_aside(plan, class, stays, now_ms);
+            self.reserve_for_borrowers(plan, class, kept, now_ms);
             if let Some(ceiling) = class.ceiling {
                 let grown = ceiling.rate.saturating_mul(passed_ms);
                 self.level_mut(at, |level| {
@@ -30,20 +30,20 @@ impl ClassLevels {
         }
     }
 
-    /// Pours into a class's bucket; returns what stays.
-    fn pour(&mut self, class: usize, came: u64) -> u64 {
-        let mut stays = 0;
+    /// Adds `inflow` to a class's bucket. Returns the part that fits.
+    fn add_tokens(&mut self, class: usize, inflow: u64) -> u64 {
+        let mut kept = 0;
         self.level_mut(class, |level| {
-            stays = came.min(level.missing.saturating_sub(level.leased));
-            level.missing -= stays;
+            kept = inflow.min(level.missing.saturating_sub(level.leased));
+            level.missing -= kept;
         });
-        stays
+        kept
     }
 
-    /// One round: what came is set aside for the children that borrow, the highest priority first, in
-    /// proportion to their weights, as far as each has room for it. The rest is anybody's.
-    fn set_aside(&mut self, plan: &LimitPlan, class: &Class, came: u64, now_ms: u64) {
-        let mut left = came;
+    /// Reserves `inflow` for the children that are borrowing: by priority first, then in proportion
+    /// to their weights, up to each child's share of the bucket. Any class may take the remainder.
+    fn reserve_for_borrowers(&mut self, plan: &LimitPlan, class: &Class, inflow: u64, now_ms: u64) {
+        let mut left = inflow;
         let mut below: Option<u8> = None;
         for child in &class.children {
             self.level_mut(*child, |level| {
@@ -67,7 +67,7 @@ impl ClassLevels {
             let round = left;
             for child in sharers {
                 let part = |whole| share(whole, weight(plan, child), weights);
-                let room_for = part(class.size).max(plan.dearest());
+                let room_for = part(class.size).max(plan.max_cost());
                 self.level_mut(child, |level| {
                     let given = part(round).min(room_for.saturating_sub(level.reserved));
                     level.reserved += given;
@@ -82,7 +82,7 @@ fn weight(plan: &LimitPlan, class: usize) -> u64 {
     plan.classes.get(class).map_or(1, |class| class.weight)
 }
 
-/// `whole` × `weight` / `weights`, rounded down.
+/// Returns `whole` × `weight` / `weights`, rounded down.
 fn share(whole: u64, weight: u64, weights: u64) -> u64 {
     let part = u128::from(whole) * u128::from(weight) / u128::from(weights.max(1));
     u64::try_from(part).unwrap_or(u64::MAX)

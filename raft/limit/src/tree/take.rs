@@ -1,4 +1,5 @@
-//! Who may take: first everything is looked at, then everything is taken, or nothing.
+//! Taking tokens in two phases: find the buckets that can supply the amount, then take all of it or
+//! nothing.
 
 use holdline_model::limit::{Borrow, Shortage};
 
@@ -6,22 +7,23 @@ use super::{BORROWS_MS, ClassLevels, ClassShortage, TokenSources, retry_ms};
 use crate::bucket::wait_ms;
 use crate::plan::{Class, LimitPlan, Penalty};
 
-/// What was found on the way from a class to its root.
+/// The state of a search for tokens from a class up to its root.
 #[derive(Debug)]
 struct TokenSearch {
-    taking: TokenSources,
+    sources: TokenSources,
     missing: u64,
-    /// The class that had the last word: whose bucket was the last, or whose ceiling was in the way.
+    /// The highest class that the search has reached.
     last: usize,
-    /// What may still be borrowed through the ceilings on the way, and whose is the lowest.
+    /// How much the ceilings on the path still allow to be borrowed. `lowest` is the class with the
+    /// tightest ceiling.
     allowed: u64,
     lowest: Option<usize>,
 }
 
 impl ClassLevels {
-    /// Where `amount` for a request of the class `leaf` would come from. Notes who asks to borrow, and
-    /// takes nothing.
-    pub(crate) fn look(
+    /// Finds the buckets that would supply `amount` for a request of class `leaf`. Records which
+    /// classes try to borrow, but takes no tokens.
+    pub(crate) fn find_tokens(
         &mut self,
         plan: &LimitPlan,
         leaf: usize,
@@ -30,10 +32,10 @@ impl ClassLevels {
     ) -> Result<TokenSources, ClassShortage> {
         let mut search = self.gather(plan, leaf, amount, now_ms);
         if search.missing == 0 {
-            return Ok(search.taking);
+            return Ok(search.sources);
         }
         if let Some(delayed) = self.delay(plan, leaf, &mut search) {
-            return delayed.map(|()| search.taking);
+            return delayed.map(|()| search.sources);
         }
         let ceiling = search.lowest.filter(|_| search.allowed == 0);
         let class = ceiling.unwrap_or(search.last);
@@ -47,16 +49,16 @@ impl ClassLevels {
                 Err(ClassShortage { class, shortage, retry_after_ms, status })
             }
             Some(Penalty::Mark { .. }) | None => {
-                // Marked requests take nothing: they are beside the limits.
+                // A marked request is admitted without consuming tokens.
                 Ok(TokenSources { marks: vec![class], ..TokenSources::default() })
             }
         }
     }
 
-    /// Goes from bucket to bucket, as far as each class may borrow, until there is enough.
+    /// Collects tokens from `leaf` upward until the amount is reached or a class may not borrow.
     fn gather(&mut self, plan: &LimitPlan, leaf: usize, amount: u64, now_ms: u64) -> TokenSearch {
         let mut search = TokenSearch {
-            taking: TokenSources::default(),
+            sources: TokenSources::default(),
             missing: amount,
             last: leaf,
             allowed: u64::MAX,
@@ -68,7 +70,7 @@ impl ClassLevels {
             let at = search.last;
             let part = search.missing.min(search.allowed).min(self.available(plan, at, child));
             if part > 0 {
-                search.taking.buckets.push((at, part, child));
+                search.sources.buckets.push((at, part, child));
                 search.missing -= part;
                 search.allowed -= part;
             }
@@ -81,11 +83,11 @@ impl ClassLevels {
             only_siblings = class.borrow == Borrow::Sibling;
             (child, search.last) = (Some(at), parent);
         }
-        borrowed_through(plan, leaf, &mut search.taking);
+        borrowed_through(plan, leaf, &mut search.sources);
         search
     }
 
-    /// What is borrowed passes the ceilings of all classes on its way down.
+    /// Restricts the search to what the ceiling of `class` still allows.
     fn pass_ceiling(&self, class: &Class, at: usize, search: &mut TokenSearch) {
         let Some(ceiling) = class.ceiling else { return };
         let left = ceiling.size.saturating_sub(self.level(at).ceiling_missing);
@@ -94,7 +96,8 @@ impl ClassLevels {
         }
     }
 
-    /// A class that delays overdraws its own bucket, as far as it fills up again in time.
+    /// Overdraws the bucket of a delaying class, if it refills within the maximum wait. Returns
+    /// `None` if the class does not delay.
     fn delay(
         &self,
         plan: &LimitPlan,
@@ -103,7 +106,7 @@ impl ClassLevels {
     ) -> Option<Result<(), ClassShortage>> {
         let class = plan.classes.get(leaf)?;
         let Penalty::Delay { max_wait_ms, status } = class.penalty else { return None };
-        let taken = search.taking.buckets.iter().find(|(at, ..)| *at == leaf);
+        let taken = search.sources.buckets.iter().find(|(at, ..)| *at == leaf);
         let taken = taken.map_or(0, |(_, part, _)| *part);
         let missing = self.level(leaf).missing.saturating_add(taken);
         let owed = missing.saturating_add(search.missing).saturating_sub(class.size);
@@ -113,13 +116,14 @@ impl ClassLevels {
             let retry_after_ms = wait - max_wait_ms;
             return Some(Err(ClassShortage { class, shortage, retry_after_ms, status }));
         }
-        search.taking.buckets.push((leaf, search.missing, None));
-        search.taking.hold_ms = wait;
+        search.sources.buckets.push((leaf, search.missing, None));
+        search.sources.hold_ms = wait;
         Some(Ok(()))
     }
 
-    /// What a class's bucket has for one of its children, or for requests of its own: not what is set
-    /// aside for others. Only the class itself may overdraw it.
+    /// Returns the tokens in a class's bucket that are available to `child`, or to the class's own
+    /// requests, excluding reservations of other children. Only the class's own requests may use
+    /// its debt.
     fn available(&self, plan: &LimitPlan, at: usize, child: Option<usize>) -> u64 {
         let Some(class) = plan.classes.get(at) else { return 0 };
         let others = class.children.iter().filter(|other| Some(**other) != child);
@@ -130,53 +134,53 @@ impl ClassLevels {
         (class.size + class.debt).saturating_sub(self.level(at).missing).saturating_sub(reserved)
     }
 
-    /// Takes what [`ClassLevels::look`] has found, for a request.
-    pub(crate) fn take(&mut self, plan: &LimitPlan, leaf: usize, taking: &TokenSources) {
-        self.draw(taking);
-        for (at, _) in upwards(plan, leaf) {
+    /// Takes the tokens that [`ClassLevels::find_tokens`] has found, and counts the request.
+    pub(crate) fn take(&mut self, plan: &LimitPlan, leaf: usize, sources: &TokenSources) {
+        self.draw(sources);
+        for (at, _) in path_to_root(plan, leaf) {
             self.level_mut(at, |level| level.admitted += 1);
         }
-        for at in &taking.marks {
+        for at in &sources.marks {
             self.level_mut(*at, |level| level.marked += 1);
         }
     }
 
-    /// Takes what [`ClassLevels::look`] has found, and counts no request.
-    pub(crate) fn draw(&mut self, taking: &TokenSources) {
-        for (at, part, child) in &taking.buckets {
+    /// Takes the tokens that [`ClassLevels::find_tokens`] has found, without counting a request.
+    pub(crate) fn draw(&mut self, sources: &TokenSources) {
+        for (at, part, child) in &sources.buckets {
             self.level_mut(*at, |level| level.missing += part);
             if let Some(child) = child {
                 self.level_mut(*child, |level| level.reserved -= level.reserved.min(*part));
             }
         }
-        for (at, part) in &taking.ceilings {
+        for (at, part) in &sources.ceilings {
             self.level_mut(*at, |level| level.ceiling_missing += part);
         }
     }
 }
 
-/// Notes what passes each ceiling: what comes from above its class.
-fn borrowed_through(plan: &LimitPlan, leaf: usize, taking: &mut TokenSources) {
-    let mut borrowed: u64 = taking.buckets.iter().map(|(_, part, _)| part).sum();
-    for (at, class) in upwards(plan, leaf) {
-        let own = taking.buckets.iter().find(|(from, ..)| *from == at);
+/// Charges each ceiling on the path with the tokens that come from above its class.
+fn borrowed_through(plan: &LimitPlan, leaf: usize, sources: &mut TokenSources) {
+    let mut borrowed: u64 = sources.buckets.iter().map(|(_, part, _)| part).sum();
+    for (at, class) in path_to_root(plan, leaf) {
+        let own = sources.buckets.iter().find(|(from, ..)| *from == at);
         borrowed -= own.map_or(0, |(_, part, _)| *part);
         if borrowed > 0 && class.ceiling.is_some() {
-            taking.ceilings.push((at, borrowed));
+            sources.ceilings.push((at, borrowed));
         }
     }
 }
 
-/// A class and its ancestors.
-pub(crate) fn upwards(plan: &LimitPlan, leaf: usize) -> impl Iterator<Item = (usize, &Class)> {
+/// Returns a class and its ancestors, ending with the root.
+pub(crate) fn path_to_root(plan: &LimitPlan, leaf: usize) -> impl Iterator<Item = (usize, &Class)> {
     let class = |at: usize| plan.classes.get(at).map(|class| (at, class));
     std::iter::successors(class(leaf), move |(_, below)| below.parent.and_then(class))
 }
 
-/// What fills the buckets from `leaf` up to `last`, at least.
+/// Returns the guaranteed combined refill rate of the buckets from `leaf` up to `last`.
 fn lending_rate(plan: &LimitPlan, leaf: usize, last: usize) -> u64 {
     let mut rate = 0_u64;
-    for (at, class) in upwards(plan, leaf) {
+    for (at, class) in path_to_root(plan, leaf) {
         rate = rate.saturating_add(class.own_rate);
         if at == last {
             break;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::TokenFault;
 use crate::deck::RatesId;
-use crate::limit::{LimitFault, LimitRefusal, Passage, TokenGrant};
+use crate::limit::{LimitFault, LimitRejection, Passage, TokenGrant};
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
 
@@ -26,7 +26,7 @@ pub enum Reply {
     /// A call is admitted, or may be held or marked.
     Admitted(Passage),
     /// A limit refuses a call, or its next target. Nothing of it is kept but this answer.
-    Refused(LimitRefusal),
+    Refused(LimitRejection),
     /// Tokens are leased.
     Leased(TokenGrant),
     /// A node has this number.

@@ -25,9 +25,9 @@ pub struct LimitConfig {
     /// The classes. Those without a parent are the roots of trees; a request must pass all trees.
     pub class: Vec<ClassConfig>,
     /// Buckets made on demand, one for each value.
-    pub each: Vec<EachConfig>,
+    pub per_key: Vec<PerKeyConfig>,
     /// Caps on calls that are up.
-    pub cap: Vec<CapConfig>,
+    pub concurrent: Vec<ConcurrentConfig>,
 }
 
 impl Default for LimitConfig {
@@ -38,8 +38,8 @@ impl Default for LimitConfig {
             cost: BTreeMap::new(),
             lease_ms: 2_000,
             class: Vec::new(),
-            each: Vec::new(),
-            cap: Vec::new(),
+            per_key: Vec::new(),
+            concurrent: Vec::new(),
         }
     }
 }
@@ -101,7 +101,7 @@ const fn one() -> u32 {
 /// Buckets made on demand: each value of something has one of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct EachConfig {
+pub struct PerKeyConfig {
     /// Its name.
     pub name: Name,
     /// Which requests it is for.
@@ -130,7 +130,7 @@ pub struct EachConfig {
 /// A cap on the calls that are up at the same time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CapConfig {
+pub struct ConcurrentConfig {
     /// Its name.
     pub name: Name,
     /// Which calls count.

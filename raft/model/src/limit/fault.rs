@@ -183,7 +183,7 @@ pub enum LimitFault {
         source_text: Name,
     },
     /// The trunk that a call goes to, where it is not known.
-    #[error("\"{class}\" looks at trunk_out, which only caps can")]
+    #[error("\"{class}\" uses trunk_out, which only concurrent call limits support")]
     TrunkOut {
         /// The class or `each`.
         class: Name,

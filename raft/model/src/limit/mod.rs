@@ -13,11 +13,11 @@ mod tokens;
 mod verdict;
 
 pub use config::{
-    Borrow, CapConfig, ClassConfig, Dimension, EachConfig, LimitAction, LimitConfig, Match,
+    Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, Match,
 };
 pub use fault::LimitFault;
 pub use lease::{LeaseTokens, TokenGrant};
 pub use rate::{InvalidRate, Rate};
 pub use request::{Demand, LimitRequest, Operation};
 pub use tokens::{InvalidTokens, Tokens};
-pub use verdict::{LimitRefusal, LimitVerdict, Passage, Shortage};
+pub use verdict::{LimitRejection, LimitVerdict, Passage, Shortage};

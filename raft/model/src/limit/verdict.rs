@@ -10,7 +10,7 @@ pub enum LimitVerdict {
     /// It may pass.
     Admitted(Passage),
     /// It may not; nothing was taken.
-    Refused(LimitRefusal),
+    Rejected(LimitRejection),
 }
 
 /// How a request passes.
@@ -39,7 +39,7 @@ impl Passage {
 
 /// Why a request is refused, and when to ask again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LimitRefusal {
+pub struct LimitRejection {
     /// The class, bucket set or cap that refused.
     pub class: Name,
     /// What it is short of.

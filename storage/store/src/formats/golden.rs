@@ -242,7 +242,7 @@ fn replies_have_golden_bytes() {
     let passage = Passage { marks: vec!["X-A: b".into()], hold_ms: 3, first: 1, late_ms: 9 };
     check("admitted", &Reply::Admitted(passage), "02050106582d413a2062030109");
     let (class, shortage) = ("a".into(), Shortage::Ceiling);
-    let refusal = LimitRefusal { class, shortage, status: 429, retry_after_ms: 8 };
+    let refusal = LimitRejection { class, shortage, status: 429, retry_after_ms: 8 };
     check("refused", &Reply::Refused(refusal), "0206016101fbad0108");
     let (granted, version) = (Tokens(4), 7);
     let grant = TokenGrant { granted, valid_ms: 5, retry_after_ms: 6, version };

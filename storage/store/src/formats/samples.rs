@@ -373,7 +373,7 @@ pub(crate) fn limits() -> LimitConfig {
                 ..class("acme", Some("all".into()), Rate::Share(2_500), 10)
             },
         ],
-        each: vec![EachConfig {
+        per_key: vec![PerKeyConfig {
             name: "source".into(),
             matches: matches(),
             by: Dimension::Source,
@@ -384,7 +384,7 @@ pub(crate) fn limits() -> LimitConfig {
             status: None,
             mark: None,
         }],
-        cap: vec![CapConfig {
+        concurrent: vec![ConcurrentConfig {
             name: "out".into(),
             matches: Match { trunk_out: vec!["t2".into()], ..matches() },
             by: Some(Dimension::TrunkOut),
@@ -398,7 +398,7 @@ pub(crate) fn limits() -> LimitConfig {
 pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     let mut table = LimitTable::default();
     let mut config = limits();
-    config.each.iter_mut().for_each(|each| each.matches = Match::default());
+    config.per_key.iter_mut().for_each(|each| each.matches = Match::default());
     table.set(&config, Millis(1000)).unwrap();
     table.tick(NodeId(2), Millis(1000));
     table.lease(&LeaseTokens { class: "all".into(), ..lease_tokens(Millis(1001)) }).unwrap();
@@ -414,7 +414,7 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
         TableChange::Levels(..) => "levels",
         TableChange::Bucket(..) => "bucket",
         TableChange::Lease(..) => "lease",
-        TableChange::Refusal(..) => "refusal",
+        TableChange::Rejection(..) => "refusal",
     };
     let changes = table.take_changes().into_iter().filter_map(|(_, change)| change);
     changes.map(|change| (name(&change), change)).collect()

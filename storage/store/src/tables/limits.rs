@@ -31,15 +31,15 @@ pub(super) fn key(group: GroupId, record: &LimitRecord) -> Vec<u8> {
         LimitRecord::Levels => key.u8(1).to_vec(),
         LimitRecord::Bucket(bucket) => {
             // Names have at most `MAX_LIMIT_TEXT` bytes.
-            let length = u8::try_from(bucket.each.len()).unwrap_or(u8::MAX);
+            let length = u8::try_from(bucket.limit.len()).unwrap_or(u8::MAX);
             let key = key.u8(2).u8(length);
-            [&*key, bucket.each.as_bytes(), bucket.value.as_bytes()].concat()
+            [&*key, bucket.limit.as_bytes(), bucket.value.as_bytes()].concat()
         }
         LimitRecord::Lease(lease) => {
             let key = key.u8(3).u64(lease.node.0);
             [&*key, lease.class.as_bytes()].concat()
         }
-        LimitRecord::Refusal(transaction) => {
+        LimitRecord::Rejection(transaction) => {
             let key = key.u8(4);
             [&*key, transaction.0.to_be_bytes().as_slice()].concat()
         }

@@ -1,4 +1,5 @@
-//! What only the whole file tells: the order of day and month, the decimal mark, the currency.
+//! Detection of conventions that apply to a whole file, such as date order, decimal separator and
+//! currency.
 
 use super::header::SheetHeader;
 use super::sheet::SheetReader;
@@ -6,43 +7,46 @@ use super::vocabulary::{self, CellWords};
 use super::{ImportError, ImportReport, cells, codes, dates};
 use crate::{Column, Currency, DateOrder, DeckLayout, DialPrefix, ZoneOffset};
 
-/// How the cells of a file are read.
+/// The conventions by which the cells of a file are parsed.
 #[derive(Debug)]
-pub(super) struct SheetHabits {
+pub(super) struct Conventions {
     pub(super) dates: DateOrder,
     pub(super) zone: ZoneOffset,
-    /// The date of rows that have none, from above the header; may be empty.
+    /// The effective date stated above the header, used if there is no date column. Empty if none
+    /// is stated.
     pub(super) effective: String,
     pub(super) decimal_mark: char,
     pub(super) currency: Option<Currency>,
-    /// Before every prefix.
+    /// The country code that is prepended to every prefix; may be empty.
     pub(super) country: DialPrefix,
-    /// `44-77` is one prefix.
+    /// Whether `44-77` is one prefix instead of a range.
     pub(super) hyphens_join: bool,
-    /// So is `205-300`.
+    /// Whether `205-300` is one NPA-NXX prefix instead of a range.
     pub(super) is_npa_nxx: bool,
-    /// The minimum and the increment of rows that have neither.
+    /// The minimum and increment, in seconds, for rows that specify neither.
     pub(super) steps: (u16, u16),
 }
 
-/// What the rows show.
+/// Evidence collected in a first pass over the rows.
 #[derive(Debug, Default)]
 struct SheetSurvey {
-    /// Dates that can be read only so.
+    /// The number of dates that are valid only with the day first. `month_first` counts the
+    /// opposite case.
     day_first: usize,
     month_first: usize,
-    /// One that can be read both ways.
+    /// An example of a date that is valid in both orders.
     ambiguous: Option<String>,
     commas: usize,
     points: usize,
     currency: Option<Currency>,
     hyphens_join: bool,
-    /// Prefixes that begin with 1.
+    /// The number of priced rows whose prefix starts with 1.
     ones: usize,
 }
 
-impl SheetHabits {
-    /// What is guessed is told in the report; what is sure is remembered in its layout.
+impl Conventions {
+    /// Detects the conventions. Adds each guess to the report, and stores a confirmed date order
+    /// and the currency in the report's layout.
     pub(super) fn of(
         text: &str,
         header: &SheetHeader,
@@ -53,18 +57,18 @@ impl SheetHabits {
         let effective = announced_date(header).unwrap_or_default();
         survey.date(&effective);
         if !effective.is_empty() {
-            report.guesses.push(format!("rates without a date are in force from {effective}"));
+            report.guesses.push(format!("rates without a date are effective from {effective}"));
         }
         let decimal_mark = if survey.commas > survey.points { ',' } else { '.' };
         if decimal_mark == ',' {
-            report.guesses.push("prices have a decimal comma".to_owned());
+            report.guesses.push("prices use a decimal comma".to_owned());
         }
         let currency = survey.currency(header, rate, report)?;
         let DeckLayout { mut country_code, utc_offset, .. } = report.layout;
         let is_american = header.has(Column::Interstate)
             || CellWords::of(header.heading(Column::Prefix)).has("npa*");
         if country_code.is_none() && is_american && survey.ones == 0 {
-            report.guesses.push("prefixes are North American: 1 is put before each".to_owned());
+            report.guesses.push("prefixes are North American: country code 1 is prepended".to_owned());
             country_code = Some(1);
         }
         let country = country_code.filter(|code| *code > 0).map(|code| code.to_string());
@@ -74,10 +78,10 @@ impl SheetHabits {
         let zone = utc_offset.or_else(|| announced_zone(header, report)).unwrap_or_default();
         let hyphens_join = survey.hyphens_join && country.len() == 0;
         if hyphens_join {
-            report.guesses.push("a hyphen after a country code is no range".to_owned());
+            report.guesses.push("a hyphen after a country code is read as a separator, not as a range".to_owned());
         }
         let is_npa_nxx =
-            is_american && country.len() > 0 && header.places(Column::Prefix).len() == 1;
+            is_american && country.len() > 0 && header.indexes(Column::Prefix).len() == 1;
         Ok(Self {
             dates,
             zone,
@@ -92,7 +96,7 @@ impl SheetHabits {
     }
 }
 
-/// `Effective date (GMT+1)`, in the header or above it.
+/// Finds a time zone such as `Effective date (GMT+1)` in or above the header.
 fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<ZoneOffset> {
     let mut texts =
         header.headings.iter().cloned().chain(header.preamble.iter().map(|row| row.text()));
@@ -100,11 +104,11 @@ fn announced_zone(header: &SheetHeader, report: &mut ImportReport) -> Option<Zon
         let (_, rest) = text.split_once("GMT").or_else(|| text.split_once("UTC"))?;
         rest.trim().split([' ', ')', '.', ',']).next()?.parse().ok()
     })?;
-    report.guesses.push(format!("times are at UTC{}", String::from(zone)));
+    report.guesses.push(format!("times are in UTC{}", String::from(zone)));
     Some(zone)
 }
 
-/// `Effective date: 1 Nov 2026`, above a header that has no column for it.
+/// Finds a line such as `Effective date: 1 Nov 2026` above a header that has no date column.
 fn announced_date(header: &SheetHeader) -> Option<String> {
     let lines = header.preamble.iter().filter(|_| !header.has(Column::Effective));
     lines.map(|row| super::shortened(&row.text())).find_map(|line| {
@@ -117,13 +121,14 @@ fn announced_date(header: &SheetHeader) -> Option<String> {
     })
 }
 
-/// `Billing increment: 30/6`, above a header that has no column for it; else 60/60.
+/// Finds a line such as `Billing increment: 30/6` above a header that has no increment column. The
+/// default is 60/60.
 fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> (u16, u16) {
     let mut steps = (60, 60);
     if header.has(Column::Minimum) || header.has(Column::Increment) {
         return steps;
     }
-    let mut said = Vec::new();
+    let mut stated = Vec::new();
     for line in header.preamble.iter().map(|row| row.text().to_lowercase()) {
         let words = CellWords::of(&line);
         if !words.has("billing billed increment* interval* pulse rounding *takt")
@@ -131,28 +136,28 @@ fn announced_steps(header: &SheetHeader, report: &mut ImportReport) -> (u16, u16
         {
             continue;
         }
-        said.extend(line.replace('-', " ").contains("per second").then_some((1, 1)));
+        stated.extend(line.replace('-', " ").contains("per second").then_some((1, 1)));
         let parts: Vec<_> = line.split([' ', ',', ';', ':', '(', ')', '.']).collect();
-        said.extend(parts.iter().enumerate().filter_map(|(at, part)| {
+        stated.extend(parts.iter().enumerate().filter_map(|(at, part)| {
             let (minimum, step) = cells::seconds(part).ok()?;
             let is_seconds = parts.get(at + 1).is_some_and(|unit| unit.starts_with("sec"));
             let minimum = minimum.or(is_seconds.then_some(step))?;
-            // 24/7 is none.
+            // The minimum must be a multiple of the increment, which excludes "24/7".
             (minimum.checked_rem(step) == Some(0)).then_some((minimum, step))
         }));
     }
-    said.dedup();
-    match said.as_slice() {
+    stated.dedup();
+    match stated.as_slice() {
         [] => {}
         [one] => steps = *one,
         _ => report.warnings.push(
-            "several increments stand above the header, and none is used: add a column for them"
+            "the text above the header names several increments, so none is used: add an increment column"
                 .to_owned(),
         ),
     }
     report
         .guesses
-        .push(format!("no column has increments: calls are billed {}/{}", steps.0, steps.1));
+        .push(format!("there is no increment column: calls are billed {}/{}", steps.0, steps.1));
     steps
 }
 
@@ -160,9 +165,10 @@ impl SheetSurvey {
     fn of(text: &str, header: &SheetHeader, rate: Column) -> Self {
         let (mut survey, mut reader) = (Self::default(), SheetReader::new(text, header.delimiter));
         let mut dates = std::collections::BTreeSet::new();
-        while let Some(row) = reader.below(header.line) {
+        while let Some(row) = reader.next_after(header.line) {
             let (prefix, price) = (header.cell(row, Column::Prefix), header.cell(row, rate));
-            // "164000 records" below the rates is no prefix.
+            // Require a price, so that a footer such as "164000 records" is not counted as a
+            // prefix.
             let is_one = crate::prefix::international(prefix).starts_with('1');
             survey.ones += usize::from(is_one && !price.is_empty());
             survey.hyphens_join |= codes::is_hyphenated(prefix);
@@ -177,7 +183,7 @@ impl SheetSurvey {
             }
             for date in [Column::Effective, Column::Expires].map(|column| header.cell(row, column))
             {
-                if dates.len() < super::MAX_KNOWN_CELLS && !dates.contains(date) {
+                if dates.len() < super::MAX_CACHED_CELLS && !dates.contains(date) {
                     dates.insert(date.to_owned());
                     survey.date(date);
                 }
@@ -198,23 +204,24 @@ impl SheetSurvey {
     }
 
     fn date_order(&self, is_american: bool, report: &mut ImportReport) -> DateOrder {
-        let is_sure = self.day_first + self.month_first > 0;
+        let is_certain = self.day_first + self.month_first > 0;
         let is_dotted = self.ambiguous.as_ref().is_some_and(|date| date.contains('.'));
         let is_month_first =
-            if is_sure { self.month_first > self.day_first } else { is_american && !is_dotted };
+            if is_certain { self.month_first > self.day_first } else { is_american && !is_dotted };
         let (order, first, other) = match is_month_first {
             true => (DateOrder::MonthFirst, "month", "day"),
             false => (DateOrder::DayFirst, "day", "month"),
         };
         match (report.layout.dates, &self.ambiguous) {
-            (Some(said), _) => return said,
-            _ if is_sure || is_dotted => report.guesses.push(format!("dates have the {first} first")),
+            (Some(stated), _) => return stated,
+            _ if is_certain || is_dotted => report.guesses.push(format!("dates have the {first} first")),
             (None, Some(date)) => report.warnings.push(format!(
-                "{date} is read with the {first} first, but no date proves it: if that is wrong, say --dates {other}_first"
+                "{date} is ambiguous and was read with the {first} first: if that is wrong, \
+                 use --dates {other}_first"
             )),
             (None, None) => {}
         }
-        report.layout.dates = is_sure.then_some(order);
+        report.layout.dates = is_certain.then_some(order);
         order
     }
 
@@ -236,7 +243,7 @@ impl SheetSurvey {
             .or_else(|| "USD".parse().ok().filter(|_| header.has(Column::Interstate)));
         match &found {
             Some(currency) => report.guesses.push(format!("prices are in {currency}")),
-            None => report.warnings.push("the file names no currency: say --currency".to_owned()),
+            None => report.warnings.push("the file does not state a currency: use --currency".to_owned()),
         }
         report.layout.currency.clone_from(&found);
         Ok(found)

@@ -1,9 +1,9 @@
-//! One kind of habit after the other.
+//! The formatting conventions of different carriers.
 
 use super::*;
 
 #[test]
-fn the_same_rate_is_found_however_it_is_written() {
+fn the_same_rate_is_imported_from_every_known_format() {
     let mut wrong = Vec::new();
     for file in [
         "prefix,iso_country_code,rate_name,rate_cost,rate_increment,rate_minimum,rate_surcharge\n4915,DE,DE-M,0.018,6,30,0",
@@ -35,7 +35,7 @@ fn the_same_rate_is_found_however_it_is_written() {
         "Rate notice, prefix 1234#\nAccount,4711,Balance,10.50\n\nName,Code,Rate,Step\nEurope,,,\nName,Code,Rate,Step\nDE,4915*,0.018,30/6,,\nTotal,,0.018,\n",
     ] {
         let found = read(file)
-            .map(|deck| ["+491511", "+81"].map(|to| said(&deck.table, to, TODAY)).join(", "));
+            .map(|deck| ["+491511", "+81"].map(|to| describe(&deck.table, to, TODAY)).join(", "));
         if found.as_deref() != Ok("4915 0.0180 30/6, none") {
             wrong.push(format!("{file}\n→ {found:?}"));
         }
@@ -44,7 +44,7 @@ fn the_same_rate_is_found_however_it_is_written() {
 }
 
 #[test]
-fn north_american_decks_get_their_country_code() {
+fn north_american_decks_get_country_code_1() {
     for file in [
         "NPANXX,Inter,Intra\n205201,0.002,0.01",
         "NPA,NXX,LATA,OCN,Rate Center,Interstate Rate,Intrastate Rate\n205,201,476,9419,X,0.002,0.01",
@@ -54,14 +54,14 @@ fn north_american_decks_get_their_country_code() {
     ] {
         let table = read(file).expect(file).table;
         assert_eq!(table.prefixes(), file.lines().count() - 1, "{file}");
-        assert_eq!(said(&table, "+12052010123", TODAY), "1205201 0.0020 60/60", "{file}");
+        assert_eq!(describe(&table, "+12052010123", TODAY), "1205201 0.0020 60/60", "{file}");
         let tariff = lookup(&table, "+12052010123", TODAY).unwrap().tariff;
         assert_eq!(tariff.rate(Indeterminate).to_string(), "0.0100", "{file}");
     }
 }
 
 #[test]
-fn encodings_are_told_apart() {
+fn character_encodings_are_detected() {
     let (western, russian) =
         ("Name\tCode\tPrice €\r\nCôte\t225\t0,3\r\n", "Направление;Код;Цена\nКот;225;0,3");
     let utf16 =
@@ -78,7 +78,7 @@ fn encodings_are_told_apart() {
 }
 
 #[test]
-fn dates_are_read_in_all_their_forms() {
+fn all_date_formats_are_parsed() {
     let start = |file: String| {
         lookup(&read(&file).expect(&file).table, "49", "2030-01-01").unwrap().tariff.from
     };
@@ -98,7 +98,7 @@ fn dates_are_read_in_all_their_forms() {
 }
 
 #[test]
-fn what_one_file_proves_counts_for_the_next() {
+fn the_detected_layout_applies_to_the_next_file() {
     let next = "code,rate,date\n49,1,2/1/2027";
     assert!(
         read(next).unwrap().report.warnings.iter().any(|it| it.contains("--dates month_first"))
@@ -111,7 +111,7 @@ fn what_one_file_proves_counts_for_the_next() {
 }
 
 #[test]
-fn columns_that_nobody_can_guess_are_named() {
+fn unrecognised_columns_can_be_mapped_explicitly() {
     let file = "A,B,Gold,Silver,Date\n030,1,0.2,0.1,2026-12-18";
     assert!(matches!(read(file), Err(ImportError::NoColumn { column: Column::Prefix, .. })));
     let with = |rate| {
@@ -119,27 +119,27 @@ fn columns_that_nobody_can_guess_are_named() {
         import(file.as_bytes(), serde_json::from_value(layout).unwrap(), None, at(TODAY))
     };
     assert_eq!(
-        said(&with("Silver").unwrap().table, "493012", "2026-12-17T23:00"),
+        describe(&with("Silver").unwrap().table, "493012", "2026-12-17T23:00"),
         "49301 0.1000 60/60"
     );
     assert!(matches!(with("Bronze"), Err(ImportError::UnknownHeading { .. })));
 }
 
 #[test]
-fn prefixes_end_are_deleted_and_are_blocked() {
+fn prefixes_can_expire_be_deleted_and_be_blocked() {
     let file = "Code,Rate,Start Date,End Date,Flag,Blocked\n4,0.5,,,,no\n41,0.1,,2026-12-18,,\n42,0.2,,,,\n\
         42,,2026-12-19,,Deleted,\n43,BLOCKED,,,,\n44,0.4,,,,yes\n";
     let table = read(file).unwrap().table;
-    let all = |time| ["41", "42", "43", "44"].map(|number| said(&table, number, time)).join(", ");
+    let all = |time| ["41", "42", "43", "44"].map(|number| describe(&table, number, time)).join(", ");
     assert_eq!(all("2026-12-18T23:59"), "41 0.1000 60/60, 42 0.2000 60/60, 43 blocked, 44 blocked");
     assert_eq!(all("2026-12-19"), "4 0.5000 60/60, 4 0.5000 60/60, 43 blocked, 44 blocked");
 }
 
 #[test]
-fn damage_is_never_taken_for_a_rate() {
+fn an_invalid_row_is_never_imported_as_a_rate() {
     for (row, problem) in [
         ("49,0,018,1/1,,x", RowProblem::TooManyCells),
-        ("49,0.0", RowProblem::CutOff),
+        ("49,0.0", RowProblem::Truncated),
         ("49,0.1,1/1,,\"x\n39,0.1,1/1,,y\n", RowProblem::OpenQuote),
         ("49,0.1,1-Jan,,", RowProblem::Increment),
         ("49,0.1,,31/02/2026,", RowProblem::Date),
@@ -158,22 +158,22 @@ fn damage_is_never_taken_for_a_rate() {
         ("5-Jan,blocked,,,", RowProblem::Prefix),
         ("4915123456789012,0.1,,,", RowProblem::Prefix),
     ] {
-        let refused = read(format!("code,EUR,increment,date,name\n\n33,0.1,,,\"a\nb\"\n{row}"));
-        let Err(ImportError::Rows { faults, .. }) = refused else { panic!("{row}: {refused:?}") };
-        let found: Vec<_> = faults.into_iter().map(|fault| (fault.line, fault.problem)).collect();
+        let rejected = read(format!("code,EUR,increment,date,name\n\n33,0.1,,,\"a\nb\"\n{row}"));
+        let Err(ImportError::Rows { errors, .. }) = rejected else { panic!("{row}: {rejected:?}") };
+        let found: Vec<_> = errors.into_iter().map(|error| (error.line, error.problem)).collect();
         assert_eq!(found, [(5, problem)], "{row}");
     }
     assert_eq!(read("code,rate\n").unwrap_err(), ImportError::Empty);
 }
 
 #[test]
-fn a_count_below_a_north_american_deck_is_no_country_code() {
+fn a_record_count_in_the_footer_is_not_read_as_a_country_code() {
     let table = read("NPANXX,Inter,Intra\n205201,0.002,0.01\n164000 records\n").unwrap().table;
-    assert_eq!(said(&table, "+12052010123", TODAY), "1205201 0.0020 60/60");
+    assert_eq!(describe(&table, "+12052010123", TODAY), "1205201 0.0020 60/60");
 }
 
 #[test]
-fn a_status_is_told_from_a_remark() {
+fn a_status_is_distinguished_from_a_remark() {
     let (priced, blocked, deleted) = ("4915 0.1000 60/60", "4915 blocked", "49 0.0100 60/60");
     for (heading, cell, expected) in [
         ("Status", "Blocked - no change", blocked),
@@ -186,27 +186,27 @@ fn a_status_is_told_from_a_remark() {
         ("Discontinued", "Y", deleted),
     ] {
         let file = format!("Code,Rate,{heading}\n49,0.01,\n4915,0.1,{cell}\n");
-        assert_eq!(said(&read(&file).unwrap().table, "+491511", TODAY), expected, "{file}");
+        assert_eq!(describe(&read(&file).unwrap().table, "+491511", TODAY), expected, "{file}");
     }
 }
 
 #[test]
-fn a_surcharge_by_origin_is_no_connect_fee() {
+fn an_origin_surcharge_is_not_a_connect_fee() {
     let table = read("Code,Rate,Non-EEA Surcharge\n49,0.01,0.2\n").unwrap().table;
     assert_eq!(lookup(&table, "49", TODAY).unwrap().tariff.connect_fee, Price::default());
 }
 
 #[test]
-fn a_title_counts_for_its_section() {
+fn a_section_title_sets_the_status_of_its_rows() {
     let file = "Code,Rate\n4,0.5\nClosed user groups\n41,0.1\nDeleted codes\nCode,Rate\nEurope\n42,0.2\n\
         Blocked destinations\n43,\nNew codes\nDeleted codes: none\n44,0.4\n";
     let table = read(file).unwrap().table;
-    let all = ["41", "42", "43", "44"].map(|number| said(&table, number, TODAY)).join(", ");
+    let all = ["41", "42", "43", "44"].map(|number| describe(&table, number, TODAY)).join(", ");
     assert_eq!(all, "41 0.1000 60/60, 4 0.5000 60/60, 43 blocked, 44 0.4000 60/60");
 }
 
 #[test]
-fn what_is_taken_in_doubt_is_warned_of() {
+fn doubtful_input_is_imported_with_a_warning() {
     for (file, warning) in [
         ("Billing 1/1; USA 6/6\nCode,Rate\n49,0.1", "several increments"),
         ("Code,Rate,Time Zone\n49,0.1,CET", "--utc-offset"),
@@ -215,7 +215,7 @@ fn what_is_taken_in_doubt_is_warned_of() {
         ("Code,Rate,Name\n33,0.2,France\n*,0.1,Zone 9", "the default"),
     ] {
         let deck = read(file).expect(file);
-        assert!(said(&deck.table, "49", TODAY).ends_with("0.1000 60/60"), "{file}");
+        assert!(describe(&deck.table, "49", TODAY).ends_with("0.1000 60/60"), "{file}");
         assert!(deck.report.warnings.iter().any(|it| it.contains(warning)), "{file}");
     }
 }
