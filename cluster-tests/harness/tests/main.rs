@@ -52,6 +52,7 @@ mod traces;
 mod transfers;
 mod trunks;
 mod trust;
+mod undecodable_entry;
 mod unwanted;
 mod web_sockets;
 

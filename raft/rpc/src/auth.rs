@@ -54,7 +54,7 @@ impl FromStr for ClusterSecret {
 
 impl fmt::Debug for ClusterSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ClusterToken(…)")
+        f.write_str("ClusterSecret(…)")
     }
 }
 

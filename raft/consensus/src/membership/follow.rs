@@ -11,7 +11,7 @@ use crate::network::peers::Lane;
 
 impl RaftHandle {
     /// Changes the membership through the leader. If `abandoned` is cancelled, a change that has not
-    /// started yet is abandoned; one that has started runs to completion. Not cancel-safe.
+    /// started yet is dropped; one that has started runs to completion. Not cancel-safe.
     ///
     /// # Errors
     /// See [`ChangeError`]. Nothing was changed, unless the error is [`ChangeError::Undecided`].

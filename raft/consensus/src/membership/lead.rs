@@ -49,7 +49,7 @@ impl RaftHandle {
 
 impl MembershipLeader {
     /// Executes a requested change after those in progress, and validates it against their result.
-    /// The change is abandoned if `abandoned` is cancelled before it starts.
+    /// The change is dropped if `abandoned` is cancelled before it starts.
     pub(crate) async fn change(
         &self,
         change: MemberChange,
