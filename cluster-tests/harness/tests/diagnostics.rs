@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
-use crate::format::{FORMAT, wait_format};
 use crate::routing::says;
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
@@ -100,7 +99,6 @@ async fn a_collector_that_hung_and_then_refused_gets_the_line_of_a_test_call_wit
     let log = format!("[log]\notlp = 'http://{}'", collector.local_addr().unwrap());
     std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace("[log]", &log)).unwrap();
     cluster.start_all().await.unwrap();
-    wait_format(&cluster, FORMAT).await;
     assert_eq!(run(&cluster, "selftest").0, 0);
     let collect = async {
         let refused = take(&collector, 503).await;

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use holdline_cluster_tests::cluster::{Admin, Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_model::{
-    CallId, Cause, Cdr, CdrId, Disposition, Format, GroupId, HangupBy, Millis, SlotId, State as _,
+    CallId, Cause, Cdr, CdrId, Disposition, GroupId, HangupBy, Millis, SlotId, State as _,
 };
 use holdline_storage::{RocksEngine, RocksOptions, SnapshotStore, StateStore};
 use tokio::time::Instant;
@@ -50,8 +50,9 @@ fn record(id: CdrId) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: Vec::new(),
         takeovers: 0,
+        pop: "fra".into(),
         decision: None,
-        setup: None,
+        attempts: [].into(),
     }
 }
 
@@ -73,22 +74,12 @@ fn put_records(data_dir: &Path) {
     state.flush().unwrap();
 }
 
-/// Three nodes with many records, of a format that leaves them out of snapshots.
+/// Three nodes with many records.
 async fn cluster() -> Cluster {
     let raft = [("snapshot_threshold", 60), ("trailing_logs", 10), ("snapshot_bytes_per_s", 4 << 20)];
     let raft = raft.map(|(key, value)| (key.to_owned(), value)).to_vec();
     let mut cluster =
         Cluster::start(&ClusterOptions { raft, ..ClusterOptions::default() }).await.unwrap();
-    let deadline = Instant::now() + LIMIT;
-    for id in 1..=3 {
-        while cluster.admin(id).document("/v1/cluster/health").await.unwrap()["format"]
-            .as_u64()
-            .is_none_or(|format| format < u64::from(Format::RECORDS_APART.0))
-        {
-            assert!(Instant::now() < deadline, "the format is not raised");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
     for id in 1..=3 {
         cluster.node(id).unwrap().terminate(LIMIT).await.unwrap();
     }

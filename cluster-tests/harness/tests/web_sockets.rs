@@ -357,7 +357,6 @@ async fn a_device_that_comes_back_under_another_contact_is_found_by_its_call() {
     add_user(&stage, &format!("{user}@{domain}"));
     let at = SocketAddr::new(stage.cluster.sip(1).ip(), WS_PORT);
     let back = SocketAddr::new(stage.cluster.sip(2).ip(), WS_PORT);
-    wait_raised(&stage).await;
     let mut desk = Client::connect_as(at, user, &domain, ("desk", "desk.invalid")).await;
     desk.register().await;
     let plan = CallerPlan::hold(user, stage.cluster.sip(1));
@@ -375,14 +374,4 @@ async fn a_device_that_comes_back_under_another_contact_is_found_by_its_call() {
     let cdrs = stage.cdrs_of(&number).await.unwrap();
     assert_eq!(cdrs[0].hangup_by, "caller");
     stage.cluster.pass().unwrap();
-}
-
-/// Until the cluster has the format that keeps former contacts.
-async fn wait_raised(stage: &Stage) {
-    let end = Instant::now() + LIMIT;
-    let admin = stage.cluster.any_admin().unwrap();
-    while admin.document("/v1/cluster/health").await.unwrap()["format"].as_u64() < Some(3) {
-        assert!(Instant::now() < end, "the format is not raised");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }

@@ -160,7 +160,7 @@ impl Replica {
         let members = [NodeId(1), NodeId(2), NodeId(3)];
         let mut commands: Vec<Command> = members.iter().copied().map(node_up).collect();
         let (cluster, members) = (ClusterId(1), members.to_vec());
-        commands.push(Command::FormCluster(FormCluster { cluster, slots: 64, members, at: START }));
+        commands.push(Command::FormCluster(FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster, slots: 64, members, at: START }));
         replica.batch(&encoded(&commands), None);
         replica
     }

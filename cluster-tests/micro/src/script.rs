@@ -67,7 +67,7 @@ pub(crate) fn routing() -> Routing {
 /// An engine that owns [`SLOT`] and knows both trunks.
 pub(crate) fn engine() -> CallEngine {
     // Calls have seals, as in a cluster.
-    let nobody = NoUsers { token_key: Some(TokenKey::new([7; 16])) };
+    let nobody = NoUsers { token_key: TokenKey::new([7; 16]) };
     let (registrar, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
     let mut engine = CallEngine::new(CallOptions::default(), Arc::new(routing()), SEED)
         .with_registrar(registrar, key, Arc::new(nobody));

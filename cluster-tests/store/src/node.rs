@@ -153,7 +153,7 @@ async fn form(raft: &RaftHandle, members: &BTreeMap<NodeId, Member>) -> Result<(
     }
     let members = members.keys().copied().collect::<Vec<_>>();
     let slots = u16::try_from(members.len())?;
-    let form = FormCluster { cluster: CLUSTER, slots, members, at: Millis(1) };
+    let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: CLUSTER, slots, members, at: Millis(1) };
     let reply = raft.propose(&Command::FormCluster(form)).await?;
     ensure!(reply == Reply::Done, "the cluster was not formed: {reply:?}");
     Ok(())

@@ -109,8 +109,9 @@ fn record(n: u64, count: u64, now: Millis) -> Cdr {
         hangup_by: HangupBy::Caller,
         owners: vec![owner],
         takeovers: 0,
+        pop: "fra".into(),
         decision: None,
-        setup: None,
+        attempts: [].into(),
     }
 }
 

@@ -362,7 +362,7 @@ pub const LOG_INDEX: u64 = 4711;
 pub fn cluster_facts() -> ClusterFacts {
     ClusterFacts {
         cluster: Name::from("test"),
-        format: Format::NEWEST,
+        format: Format::newest(),
         answered_by: NodeId(1),
         leader: Some(NodeId(1)),
         term: 3,
@@ -414,7 +414,7 @@ fn member(id: u8) -> MemberFacts {
         safe: true,
         alive: true,
         record: Some(record),
-        reads: Some(Format::NEWEST),
+        reads: Some(Format::newest()),
         log_lag: Some(0),
         slots_owned: 2,
         slots_home: 2,
@@ -538,6 +538,7 @@ fn end(at: Millis) -> EndState {
         by: HangupBy::Caller,
         cause: Cause { status: 200, text: Name::from("BYE") },
         response: Bytes::new(),
+        ack_timed_out: false,
         bye_caller: false,
         bye_callee: true,
         late_answer: None,
@@ -572,7 +573,16 @@ pub fn cdr(n: u64) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: slot(SlotId(1)).history,
         takeovers: 2,
+        pop: Name::from("fra"),
         decision: None,
-        setup: None,
+        attempts: [holdline_model::TrunkAttempt {
+            target: 0,
+            trunk: Name::from("carrier-a"),
+            sent_ms: 0,
+            rang_ms: None,
+            over_ms: None,
+            status: Some(if answered { 200 } else { 486 }),
+        }]
+        .into(),
     }
 }

@@ -112,8 +112,7 @@ impl From<ClusterApiError> for Problem {
             ClusterApiError::Config(_)
             | ClusterApiError::Lockout(_)
             | ClusterApiError::ConfigChanged { .. }
-            | ClusterApiError::Refused(Rejection::ConfigVersion { .. })
-            | ClusterApiError::OldFormat { .. } => Self::of_config(&error, detail),
+            | ClusterApiError::Refused(Rejection::ConfigVersion { .. }) => Self::of_config(&error, detail),
             ClusterApiError::Refused(Rejection::UnknownRates(_)) => FaultyConfig::problem(
                 detail,
                 "leave `rates` out of that deck, and apply its file again",
@@ -150,10 +149,6 @@ impl Problem {
             ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
                 NotFound::problem(detail, "GET /v1/config/versions lists those that are kept")
             }
-            ClusterApiError::OldFormat { .. } => NotAvailable::problem(
-                detail,
-                "upgrade all nodes, or remove cluster.max_format (docs/upgrade.md)",
-            ),
             ClusterApiError::Config(_) => FaultyConfig::problem(
                 detail,
                 "nothing was changed; mend it (docs/configuration.md) and send it again",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallAdditions, CallId, Epoch, Hop, Millis, Name, SlotId, Target, mutant,
+    Admit, CallId, Epoch, Hop, Millis, Name, SlotId, Target, mutant,
 };
 use holdline_routing::dice::mix;
 use holdline_routing::{
@@ -237,6 +237,11 @@ impl CallEngine {
         let ReceivedRequest { hop, message } = request;
         let CallPlaces { reached, mut targets, otherwise, numbers } = places;
         let CallNumbers { caller: calling, screened } = numbers;
+        // The entry that forms the cluster creates both the key and the slots.
+        let Some(key) = self.registrar.directory.token_key() else {
+            self.dropped(DropReason::NotOwner);
+            return None;
+        };
         let Some(message) =
             self.clean_invite(&caller.trunk, &targets, screened.uri.as_deref(), message)
         else {
@@ -250,6 +255,7 @@ impl CallEngine {
         }
         let dialled =
             reached.or(screened.uri.as_deref()).or(message.request_uri()).unwrap_or_default();
+        let called = Routing::number(dialled);
         let mut admit = Admit {
             tenant: caller.tenant,
             trunk: caller.trunk,
@@ -267,23 +273,16 @@ impl CallEngine {
             demand: Demand {
                 pop: self.env.options.pop.clone(),
                 caller: calling,
-                called: self.called(dialled, hop),
+                emergency_throttled: self.is_emergency_throttled(dialled, &called, hop),
+                called,
             },
             timer: self.env.options.session_timer,
             advertised: self.env.listeners.advertised(hop.local),
-            additions: CallAdditions::default(),
+            seal: key.seal(id),
+            redirect: otherwise,
+            terms: None,
         };
-        if let Err((refuse, reason)) =
-            self.apply_rules(now, id, &mut admit, &message, (&screened, reached.is_some()))
-        {
-            self.refuse(&ReceivedRequest { hop, message }, refuse, reason);
-            return None;
-        }
-        let directory = &self.registrar.directory;
-        let seal = directory.token_key().map(|key| key.seal(id));
-        let attempts = Some(holdline_model::TrunkAttempts::default());
-        admit.additions = CallAdditions { seal, otherwise, attempts, ..admit.additions }
-            .known_in(directory.format());
+        self.apply_rules(now, id, &mut admit, &message, (&screened, reached.is_some()));
         self.avoid_large_datagrams(now, id, epoch, &mut admit, &message);
         let mut ctx = self.ctx(now);
         let mut call = Call::admit(&mut ctx, id, epoch, admit, message);
@@ -293,15 +292,12 @@ impl CallEngine {
         Some(call)
     }
 
-    /// The number that a call is for, as limits look at it: they know that of an emergency as long as there are not
-    /// too many.
-    fn called(&self, dialled: &str, hop: Hop) -> String {
-        let number = Routing::number(dialled);
-        // As limits read it: however it was written.
+    /// Returns whether this is an emergency call above the rate at which those bypass limits.
+    fn is_emergency_throttled(&self, dialled: &str, number: &str, hop: Hop) -> bool {
+        // Limits compare the normalized number, so every spelling of it must count here too.
         let is_emergency = self.env.emergency.matches(dialled)
-            || self.env.emergency.matches(&["tel:", number.as_str()].concat());
-        let is_beyond = is_emergency && !self.env.emergency.passes_limits(hop.peer.ip());
-        if is_beyond { format!("beyond {number}") } else { number }
+            || self.env.emergency.matches(&["tel:", number].concat());
+        is_emergency && !self.env.emergency.passes_limits(hop.peer.ip())
     }
 
     /// What Retry-After says when no trunk is usable: until one is, if that is known.

@@ -14,7 +14,7 @@ use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Uri};
 
 use crate::reach::{PeerReach, TrunkPlaces, is_private};
-use crate::{USERS, messages, rewrite};
+use crate::{USERS, messages};
 use holdline_routing::Names;
 use holdline_routing::dice::{fnv, fnv_from};
 
@@ -112,7 +112,7 @@ pub(crate) fn callee_from(
     invite: Option<&Message>,
     target: &Target,
 ) -> Option<String> {
-    let from = match (rewrite::field(target, rewrite::FROM), invite) {
+    let from = match (target.from.as_deref(), invite) {
         (Some(own), _) => own.to_owned(),
         (None, Some(invite)) => usual_from(record, invite),
         (None, None) => return record.answer.as_ref().map(|state| state.callee.local.clone()),

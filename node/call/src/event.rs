@@ -213,8 +213,6 @@ pub enum Refusal {
     Transit,
     /// A barring is for it, or its caller ID may not be shown: 403, or the barring's status.
     Barred,
-    /// Rules are for it that the cluster's format cannot record: 503.
-    OldFormat,
 }
 
 /// Why something was not acted upon.
@@ -373,7 +371,6 @@ impl Refusal {
             Self::TrunksDown => "trunks_down",
             Self::Transit => "transit",
             Self::Barred => "barred",
-            Self::OldFormat => "old_format",
         }
     }
 }

@@ -21,7 +21,7 @@
 use std::sync::Arc;
 
 use holdline_model::{
-    Admission, CallId, CallRecord, Format, HangupBy, Hop, Millis, Name, Phase, Target, Transport,
+    Admission, CallId, CallRecord, HangupBy, Hop, Millis, Name, Phase, Target, Transport,
     limits,
 };
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, Uri};
@@ -160,9 +160,7 @@ impl CallEngine {
         target.together = false;
         target.fields.extend(session_timer::fields(&self.env.options, invite));
         target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
-        let rewritten = rewriter.target(target.clone(), &mut self.steps)?;
-        (rewritten == target || self.registrar.directory.format() >= Format::CALL_TERMS)
-            .then_some(rewritten)
+        rewriter.target(target, &mut self.steps)
     }
 
     /// Whether a contact is for what the caller has dialled; or, at another trunk, for what this one was asked for, which

@@ -1,7 +1,7 @@
 //! Header manipulation: what rules make of the INVITE to one target.
 //!
-//! The caller's INVITE is kept as it is. The differences are written into [`Target::fields`] before the target is
-//! committed: `Name: value` adds a field, or replaces From or To; `-Name` keeps the caller's from passing.
+//! The caller's INVITE is kept as it is. The differences are written into the [`Target`] before it is
+//! committed: added fields, removed fields, and replacements for From and To.
 //!
 //! Invariant: messages are made of these, never of rules. So a resend is the same under any configuration.
 
@@ -39,11 +39,9 @@ impl Rewriter<'_> {
         let targets = self.record.targets.iter().map(|target| self.target(target.clone(), steps));
         let mut targets = targets.collect::<Option<Vec<_>>>()?;
         // Once the INVITE is forgotten, a target without a From of its own is taken to have had the winner's.
-        if targets.iter().any(|target| field(target, FROM).is_some()) {
-            for target in targets.iter_mut().filter(|target| field(target, FROM).is_none()) {
-                target
-                    .fields
-                    .push(format!("{FROM}: {}", dialogs::usual_from(self.record, self.invite)));
+        if targets.iter().any(|target| target.from.is_some()) {
+            for target in &mut targets {
+                target.from.get_or_insert_with(|| dialogs::usual_from(self.record, self.invite));
             }
         }
         Some(targets)
@@ -79,12 +77,12 @@ impl Rewriter<'_> {
                 draft.act(action, &record.admission.tenant);
             }
         }
-        let fields = &mut draft.target.fields;
-        fields.extend((draft.from != from).then(|| format!("{FROM}: {}", draft.from)));
-        fields.extend((draft.to != to).then(|| format!("{TO}: {}", draft.to)));
-        let fits = fields.len() <= MAX_FIELDS
-            && fields.iter().map(String::len).sum::<usize>() + from.len() <= MAX_BYTES;
-        fits.then_some(draft.target)
+        let mut target = draft.target;
+        target.from = Some(draft.from).filter(|new| *new != from);
+        target.to = Some(draft.to).filter(|new| *new != to);
+        let fits =
+            target.edited_fields() <= MAX_FIELDS && target.edited_bytes() + from.len() <= MAX_BYTES;
+        fits.then_some(target)
     }
 
     /// The longest that the call may last by its source and its route.
@@ -194,27 +192,21 @@ impl DraftInvite<'_> {
     }
 
     fn set(&mut self, pattern: &str, values: Vec<String>) {
-        let removal = self.passing(pattern).next().map(|_| format!("-{pattern}"));
+        let removal = self.passing(pattern).next().map(|_| pattern.to_owned());
+        self.target.removed_fields.extend(removal);
         let fields = &mut self.target.fields;
         fields.retain(|field| {
             field
                 .split_once(": ")
                 .is_none_or(|(name, _)| !is_named(name, pattern) || !is_editable(name))
         });
-        fields.extend(removal);
         fields.extend(values.into_iter().map(|value| format!("{pattern}: {value}")));
     }
 }
 
-/// The value of a target's own From or To.
-pub(crate) fn field<'a>(target: &'a Target, name: &str) -> Option<&'a str> {
-    target.fields.iter().find_map(|field| field.strip_prefix(name)?.strip_prefix(": "))
-}
-
 /// Whether a field of the caller's is kept from a target.
 pub(crate) fn is_removed(target: &Target, name: &str) -> bool {
-    let mut patterns = target.fields.iter().filter_map(|field| field.strip_prefix('-'));
-    patterns.any(|pattern| is_named(name, pattern)) && is_editable(name)
+    target.removed_fields.iter().any(|pattern| is_named(name, pattern)) && is_editable(name)
 }
 
 /// The calling numbers that an INVITE names besides that in From.
@@ -293,8 +285,8 @@ fn at_host(uri: &str, host: &str) -> Option<String> {
     parsed.is_sip().then(|| format!("{scheme}:{user}{host}{params}"))
 }
 
-pub(crate) const FROM: &str = "From";
-pub(crate) const TO: &str = "To";
+const FROM: &str = "From";
+const TO: &str = "To";
 
 /// Fields by which a callee is shown a calling number, besides From.
 const ASSERTING: [&str; 3] = ["P-Asserted-Identity", "P-Preferred-Identity", "Remote-Party-ID"];

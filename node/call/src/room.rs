@@ -166,8 +166,8 @@ fn bytes_of(record: &CallRecord) -> usize {
         let reliable: usize = session.reliable.iter().map(|known| known.response.len()).sum();
         changes + reliable
     });
-    let otherwise = record.admission.additions.otherwise.as_ref().map_or(0, |left| left.len());
-    let fields: usize = record.targets.iter().flat_map(|it| &it.fields).map(String::len).sum();
+    let otherwise = record.admission.redirect.as_ref().map_or(0, |left| left.len());
+    let fields: usize = record.targets.iter().map(|it| it.edited_bytes()).sum();
     CALL_BYTES
         + fields
         + COPIES * (record.invite.len() + early + answer + end + session + otherwise)

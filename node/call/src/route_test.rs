@@ -182,12 +182,11 @@ fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
     )
 }
 
-const REASONS: [(Refusal, &str); 7] = [
+const REASONS: [(Refusal, &str); 6] = [
     (Refusal::UnknownSource, "the inbound trunk is not configured"),
     (Refusal::Transit, "the destination belongs to another tenant that is not listed in `transit`"),
     (Refusal::NotSecure, "a sips: URI requires TLS, but no destination uses TLS"),
     (Refusal::TrunksDown, "all trunks of the route are down or disabled"),
     (Refusal::UnknownUser, "the user does not exist"),
     (Refusal::Absent, "the user is not registered"),
-    (Refusal::OldFormat, "its rules need format 6, and the cluster is held at an older one"),
 ];

@@ -3,19 +3,17 @@
 use std::sync::Arc;
 
 use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, Cause, Epoch, Format, Millis, RouteDecision, Step,
+    Admit, CallId, CallRecord, CallTerms, Cause, Epoch, Millis, RouteDecision, Step,
     TrunkTerms, limits,
 };
 use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
 use holdline_sip::message::Message;
 
-use crate::messages::Refuse;
 use crate::rewrite::Rewriter;
 use crate::{CallEngine, Refusal, USERS};
 
 impl CallEngine {
-    /// Writes into an admission what the rules say. `replaces`: it takes a dialog's place, and has no route. The refusal,
-    /// if the cluster's format has no room for that.
+    /// Writes into an admission what the rules say. `replaces`: it takes a dialog's place, and has no route.
     pub(crate) fn apply_rules(
         &mut self,
         now: Millis,
@@ -23,10 +21,10 @@ impl CallEngine {
         admit: &mut Admit,
         invite: &Message,
         (screened, replaces): (&ScreenedCall, bool),
-    ) -> Result<(), (Refuse, Refusal)> {
+    )  {
         let routing = &*self.env.routing;
         if routing.version() == 0 && !routing.has_rules() && screened.refusal.is_none() {
-            return Ok(());
+            return;
         }
         let Admit { tenant, trunk, demand, .. } = &*admit;
         let origin = CallOrigin { now, pop: &demand.pop, tenant, trunk, caller: &demand.caller };
@@ -34,23 +32,14 @@ impl CallEngine {
             !replaces && admit.targets.first().is_some_and(|it| it.trunk.as_str() != USERS);
         let route = routing.route(&admit.to, &origin).filter(|_| is_routed);
         let (mut refusal, mut longest) = (screened.refusal.clone(), None);
-        let has_terms = self.registrar.directory.format() >= Format::CALL_TERMS;
         if routing.has_rules() {
             let record = CallRecord::admitted(id, Step(0), Epoch(0), now, admit);
             let rewriter = Rewriter { routing, route, record: &record, invite };
             longest = rewriter.max_duration().filter(|_| !screened.is_emergency);
             match rewriter.all(&mut self.steps) {
-                Some(targets) if has_terms || (targets == admit.targets && longest.is_none()) => {
-                    admit.targets = targets
-                }
+                Some(targets) => admit.targets = targets,
                 // Better as it came than not at all.
-                Some(_) | None if screened.is_emergency => {}
-                Some(_) => {
-                    return Err((
-                        Refuse::Unavailable(self.env.options.retry_after),
-                        Refusal::OldFormat,
-                    ));
-                }
+                None if screened.is_emergency => {}
                 None => {
                     admit.targets.clear();
                     refusal = Some(Cause {
@@ -60,16 +49,12 @@ impl CallEngine {
                 }
             }
         }
-        if let Some(cause) = refusal.as_ref().filter(|_| !has_terms) {
-            return Err((Refuse::Barred(cause.status), Refusal::Barred));
-        }
-        admit.additions.terms = Some(Arc::new(CallTerms {
+        admit.terms = Some(Arc::new(CallTerms {
             decision: decision(routing, route, admit, invite, screened),
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
             refusal,
             trunks: trunks(routing, admit),
         }));
-        Ok(())
     }
 }
 
@@ -100,7 +85,6 @@ fn decision(
     RouteDecision {
         version: routing.version(),
         route: route.map(|route| route.id().into()),
-        pop: admit.demand.pop.clone(),
         received_from: from.map(|from| std::mem::replace(&mut admit.from, from)),
         received_to: screened.uri.as_ref().and(invite.request_uri()).map(str::to_owned),
     }

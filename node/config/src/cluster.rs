@@ -252,10 +252,10 @@ impl RawCluster {
 
 /// The newest format, unless something else is said.
 fn format_at_most(check: &mut ConfigChecker<'_>, raw: Option<&Spanned<u64>>) -> Format {
-    let Some(raw) = raw else { return Format::NEWEST };
-    let range = u64::from(Format::OLDEST.0)..u64::from(Format::NEWEST.0) + 1;
+    let Some(raw) = raw else { return Format::newest() };
+    let range = u64::from(Format::OLDEST.0)..u64::from(Format::newest().0) + 1;
     let found = check.range("cluster.max_format", raw, range);
-    u8::try_from(found).map_or(Format::NEWEST, Format)
+    u8::try_from(found).map_or(Format::newest(), Format)
 }
 
 /// The times and bounds of the Raft node; `raft` knows what must be shorter than what.

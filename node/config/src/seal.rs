@@ -55,10 +55,7 @@ impl ConfigSeal {
     /// [`ForeignSecret`].
     pub fn open(&self, text: &str) -> Result<String, ForeignSecret> {
         let open = |place: &str, sealed: &str| {
-            let Some(sealed) = sealed.trim_matches('"').strip_prefix(MARK) else {
-                // The first programs of format 6 did not seal.
-                return Some(sealed.to_owned());
-            };
+            let sealed = sealed.trim_matches('"').strip_prefix(MARK)?;
             let bytes = BASE64.decode(sealed).ok()?;
             let (nonce, sealed) = bytes.split_first_chunk()?;
             let mut secret = sealed.to_vec();

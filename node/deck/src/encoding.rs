@@ -1,4 +1,4 @@
-//! The binary encoding of a [`RateTable`], which is what nodes replicate and store.
+//! The bytes of a [`RateTable`], as they are replicated.
 //!
 //! Numbers are LEB128. A string is its length followed by UTF-8. The fields are, in order: the
 //! version, the jurisdiction flag, the currency, the destination names, the tariffs and the rows.

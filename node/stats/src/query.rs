@@ -80,8 +80,6 @@ pub enum Coverage {
     Crowded,
     /// A rollup could not be read.
     Unreadable,
-    /// Calls of an older format are up: they are pending until they end.
-    OldFormat,
 }
 
 /// The figures of one subject.

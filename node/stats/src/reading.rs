@@ -84,7 +84,6 @@ impl<S: RollupStore> Reading<'_, S> {
             _ if self.is_behind => Coverage::CatchingUp(progress.ended_at),
             Some(until) if from < until => Coverage::PurgedUntil(until),
             _ if flaw == Some(RollupFlaw::Unreadable) => Coverage::Unreadable,
-            _ if self.live.iter().any(|it| it.is_of_old_format) => Coverage::OldFormat,
             _ if flaw.is_some() => Coverage::Crowded,
             _ => Coverage::Whole,
         }

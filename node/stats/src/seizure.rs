@@ -27,8 +27,6 @@ pub struct Seizure {
     is_ours: bool,
     /// It rang at the trunk that had it last.
     has_rung: bool,
-    /// It lasts, and its record does not tell whether it was answered.
-    pub(crate) is_of_old_format: bool,
 }
 
 /// How far a seizure came.
@@ -54,14 +52,12 @@ impl Seizure {
     /// Those of a call that has ended.
     #[must_use]
     pub fn of_record(cdr: &Cdr) -> Vec<Self> {
-        let (decision, setup) = (cdr.decision.as_ref(), cdr.setup.as_ref());
+        let decision = cdr.decision.as_ref();
         let to = destination(cdr.callee(), decision.and_then(|it| it.route.as_deref()));
-        let pop = setup.map(|it| &it.pop).or(decision.map(|it| &it.pop));
-        let pop = pop.cloned().unwrap_or_else(|| "(unknown)".into());
-        let attempts = setup.map_or(&[][..], |it| &it.attempts);
+        let attempts = &*cdr.attempts;
         let is_answered = cdr.answered_at.is_some();
         let call = Self {
-            subject: subject(to, &cdr.trunk_in, &cdr.tenant, pop),
+            subject: subject(to, &cdr.trunk_in, &cdr.tenant, cdr.pop.clone()),
             began_at: cdr.started_at,
             ended_at: Some(cdr.ended_at),
             status: Some(if is_answered { 200 } else { cdr.cause.status }),
@@ -73,11 +69,8 @@ impl Seizure {
             has_rung: attempts
                 .iter()
                 .any(|it| it.rang_ms.is_some() && Some(&it.trunk) == cdr.trunk_out.as_ref()),
-            is_of_old_format: false,
         };
         let mut all = call.at_trunks(attempts, cdr.trunk_out.as_ref());
-        // A record of an older format knows its last trunk only.
-        all.extend(cdr.trunk_out.iter().filter(|_| setup.is_none()).map(|trunk| call.at(trunk)));
         // A call whose redirection we follow goes on as another record, and its caller sees one call.
         if !(call.is_ours && matches!(call.status, Some(300..=399))) {
             all.push(call);
@@ -89,11 +82,10 @@ impl Seizure {
     #[must_use]
     pub fn of_live(up: &ActiveCall) -> Vec<Self> {
         let to = destination(&up.called, up.route.as_deref());
-        let attempts = up.attempts.as_deref().unwrap_or_default();
+        let attempts = &*up.attempts;
         let call = Self {
             subject: subject(to, &up.trunk, &up.tenant, up.pop.clone()),
             began_at: up.started_at,
-            is_of_old_format: up.attempts.is_none(),
             status: attempts.iter().any(is_success).then_some(200),
             pdd_ms: attempts.iter().filter_map(progress_ms).min(),
             ..Self::default()

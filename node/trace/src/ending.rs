@@ -56,7 +56,7 @@ impl CallEnding {
             (Answered, HangupBy::Caller, 200) => "caller_hung_up",
             (Answered, HangupBy::Callee, 200) => "callee_hung_up",
             (Answered, _, 200) => "max_duration",
-            (Answered, ..) if end.cause == Cause::unconfirmed() => "ack_timeout",
+            (Answered, ..) if end.ack_timed_out => "ack_timeout",
             (Answered, ..) => "session_lost",
             (_, HangupBy::Caller, _) => "canceled",
             (Routing, ..) if record.terms().is_some_and(|it| it.refusal.is_some()) => "barred",

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallAdditions, CallId, CallRecord, Hop, Millis, Name, RouteDecision, SlotId, Target,
+    Admit, CallId, CallRecord, CallTerms, Hop, Millis, Name, RouteDecision, SlotId, Target,
 };
 
 use crate::{CallEnding, Handover, TraceEvent, TraceId};
@@ -81,7 +81,7 @@ impl CallFacts {
             from_tag: admit.from_tag.clone(),
             hop: admit.hop,
             demand: admit.demand.clone(),
-            decision: decision(&admit.additions),
+            decision: decision(admit.terms.as_deref()),
             targets: places(&admit.targets),
         }
     }
@@ -98,7 +98,7 @@ impl From<&CallRecord> for RecoveredCall {
             from_tag: admission.from_tag.clone(),
             hop: admission.hop,
             demand: admission.demand.clone(),
-            decision: decision(&admission.additions),
+            decision: decision(record.terms()),
             targets: places(&record.targets),
         };
         let (invite, ending) = (record.invite.clone(), CallEnding::of(record));
@@ -115,8 +115,8 @@ impl TraceEvent {
     }
 }
 
-fn decision(additions: &CallAdditions) -> RouteDecision {
-    additions.terms.as_ref().map(|terms| terms.decision.clone()).unwrap_or_default()
+fn decision(terms: Option<&CallTerms>) -> RouteDecision {
+    terms.map(|terms| terms.decision.clone()).unwrap_or_default()
 }
 
 fn places(targets: &[Target]) -> Vec<(Name, SocketAddr)> {

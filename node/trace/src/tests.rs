@@ -81,7 +81,7 @@ impl TracingNode {
 
     fn end(&mut self, n: u64, status: u16, reason: &str) {
         let ending = Box::new(CallEnding::refused(status, "rejected", reason.into()));
-        let tag = CallTokens { call: id(n), seal: None }.caller_tag();
+        let tag = CallTokens { call: id(n), seal: holdline_model::TokenKey::new([7; 16]).seal(id(n)) }.caller_tag();
         let response = message(&format!("SIP/2.0 {status} {reason}"), n, &tag);
         self.round([
             Observation::Call(id(n), TraceEvent::Ended(ending)),
@@ -303,7 +303,7 @@ fn one_stranger_cannot_fill_the_ring() {
 /// The callee says one thing, and the caller gives up after a while.
 fn canceled(heard: &str, after_ms: u64) -> Ladder {
     let mut node = TracingNode::new(TraceOptions::default());
-    let tag = CallTokens { call: id(1), seal: None }.callee_tag();
+    let tag = CallTokens { call: id(1), seal: holdline_model::TokenKey::new([7; 16]).seal(id(1)) }.callee_tag();
     let of_leg =
         |start| format!("{start}\r\nf: <sip:secret>;tag={tag}\r\nCSeq: 1 INVITE\r\n\r\n").into();
     node.begin(1);

@@ -68,7 +68,7 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     if admit.targets.len() > limits::MAX_TARGETS {
         return Some("number of targets");
     }
-    if admit.targets.iter().any(|target| target.fields.len() > limits::MAX_TARGET_FIELDS) {
+    if admit.targets.iter().any(|target| target.edited_fields() > limits::MAX_TARGET_FIELDS) {
         return Some("number of header fields of a target");
     }
     if admit.advertised.len() > limits::MAX_ADVERTISED {
@@ -77,16 +77,12 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
     if admit.invite.len() > limits::MAX_MESSAGE_BYTES {
         return Some("size of the INVITE");
     }
-    let otherwise = admit.additions.otherwise.as_ref();
-    if otherwise.is_some_and(|message| message.len() > limits::MAX_MESSAGE_BYTES) {
+    if admit.redirect.as_ref().is_some_and(|message| message.len() > limits::MAX_MESSAGE_BYTES) {
         return Some("size of the redirection");
     }
-    let terms = admit.additions.terms.as_ref();
+    let terms = admit.terms.as_ref();
     if terms.is_some_and(|terms| terms.trunks.len() > limits::MAX_TARGETS + 1) {
         return Some("number of trunks");
-    }
-    if admit.additions.attempts.as_ref().is_some_and(|it| !it.is_empty()) {
-        return Some("number of attempts");
     }
     let demand = &admit.demand;
     if demand.caller.len() > limits::MAX_LIMIT_TEXT || demand.called.len() > limits::MAX_LIMIT_TEXT

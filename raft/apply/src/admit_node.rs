@@ -19,9 +19,9 @@ pub(crate) fn apply<S: State>(state: &mut S, admit: &AdmitNode) -> Result<ApplyO
         Ok(node) => node,
         Err(rejection) => return Ok(Err(rejection)),
     };
-    let AdmitNode { nonce, rpc, ref pop, role, held, at, .. } = *admit;
-    let standing = if nonce == 0 { MemberStanding::Expected } else { MemberStanding::Admitted };
-    let entry = RosterEntry { node, standing, rpc, pop: pop.clone(), role, nonce, held, at };
+    let AdmitNode { expected, rpc, ref pop, role, held, at, .. } = *admit;
+    let standing = if expected { MemberStanding::Expected } else { MemberStanding::Admitted };
+    let entry = RosterEntry { node, standing, rpc, pop: pop.clone(), role, held, at };
     if !cluster.roster.put(entry) {
         return Ok(Err(Rejection::OutOfBounds { what: "number of nodes".to_owned() }));
     }

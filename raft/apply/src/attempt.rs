@@ -20,7 +20,7 @@ pub(crate) fn apply<S: LimitState>(
     if count > limits::MAX_TARGETS {
         return Ok(Err(Rejection::OutOfBounds { what: "number of targets".to_owned() }));
     }
-    let fields = attempt.targets.iter().map(|target| target.fields.len()).max().unwrap_or(0);
+    let fields = attempt.targets.iter().map(|target| target.edited_fields()).max().unwrap_or(0);
     if fields > limits::MAX_TARGET_FIELDS {
         let what = "number of header fields of a target".to_owned();
         return Ok(Err(Rejection::OutOfBounds { what }));

@@ -1,7 +1,7 @@
 //! The call detail record, composed from the call's record when it ends.
 
 use holdline_model::{
-    CallRecord, CallSetup, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan,
+    CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan,
     SlotRecord,
 };
 
@@ -23,7 +23,6 @@ pub(crate) fn compose(
 ) -> Cdr {
     let answered_at = record.answer.as_ref().map(|answer| answer.at);
     let owners = owners_since(slot, record.admit_epoch);
-    let attempts = record.admission.additions.attempts.clone();
     Cdr {
         id: CdrId { index: position.index, position: position.position },
         call: record.call,
@@ -48,8 +47,8 @@ pub(crate) fn compose(
         takeovers: takeovers(slot, record.admit_epoch),
         owners,
         decision: record.terms().map(|terms| terms.decision.clone()),
-        setup: attempts
-            .map(|attempts| CallSetup { pop: record.admission.demand.pop.clone(), attempts }),
+        pop: record.admission.demand.pop.clone(),
+        attempts: record.attempts.clone(),
     }
 }
 

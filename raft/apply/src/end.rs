@@ -3,7 +3,7 @@
 
 use holdline_limit::LimitState;
 use holdline_model::{
-    CallChange, CallRecord, Cause, Disposition, End, Format, Millis, Reply, SlotRecord, limits,
+    CallChange, CallRecord, Disposition, End, Millis, Reply, SlotRecord, limits,
     mutant,
 };
 
@@ -20,7 +20,7 @@ pub(crate) fn apply<S: LimitState>(
     let ending =
         CallEnding { at, by: end.by, cause: &end.cause, disposition: Disposition::Answered };
     let mut cdr = cdr::compose(position, &record, slot, &ending);
-    if state.format()? >= Format::UNCONFIRMED_CALLS && end.cause == Cause::unconfirmed() {
+    if end.ack_timed_out {
         cdr.duration_ms = 0;
     }
     let elsewhere = || mutant::node().is_some_and(|node| node != slot.owner.0);

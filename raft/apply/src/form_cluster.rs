@@ -29,6 +29,7 @@ pub(crate) fn apply<S: State>(
         cluster: form.cluster,
         slots: form.slots,
         formed_at: form.at,
+        token_key: form.token_key,
         roster: Roster { highest, entries: Vec::new() },
     })?;
     actions.push(Action::Formed);

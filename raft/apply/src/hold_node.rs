@@ -22,7 +22,6 @@ pub(crate) fn apply<S: State>(
             rpc: record.rpc,
             pop: record.pop,
             role: record.role,
-            nonce: 0,
             held,
             at,
         },

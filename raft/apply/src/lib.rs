@@ -46,7 +46,6 @@ mod remove_user;
 mod set_draining;
 mod set_format;
 mod set_homes;
-mod set_token_key;
 mod set_trunk;
 mod sweep;
 mod sweep_bindings;
@@ -131,7 +130,6 @@ pub fn apply<S: LimitState>(
         Command::HoldNode(command) => hold_node::apply(state, position, *command)?,
         Command::Cdr(command) => cdrs::apply(state, position, command)?,
         Command::SetFormat(command) => set_format::apply(state, position, *command)?,
-        Command::SetTokenKey(command) => set_token_key::apply(state, position, *command)?,
         Command::SetConfig(command) => config::set(state, position, command, actions)?,
         Command::ConfirmConfig(command) => config::confirm(state, position, *command)?,
         Command::Access(command) => access::apply(state, position, command)?,

@@ -8,7 +8,7 @@
 //! knows when its own tables say so.
 
 use holdline_model::{
-    Binding, BindingChange, Format, FormerContact, LocationRecord, Register, Rejection, Reply,
+    Binding, BindingChange, FormerContact, LocationRecord, Register, Rejection, Reply,
     State, limits,
 };
 
@@ -39,8 +39,7 @@ pub(crate) fn apply<S: State>(
         return Ok(Err(Rejection::OutOfBounds { what: what.to_owned() }));
     }
     let per_aor = user.max_bindings.unwrap_or(command.bounds.per_aor);
-    let keeps_former = state.format()? >= Format::FORMER_CONTACTS;
-    let after = match changed(before.as_ref(), command, per_aor, keeps_former) {
+    let after = match changed(before.as_ref(), command, per_aor) {
         Ok(after) => after,
         Err(rejection) => return Ok(Err(rejection)),
     };
@@ -62,7 +61,6 @@ fn changed(
     before: Option<&LocationRecord>,
     command: &Register,
     per_aor: u16,
-    keeps_former: bool,
 ) -> Result<LocationRecord, Rejection> {
     let mut after = before.cloned().unwrap_or_else(|| LocationRecord {
         aor: command.aor.clone(),
@@ -75,9 +73,7 @@ fn changed(
     for change in &command.changes {
         match change {
             BindingChange::Put(binding) => {
-                if keeps_former {
-                    note_former(&mut after, binding);
-                }
+                note_former(&mut after, binding);
                 put(&mut after.bindings, binding, command)?;
             }
             BindingChange::Remove { key } => {

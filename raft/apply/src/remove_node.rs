@@ -70,7 +70,6 @@ fn entry(
             rpc: record.rpc,
             pop: record.pop.clone(),
             role: record.role,
-            nonce: 0,
             held: false,
             at,
         },
@@ -85,7 +84,6 @@ fn nobody(node: NodeId, remove: RemoveNode) -> RosterEntry {
         rpc: std::net::SocketAddr::from(([0, 0, 0, 0], 0)),
         pop: holdline_model::Name::default(),
         role: holdline_model::NodeRole::Full,
-        nonce: 0,
         held: false,
         at: remove.at,
     }

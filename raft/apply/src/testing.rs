@@ -8,7 +8,7 @@ use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis, NodeId, NodeRecord,
-    RegistrarTotals, SlotId, SlotRecord, State, TokenKey, UserRecord,
+    RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 
 /// All tables of a group.
@@ -30,8 +30,6 @@ pub struct MapState {
     pub keeping: CdrKeeping,
     /// The format.
     pub format: Format,
-    /// The key of tokens.
-    pub token_key: Option<TokenKey>,
     /// The configuration that all nodes share, by version.
     pub configs: BTreeMap<u64, Arc<ConfigVersion>>,
     /// Keyed records, encoded.
@@ -161,15 +159,6 @@ impl State for MapState {
 
     fn put_format(&mut self, format: Format) -> Result<(), Infallible> {
         self.format = format;
-        Ok(())
-    }
-
-    fn token_key(&self) -> Result<Option<TokenKey>, Infallible> {
-        Ok(self.token_key)
-    }
-
-    fn put_token_key(&mut self, key: TokenKey) -> Result<(), Infallible> {
-        self.token_key = Some(key);
         Ok(())
     }
 

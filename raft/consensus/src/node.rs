@@ -338,7 +338,6 @@ impl JoinTasks {
                 node: Some(options.node),
                 is_rejoin: true,
                 had_store: false,
-                nonce: 1,
                 rpc: options.member.rpc,
                 pop: options.member.pop.clone(),
                 role: options.member.role,

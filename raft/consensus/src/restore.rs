@@ -220,6 +220,7 @@ impl Restore<'_> {
             Phase::Answered | Phase::Confirmed | Phase::Finished => CallChange::End(End {
                 by,
                 cause,
+                ack_timed_out: false,
                 bye_caller: false,
                 bye_callee: false,
                 bye_cseq: None,

@@ -34,7 +34,7 @@ pub struct ActiveCall {
     /// The time of admission.
     pub started_at: Millis,
     /// The targets tried so far.
-    pub attempts: Option<TrunkAttempts>,
+    pub attempts: TrunkAttempts,
 }
 
 impl ActiveCall {
@@ -52,7 +52,7 @@ impl ActiveCall {
             called: truncate(&admission.demand.called).into(),
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
             started_at: admission.at,
-            attempts: admission.additions.attempts.clone(),
+            attempts: record.attempts.clone(),
         }
     }
 
@@ -96,7 +96,7 @@ impl ActiveCalls {
 
     pub(crate) fn update_attempts(&mut self, record: &CallRecord) {
         if let Some(up) = self.up.get_mut(&record.call) {
-            up.attempts.clone_from(&record.admission.additions.attempts);
+            up.attempts.clone_from(&record.attempts);
         }
     }
 

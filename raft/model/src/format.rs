@@ -1,58 +1,56 @@
-//! Formats: what may stand in the log, in the tables and in messages between nodes.
+//! Format versions of the Raft log, the replicated tables and the messages between nodes.
 //!
-//! | format | since | what it adds |
-//! |---|---|---|
-//! | 2 | 0.1.0 | the first that is kept |
-//! | 3 | 0.1.0 | [`LocationRecord::former`](crate::LocationRecord::former); [`SetFormat`](crate::SetFormat) |
-//! | 4 | 0.1.0 | [`SetTokenKey`](crate::SetTokenKey); the [`Seal`](crate::Seal) of a call, in its admission and in its record |
-//! | 5 | 0.1.0 | snapshots without call detail records; nodes fetch from each other those that they lack |
-//! | 6 | 0.1.0 | an answer that nobody confirmed is billed without a duration; [`CallAdditions::otherwise`](crate::CallAdditions::otherwise); [`SetConfig`](crate::Command::SetConfig); [`Keyed`](crate::Keyed) records |
-//! | 7 | 0.1.0 | alarms; what figures need of a call; what is traced, and who hears of alarms, in the configuration |
+//! There is one format, 1. It may change freely until the first tagged release. After that, a
+//! change to a stored or transmitted type needs a new format, which a cluster adopts by a rolling
+//! upgrade:
 //!
-//! The format is part of the replicated state: every node changes it at the same entry. What a format adds
-//! may be written from that entry on, and not before.
+//! 1. Each node advertises the newest format that it supports, in gossip and in every RPC.
+//! 2. When every member supports a newer format, the leader commits [`crate::SetFormat`].
+//! 3. From that log entry on, nodes may write the new versions of records. Every record starts with
+//!    its version, so records written earlier remain readable.
+//! 4. A binary that does not support the cluster's format rejects the data directory and its
+//!    backups, and the other nodes reject its RPCs.
+//!
+//! [`Format::TEST`] keeps this mechanism tested while there is no real second format.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::{Deserialize, Serialize};
 
-/// The number of a format.
+/// A format version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
 pub struct Format(pub u8);
 
-impl Format {
-    /// The oldest that this program reads, and that of a cluster that has said nothing else.
-    pub const OLDEST: Self = Self(2);
-    /// The newest that this program reads.
-    pub const NEWEST: Self = Self(7);
-    /// Former contacts of devices are kept.
-    pub const FORMER_CONTACTS: Self = Self(3);
-    /// Calls have seals.
-    pub const SEALED_CALLS: Self = Self(4);
-    /// Snapshots leave call detail records out.
-    pub const RECORDS_APART: Self = Self(5);
-    /// Nodes share a configuration.
-    pub const SHARED_CONFIG: Self = Self(6);
-    /// The admin API has tokens with roles, and an audit log.
-    pub const ACCESS: Self = Self(6);
-    /// A call whose answer the caller never confirmed has no duration.
-    pub const UNCONFIRMED_CALLS: Self = Self(6);
-    /// A call keeps what the configuration has decided for it, and its targets replace and remove header fields.
-    pub const CALL_TERMS: Self = Self(6);
-    /// A redirected call keeps the contacts that are left.
-    pub const CONTACTS_LEFT: Self = Self(6);
-    /// The configuration says which calls are traced.
-    pub const TRACES: Self = Self(7);
-    /// A call and its record keep what figures need.
-    pub const FIGURES: Self = Self(7);
-    /// Alarms are replicated.
-    pub const ALARMS: Self = Self(7);
+static SUPPORTS_TEST_FORMAT: AtomicBool = AtomicBool::new(false);
 
-    /// The format of that number, if this program reads it.
+impl Format {
+    /// The oldest format that this binary supports. A new cluster starts with it.
+    pub const OLDEST: Self = Self(1);
+    /// A test-only format that changes the layout of user records. It is supported only after
+    /// [`Self::enable_test_format`].
+    pub const TEST: Self = Self(2);
+
+    /// Returns the newest format that this binary supports.
+    #[must_use]
+    pub fn newest() -> Self {
+        if SUPPORTS_TEST_FORMAT.load(Ordering::Relaxed) { Self::TEST } else { Self::OLDEST }
+    }
+
+    /// Makes this process support [`Self::TEST`].
+    ///
+    /// The only caller is the `main` of `holdline-next`, a binary of the cluster tests that stands
+    /// in for a future release. No option or environment variable of `holdline` leads here.
+    pub fn enable_test_format() {
+        SUPPORTS_TEST_FORMAT.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the format with this number, if this binary supports it.
     #[must_use]
     pub fn known(number: u32) -> Option<Self> {
         let format = u8::try_from(number).ok().map(Self)?;
-        (Self::OLDEST..=Self::NEWEST).contains(&format).then_some(format)
+        (Self::OLDEST..=Self::newest()).contains(&format).then_some(format)
     }
 }
 

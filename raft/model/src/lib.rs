@@ -38,7 +38,7 @@ pub use command::{
     FormCluster, HoldNode, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
     RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings, RemoveNode, RemoveUser,
     Reply, ResetLimits, SetConfig, SetDraining, SetFormat, SetHomes,
-    SetTokenKey, SetTrunk, SlotHome, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
+    SetTrunk, SlotHome, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
 };
 pub use format::Format;
 pub use hop::{Hop, Transport};
@@ -46,7 +46,7 @@ pub use ids::{CallId, CdrId, ClusterId, Epoch, GroupId, Incarnation, NodeId, Slo
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use name::Name;
 pub use record::{
-    Admission, AnswerState, Binding, BranchFailure, Branches, CallAdditions, CallRecord,
+    Admission, AnswerState, Binding, BranchFailure, Branches, CallRecord,
     CancelCause, Cause, Cdr, CdrKeeping, CdrSink, ClusterRecord, ConfigVersion, CseqShift, Dialog,
     DisabledTrunk, DisabledTrunks, Disposition, EarlyState, EndState, FormerContact, Ha1, HangupBy,
     InvalidPattern, Listener, LocationRecord, MemberStanding, NodeRecord, NodeRole, NumberPattern,
@@ -54,7 +54,7 @@ pub use record::{
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
-pub use record::{CallSetup, TrunkAttempt, TrunkAttempts};
+pub use record::{TrunkAttempt, TrunkAttempts};
 pub use seal::{Seal, TokenKey};
 pub use state::State;
 pub use time::Millis;

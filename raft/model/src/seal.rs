@@ -10,9 +10,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use siphasher::{sip, sip128};
 
-use crate::{CallId, CallToken};
+use crate::{CallId, CallToken, TokenKind};
 
-/// The key of which the seals of all calls are made. Drawn once; see [`crate::SetTokenKey`].
+/// The key of which the seals of all calls are made. Drawn once; see [`crate::FormCluster`].
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenKey([u8; 16]);
 
@@ -37,15 +37,18 @@ impl TokenKey {
         Seal(sip128::SipHasher24::new_with_key(&self.0).hash(&text).as_bytes())
     }
 
-    /// Whether a token says that it is sealed, and is not by this key. One without a seal may be that of a call
-    /// that was admitted before there was a key: its record tells.
+    /// Returns whether an identifier has a wrong MAC, or lacks the MAC that its kind requires.
     #[must_use]
     pub fn is_forged(&self, token: &CallToken<'_>) -> bool {
-        token.is_sealed() && !self.seal(token.call).is_of(token)
+        let is_public = matches!(token.kind, TokenKind::Stateless | TokenKind::HandedOver(_));
+        (token.is_sealed() || !is_public) && !self.seal(token.call).is_of(token)
     }
 }
 
 impl Seal {
+    /// The all-zero key of [`crate::Admit::blank`].
+    pub(crate) const BLANK: Self = Self([0; 16]);
+
     pub(crate) fn mac(&self, text: &[u8]) -> u64 {
         sip::SipHasher24::new_with_key(&self.0).hash(text)
     }

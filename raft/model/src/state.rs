@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
-    RegistrarTotals, SlotId, SlotRecord, TokenKey, UserRecord,
+    RegistrarTotals, SlotId, SlotRecord, UserRecord,
 };
 
 /// The tables of one Raft group.
@@ -27,10 +27,6 @@ pub trait State {
     /// Writes the format.
     fn put_format(&mut self, format: Format) -> Result<(), Self::Error>;
 
-    /// The key of the tokens of calls; `None` if none was set.
-    fn token_key(&self) -> Result<Option<TokenKey>, Self::Error>;
-    /// Writes the key.
-    fn put_token_key(&mut self, key: TokenKey) -> Result<(), Self::Error>;
 
     /// The trunks that are not to be called.
     fn disabled_trunks(&self) -> Result<DisabledTrunks, Self::Error>;

@@ -52,8 +52,8 @@ pub struct CallToken<'a> {
 pub struct CallTokens {
     /// Which call.
     pub call: CallId,
-    /// `None` for one that was admitted before the cluster had a key.
-    pub seal: Option<Seal>,
+    /// The call's signing key.
+    pub seal: Seal,
 }
 
 const MARK: &str = "hl";
@@ -154,17 +154,12 @@ impl CallTokens {
     /// Whether a token is one of this call's.
     #[must_use]
     pub fn has(&self, token: &CallToken<'_>) -> bool {
-        token.call == self.call
-            && match self.seal {
-                Some(seal) => seal.is_of(token),
-                None => !token.is_sealed(),
-            }
+        token.call == self.call && self.seal.is_of(token)
     }
 
     fn make(&self, mark: &str, name: &str) -> String {
         let call = self.call.to_string();
-        let Some(seal) = self.seal else { return [mark, &call, name].concat() };
-        let mac: [u8; MAC_LEN] = hex(seal.mac(name.as_bytes()));
+        let mac: [u8; MAC_LEN] = hex(self.seal.mac(name.as_bytes()));
         let mac = std::str::from_utf8(&mac).unwrap_or_default();
         [mark, &call, "-", mac, name].concat()
     }
@@ -178,27 +173,22 @@ mod tests {
     const CALL: CallId = CallId { slot: SlotId(7), nonce: 0xfeed };
     const KEY: TokenKey = TokenKey::new([7; 16]);
 
-    fn bare() -> CallTokens {
-        CallTokens { call: CALL, seal: None }
-    }
-
     fn sealed() -> CallTokens {
-        CallTokens { call: CALL, seal: Some(KEY.seal(CALL)) }
+        CallTokens { call: CALL, seal: KEY.seal(CALL) }
     }
 
     #[test]
     fn tags_tell_call_and_side() {
-        for tokens in [bare(), sealed()] {
-            for (text, kind) in [
-                (tokens.caller_tag(), TokenKind::CallerTag),
-                (tokens.dialog_tag(11), TokenKind::CallerTag),
-                (tokens.callee_tag(), TokenKind::CalleeTag),
-                (tokens.callee_call_id(), TokenKind::CalleeCallId),
-            ] {
-                let token = CallToken::from_tag(text.as_bytes()).unwrap();
-                assert_eq!((token.call, token.kind), (CALL, kind));
-                assert!(tokens.has(&token) && !KEY.is_forged(&token));
-            }
+        let tokens = sealed();
+        for (text, kind) in [
+            (tokens.caller_tag(), TokenKind::CallerTag),
+            (tokens.dialog_tag(11), TokenKind::CallerTag),
+            (tokens.callee_tag(), TokenKind::CalleeTag),
+            (tokens.callee_call_id(), TokenKind::CalleeCallId),
+        ] {
+            let token = CallToken::from_tag(text.as_bytes()).unwrap();
+            assert_eq!((token.call, token.kind), (CALL, kind));
+            assert!(tokens.has(&token) && !KEY.is_forged(&token));
         }
         let handed_over = CallToken::handed_over(CALL, Side::Callee);
         let kind = CallToken::from_tag(handed_over.as_bytes()).map(|token| token.kind);
@@ -206,22 +196,21 @@ mod tests {
         let stateless = CallToken::stateless_tag();
         let stateless = CallToken::from_tag(stateless.as_bytes());
         assert_eq!(stateless.map(|token| token.kind), Some(TokenKind::Stateless));
+        assert!(!KEY.is_forged(&stateless.unwrap()));
     }
 
     #[test]
     fn branches_tell_the_call_and_have_their_suffix_behind_the_first_dot() {
-        for tokens in [bare(), sealed()] {
-            let branch = tokens.branch("y0.00ff");
-            let token = CallToken::from_branch(branch.as_bytes()).unwrap();
-            assert_eq!((token.call, token.kind), (CALL, TokenKind::Branch));
-            assert!(tokens.has(&token));
-            assert_eq!(branch.split_once('.').unwrap().1, "y0.00ff");
-        }
+        let tokens = sealed();
+        let branch = tokens.branch("y0.00ff");
+        let token = CallToken::from_branch(branch.as_bytes()).unwrap();
+        assert_eq!((token.call, token.kind), (CALL, TokenKind::Branch));
+        assert!(tokens.has(&token));
+        assert_eq!(branch.split_once('.').unwrap().1, "y0.00ff");
     }
 
     #[test]
     fn the_text_of_a_token_is_pinned() {
-        assert_eq!(bare().caller_tag(), "hl0007000000000000feeda");
         assert_eq!(sealed().caller_tag(), "hl0007000000000000feed-6dd4d195d66f3c35a");
         assert_eq!(sealed().branch("i0"), "z9hG4bKhl0007000000000000feed-855bde10f8d3a5af.i0");
     }
@@ -240,12 +229,10 @@ mod tests {
         ] {
             let token = CallToken::from_tag(forged.as_bytes()).unwrap();
             assert!(!tokens.has(&token), "{forged}");
-            assert!(KEY.is_forged(&token) || !token.is_sealed(), "{forged}");
+            assert!(KEY.is_forged(&token), "{forged}");
         }
         let branch = format!("z9hG4bK{stem}-{mac}.a");
         assert!(KEY.is_forged(&CallToken::from_branch(branch.as_bytes()).unwrap()));
-        // A call without a seal does not get one by being called so.
-        assert!(!bare().has(&CallToken::from_tag(tag.as_bytes()).unwrap()));
     }
 
     #[test]

@@ -105,7 +105,7 @@ impl Interceptor for RpcCredentials {
         request.metadata_mut().insert(HEADER, self.value.clone());
         let active_format = MetadataValue::from(u16::from((self.active_format.0)().0));
         request.metadata_mut().insert(FORMAT_HEADER, active_format);
-        let reads = MetadataValue::from(u16::from(Format::NEWEST.0));
+        let reads = MetadataValue::from(u16::from(Format::newest().0));
         request.metadata_mut().insert(READS_HEADER, reads);
         Ok(request)
     }
@@ -144,7 +144,7 @@ fn format_mismatch(request: &Request<()>, ours: Format) -> Option<String> {
         return Some(format!("the {FORMAT_HEADER} or {READS_HEADER} header is missing or invalid"));
     };
     if Format::known(active_format.0.into()).is_none() {
-        let (oldest, newest) = (Format::OLDEST, Format::NEWEST);
+        let (oldest, newest) = (Format::OLDEST, Format::newest());
         return Some(format!("the caller uses format {active_format}, but this node supports only {oldest} to {newest}"));
     }
     (reads < ours).then(|| {
@@ -213,17 +213,16 @@ mod tests {
             }
             format_mismatch(&request, Format(ours))
         };
-        assert!(why("2", None, 2).is_some(), "both headers are required");
-        assert_eq!(why("2", Some("3"), 3), None, "the caller has not applied the upgrade yet");
-        assert_eq!(why("3", Some("3"), 2), None, "this node has not applied the upgrade yet");
-        assert_eq!(why("2", Some("9"), 3), None, "the caller runs a newer binary");
-        let older = "the caller supports formats up to 2, but this cluster uses 3: upgrade the caller";
-        assert_eq!(why("2", Some("2"), 3).as_deref(), Some(older));
-        let newest = Format::NEWEST.0;
-        let later = format!("the caller uses format 9, but this node supports only 2 to {newest}");
-        assert_eq!(why("9", Some("10"), 3), Some(later));
-        assert!(why("1", Some("2"), 2).is_some());
-        assert!(why("two", Some("2"), 2).is_some());
+        assert!(why("1", None, 1).is_some(), "both headers are required");
+        assert_eq!(why("1", Some("1"), 1), None);
+        assert_eq!(why("1", Some("2"), 1), None, "the caller runs a newer binary");
+        assert_eq!(why("1", Some("2"), 2), None, "the caller has not applied the upgrade yet");
+        let older = "the caller supports formats up to 1, but this cluster uses 2: upgrade the caller";
+        assert_eq!(why("1", Some("1"), 2).as_deref(), Some(older));
+        let newer = "the caller uses format 2, but this node supports only 1 to 1";
+        assert_eq!(why("2", Some("2"), 1).as_deref(), Some(newer));
+        assert!(why("0", Some("1"), 1).is_some());
+        assert!(why("two", Some("1"), 1).is_some());
     }
 
     #[test]
@@ -234,7 +233,7 @@ mod tests {
         request.metadata_mut().insert(FORMAT_HEADER, "9".parse().unwrap());
         let rejected =
             RpcAuthenticator::new(&secret, ActiveFormat::default(), "raft").call(request).unwrap_err();
-        let text = "incompatible format versions: the caller uses format 9, but this node supports only 2 to ";
+        let text = "incompatible format versions: the caller uses format 9, but this node supports only 1 to ";
         assert!(rejected.message().starts_with(text), "{}", rejected.message());
     }
 

@@ -1,7 +1,12 @@
-//! Bytes of everything that is stored or sent: one format version byte, then bincode.
+//! The encoding of everything that is stored or sent between nodes: one version byte, then bincode.
 //!
-//! The only crate that names `bincode`. It does not know which types exist: the persisted records
-//! and commands are listed, with their golden bytes, in the tests of `storage/store` (`formats`).
+//! The version byte is the number of the [`Format`] that introduced the value's layout. A type with
+//! a single layout uses [`encode`] and [`decode`]. A type that gains a second layout gets an enum
+//! with one variant per version, and uses [`encode_as`], [`version_of`] and [`decode_as`];
+//! `tables/users.rs` in `storage/store` is the example to follow.
+//!
+//! This is the only crate that depends on `bincode`. The round-trip tests of all records and
+//! commands are in the `formats` module of `storage/store`.
 //!
 //! Invariant: decoding hostile bytes neither panics nor allocates more than a fixed multiple
 //! ([`AMPLIFICATION`]) of the size class of the input ([`SIZE_CLASSES`]).
@@ -9,16 +14,14 @@
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation)]
 
 mod error;
-mod prefix;
 mod scratch;
 
 use bincode::config;
-use holdline_model::{CallAdditions, Cdr, Command, Format};
+use holdline_model::{Command, Format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use error::CodecError;
-pub use prefix::decode_prefix;
 
 /// The format in front of every value that can be said in the oldest one, which is nearly all of them. A
 /// type that has changed since names its own when it is encoded ([`encode_as`]).
@@ -49,7 +52,7 @@ const MEDIUM: usize = 64 << 10;
 /// # Errors
 /// As [`encode`], beyond [`MAX_COMMAND_BYTES`].
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
-    encode_call(command, &command.additions(), MAX_COMMAND_BYTES)
+    encode_within(command, MAX_COMMAND_BYTES)
 }
 
 /// Decodes a command, whole: bytes left over are an error.
@@ -57,90 +60,7 @@ pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
 /// # Errors
 /// As [`decode`].
 pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
-    let (command, additions): (Command, _) = decode_call(bytes, MAX_COMMAND_BYTES)?;
-    Ok(command.with_additions(additions))
-}
-
-/// Encodes a call's record, or a command, with what newer formats have added behind it: in the oldest format that can
-/// say it.
-///
-/// # Errors
-/// As [`encode`], beyond `limit` bytes.
-pub fn encode_call<T: Serialize>(
-    value: &T,
-    additions: &CallAdditions,
-    limit: usize,
-) -> Result<Vec<u8>, CodecError> {
-    match additions {
-        CallAdditions { seal, otherwise, terms, attempts: Some(attempts) } => {
-            encode_in(Format::FIGURES.0, &(value, seal, otherwise, terms, attempts), limit)
-        }
-        CallAdditions { seal: None, otherwise: None, terms: None, .. } => {
-            encode_within(value, limit)
-        }
-        CallAdditions { seal: Some(seal), otherwise: None, terms: None, .. } => {
-            encode_in(Format::SEALED_CALLS.0, &(value, seal), limit)
-        }
-        CallAdditions { seal, otherwise, terms, .. } => {
-            encode_in(Format::CONTACTS_LEFT.0, &(value, seal, otherwise, terms), limit)
-        }
-    }
-}
-
-/// Reads it back.
-///
-/// # Errors
-/// As [`decode`].
-pub fn decode_call<T: DeserializeOwned>(
-    bytes: &[u8],
-    limit: usize,
-) -> Result<(T, CallAdditions), CodecError> {
-    match format_of(bytes) {
-        Some(Format::SEALED_CALLS) => {
-            let (value, seal) = decode_in(Format::SEALED_CALLS.0, bytes, limit)?;
-            Ok((value, CallAdditions { seal: Some(seal), ..CallAdditions::default() }))
-        }
-        Some(Format::CONTACTS_LEFT) => {
-            let (value, seal, otherwise, terms) = decode_in(Format::CONTACTS_LEFT.0, bytes, limit)?;
-            Ok((value, CallAdditions { seal, otherwise, terms, attempts: None }))
-        }
-        Some(Format::FIGURES) => {
-            let (value, seal, otherwise, terms, attempts) =
-                decode_in(Format::FIGURES.0, bytes, limit)?;
-            Ok((value, CallAdditions { seal, otherwise, terms, attempts: Some(attempts) }))
-        }
-        Some(_) | None => Ok((decode_within(bytes, limit)?, CallAdditions::default())),
-    }
-}
-
-/// Encodes a call detail record in the oldest format that can say it.
-///
-/// # Errors
-/// As [`encode`].
-pub fn encode_cdr(cdr: &Cdr) -> Result<Vec<u8>, CodecError> {
-    match (&cdr.decision, &cdr.setup) {
-        (decision, Some(setup)) => encode_as(Format::FIGURES, &(cdr, decision, setup)),
-        (Some(decision), None) => encode_as(Format::CALL_TERMS, &(cdr, decision)),
-        (None, None) => encode(cdr),
-    }
-}
-
-/// Reads it back.
-///
-/// # Errors
-/// As [`decode`].
-pub fn decode_cdr(bytes: &[u8]) -> Result<Cdr, CodecError> {
-    match format_of(bytes) {
-        Some(Format::FIGURES) => {
-            let (cdr, decision, setup) = decode_as(Format::FIGURES, bytes)?;
-            Ok(Cdr { decision, setup: Some(setup), ..cdr })
-        }
-        Some(Format::CALL_TERMS) => {
-            let (cdr, decision) = decode_as(Format::CALL_TERMS, bytes)?;
-            Ok(Cdr { decision: Some(decision), ..cdr })
-        }
-        Some(_) | None => decode(bytes),
-    }
+    decode_within(bytes, MAX_COMMAND_BYTES)
 }
 
 /// Encodes a record.
@@ -168,10 +88,22 @@ pub fn decode_as<T: DeserializeOwned>(format: Format, bytes: &[u8]) -> Result<T,
     decode_in(format.0, bytes, MAX_RECORD_BYTES)
 }
 
-/// The format in which a value was encoded.
-#[must_use]
-pub fn format_of(bytes: &[u8]) -> Option<Format> {
-    bytes.first().copied().map(Format)
+/// Returns the version of an encoded value.
+///
+/// # Errors
+/// [`CodecError::Empty`] if there are no bytes.
+pub fn version_of(bytes: &[u8]) -> Result<Format, CodecError> {
+    bytes.first().copied().map(Format).ok_or(CodecError::Empty)
+}
+
+/// Decodes the leading fields of a record as a `T` and ignores the rest, which is much cheaper when
+/// many records are counted or filtered.
+///
+/// # Errors
+/// As [`decode`], except [`CodecError::Trailing`].
+pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+    let (value, _) = decode_payload(payload(FORMAT_VERSION, bytes, MAX_RECORD_BYTES)?)?;
+    Ok(value)
 }
 
 /// Encodes a message between nodes, or a log entry.

@@ -60,8 +60,9 @@ fn cdr(index: u64) -> Cdr {
         hangup_by: HangupBy::Switch,
         owners: Vec::new(),
         takeovers: 0,
+        pop: "fra".into(),
         decision: None,
-        setup: None,
+        attempts: [].into(),
     }
 }
 

@@ -28,7 +28,7 @@ pub trait AccessApi: Send + Sync + 'static {
     /// Repeated reads and floods of refusals are only counted.
     async fn audit(&self, event: AuditEvent) -> Result<(), ClusterApiError>;
 
-    /// Waits until the events that this node has taken are committed, if the cluster's format has an audit log.
+    /// Waits until the events that this node has taken are committed.
     async fn commit_audit(&self) -> Result<(), ClusterApiError>;
 
     /// Its retention and the ends of its chains.

@@ -1,7 +1,7 @@
 //! Why the cluster could not answer a request.
 
 use holdline_config::PlanError;
-use holdline_model::{CallId, CdrId, Format, Name, NodeId, Rejection};
+use holdline_model::{CallId, CdrId, Name, NodeId, Rejection};
 use holdline_raft::ChangeError;
 use holdline_storage::{CdrReadError, StateError};
 
@@ -75,14 +75,6 @@ pub enum ClusterApiError {
         current: u64,
         /// What was changed since, a sentence each.
         since: Vec<String>,
-    },
-    /// Some nodes run an older program.
-    #[error("the cluster has format {found}, and this needs format {needed}")]
-    OldFormat {
-        /// What it has.
-        found: Format,
-        /// What it needs.
-        needed: Format,
     },
     /// A ban cannot be made or lifted.
     #[error("{0}")]

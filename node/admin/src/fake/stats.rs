@@ -19,11 +19,7 @@ impl Fake {
             rollups.fold(now, cdr).unwrap();
         }
         let up = self.calls.values().filter(|call| call.phase != Phase::Finished);
-        let seizures = |mut up: ActiveCall| {
-            up.attempts.get_or_insert_default();
-            Seizure::of_live(&up)
-        };
-        let live: Vec<_> = up.map(ActiveCall::new).flat_map(seizures).collect();
+        let live: Vec<_> = up.map(ActiveCall::new).flat_map(|up| Seizure::of_live(&up)).collect();
         read(Reading { rollups: &rollups, live: &live, now, is_behind: false })
     }
 }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use holdline_model::Format;
 use holdline_model::alarm::{
     Alarm, AlarmCommand, AlarmMatcher, AlarmStep, AlarmTable, OperatorNote, Severity, Silence,
 };
@@ -73,8 +72,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Ala
     let (table, facts) = (api.alarms().await?, api.quick_facts());
     let (node, mut items, mut found) = (facts.answered_by, Vec::new(), Vec::new());
     let why = if is_current {
-        let (found, needed) = (facts.format, Format::ALARMS);
-        (found < needed).then(|| ClusterApiError::OldFormat { found, needed }.to_string())
+        None
     } else {
         let cause = format!("node {node} reaches no leader that a majority follows");
         found.push(AlarmKind::NoQuorum.finding("cluster", &cause, health::REGAIN_MAJORITY));

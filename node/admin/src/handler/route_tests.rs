@@ -128,7 +128,7 @@ impl RouteTestBody {
             tenant: name(self.tenant, old.map(|cdr| &cdr.tenant))
                 .unwrap_or_else(|| "default".into()),
             headers: headers.collect::<Result<_, _>>()?,
-            pop: name(self.pop, old.and_then(|cdr| Some(&cdr.decision.as_ref()?.pop))),
+            pop: name(self.pop, old.map(|cdr| &cdr.pop)),
             at: self
                 .at
                 .map(|at| params::time("at", &at))

@@ -100,7 +100,7 @@ async fn a_call_has_both_legs_owners_and_deadlines() {
     assert_eq!(call["phase"], "confirmed");
     assert_eq!(call["owner"], 2);
     assert_eq!(call["caller"]["call_id"], "call-1@office");
-    assert_eq!(call["callee"]["call_id"], "hl000100c0ffee00000001c");
+    assert_eq!(call["callee"]["call_id"], "hl000100c0ffee00000001-13bbcfff670ab914c");
     assert_eq!(call["callee"]["dialog"]["local"], "<sip:h@127.0.0.11>;tag=b");
     assert_eq!(call["targets"][1]["current"], true);
     assert_eq!(call["end_by"], "2026-11-23T01:00:03.000Z");

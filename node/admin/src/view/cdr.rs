@@ -59,8 +59,7 @@ pub struct CdrView {
     pub config_version: Option<u64>,
     /// The name of its route, or its prefix; `null` if it took none.
     pub route: Option<String>,
-    /// Each INVITE that was sent for it, in order; empty for a call from before format 7.
-    #[serde(default)]
+    /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
 }
 
@@ -111,7 +110,7 @@ impl From<&Cdr> for CdrView {
             takeovers: cdr.takeovers,
             config_version: cdr.decision.as_ref().map(|it| it.version),
             route: cdr.decision.as_ref().and_then(|it| it.route.as_deref()).map(str::to_owned),
-            attempts: cdr.setup.iter().flat_map(|it| it.attempts.iter()).map(Into::into).collect(),
+            attempts: cdr.attempts.iter().map(Into::into).collect(),
         }
     }
 }

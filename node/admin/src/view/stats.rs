@@ -257,10 +257,6 @@ fn incomplete(coverage: Coverage) -> Option<String> {
         Coverage::Unreadable => {
             "this node cannot read some of its rollups: ask another node".to_owned()
         }
-        Coverage::OldFormat => {
-            "calls from before format 7 are up, and count only when they end: ASR is too low"
-                .to_owned()
-        }
         Coverage::Crowded => {
             "there were more combinations of trunk, tenant and destination than are \
              kept apart; some calls stand under (other): ask for a shorter period or step"

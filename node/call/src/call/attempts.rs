@@ -41,9 +41,9 @@ impl Call {
         }
     }
 
-    /// What the next proposal takes along: all of them, if the record keeps them and knows less.
+    /// What the next proposal takes along: all of them, if the record knows less.
     pub(super) fn new_attempts(&self) -> Option<TrunkAttempts> {
-        let committed = self.record.admission.additions.attempts.as_deref()?;
+        let committed = &*self.record.attempts;
         let observed = self.set_up.attempts.as_slice();
         (self.record.phase == Phase::Inviting && committed != observed).then(|| observed.into())
     }

@@ -147,7 +147,7 @@ impl Call {
 
     /// The redirection that has led to this call, with the contacts that are left.
     fn contacts_left(&self) -> Option<Message> {
-        let left = self.record.admission.additions.otherwise.clone()?;
+        let left = self.record.admission.redirect.clone()?;
         Message::parse(left).ok()
     }
 

@@ -138,7 +138,8 @@ impl Call {
             self.note(ctx);
             return;
         }
-        let end = self.end(HangupBy::Timer, Cause::unconfirmed());
+        let cause = Cause { status: 408, text: "the caller never confirmed the answer".into() };
+        let end = End { ack_timed_out: true, ..self.end(HangupBy::Timer, cause) };
         self.propose(ctx, CallChange::End(end), Some(CallEvent::NoAck));
     }
 
@@ -172,6 +173,7 @@ impl Call {
         End {
             by,
             cause,
+            ack_timed_out: false,
             bye_caller: true,
             bye_callee: true,
             bye_cseq: None,

@@ -183,9 +183,8 @@ impl Call {
         };
         let mut parties = seen_cseq.map(|seen_cseq| Party { seen_cseq, ..Party::default() });
         Side::Caller.of_mut(&mut parties).is_withheld = is_withheld;
-        let attempts = record.admission.additions.attempts.as_deref();
         let attempts =
-            attempts.filter(|_| record.phase == Phase::Inviting).unwrap_or_default().to_vec();
+            if record.phase == Phase::Inviting { record.attempts.to_vec() } else { Vec::new() };
         Self {
             record,
             epoch,

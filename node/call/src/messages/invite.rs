@@ -7,7 +7,7 @@ use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 use super::{pass, suffix};
 use crate::dialogs;
-use crate::rewrite::{self, FROM, TO};
+use crate::rewrite;
 use crate::session_timer::TimerRewrite;
 use holdline_routing::{OurContact, OurVia, is_sips};
 
@@ -28,9 +28,7 @@ pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Opt
     }
     builder = pass::with_allow(builder, invite);
     for field in &target.fields {
-        if let Some((name, value)) =
-            field.split_once(": ").filter(|(name, _)| ![FROM, TO].contains(name))
-        {
+        if let Some((name, value)) = field.split_once(": ") {
             builder = builder.header_named(name, value);
         }
     }
@@ -92,8 +90,7 @@ fn head(
     let target @ Target { uri, hop, routes, .. } = record.targets.get(usize::from(attempt))?;
     let branch = record.tokens().branch(&suffix::invite(attempt));
     let cseq = invite_cseq(attempt);
-    let dialled = rewrite::field(target, TO)
-        .map_or_else(|| format!("<{}>", record.admission.to), str::to_owned);
+    let dialled = target.to.clone().unwrap_or_else(|| format!("<{}>", record.admission.to));
     let mut builder = Builder::request(method, uri)
         .header_display(HeaderName::Via, OurVia(record.seen(*hop), &branch))
         .header_display(HeaderName::MaxForwards, max_forwards);

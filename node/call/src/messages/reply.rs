@@ -16,8 +16,6 @@ pub(crate) enum Refuse {
     BadRequest(&'static str),
     /// 403.
     Forbidden,
-    /// The status of a barring.
-    Barred(u16),
     /// 404.
     NotFound,
     /// 405.
@@ -81,7 +79,7 @@ impl Refuse {
             Self::NotImplemented => 501,
             Self::Unavailable(_) => 503,
             Self::TooLong => 513,
-            Self::Limited { status, .. } | Self::Barred(status) => status,
+            Self::Limited { status, .. }  => status,
         }
     }
 }
@@ -91,7 +89,6 @@ pub(crate) fn refuse(request: &Message, hop: Hop, why: Refuse) -> Bytes {
     let reason = match why {
         Refuse::BadRequest(reason) => reason,
         Refuse::Forbidden
-        | Refuse::Barred(_)
         | Refuse::NotFound
         | Refuse::NotAllowed
         | Refuse::BadExtension
@@ -142,7 +139,6 @@ pub(crate) fn refuse(request: &Message, hop: Hop, why: Refuse) -> Bytes {
         }
         Refuse::BadRequest(_)
         | Refuse::Forbidden
-        | Refuse::Barred(_)
         | Refuse::NotFound
         | Refuse::Absent
         | Refuse::TooLong

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_model::{Aor, CallId, CallRecord, Format, LocationRecord, TokenKey, UserRecord};
+use holdline_model::{Aor, CallId, CallRecord, LocationRecord, TokenKey, UserRecord};
 
 /// The replicated state cannot be read now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,22 +33,22 @@ pub trait Directory: fmt::Debug + Send + Sync {
     /// The state cannot be read.
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable>;
 
-    /// The cluster's format: what newer ones have added is not said.
-    fn format(&self) -> Format {
-        Format::NEWEST
-    }
-
-    /// The key of the tokens of new calls; `None` if the cluster has none yet.
-    fn token_key(&self) -> Option<TokenKey> {
-        None
-    }
+    /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
+    fn token_key(&self) -> Option<TokenKey>;
 }
 
 /// A directory of nobody.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct NoUsers {
     /// The key of the tokens of new calls.
-    pub token_key: Option<TokenKey>,
+    pub token_key: TokenKey,
+}
+
+impl Default for NoUsers {
+    /// Uses an all-zero key, which is suitable only for tests and simulations.
+    fn default() -> Self {
+        Self { token_key: TokenKey::new([0; 16]) }
+    }
 }
 
 impl Directory for NoUsers {
@@ -57,7 +57,7 @@ impl Directory for NoUsers {
     }
 
     fn token_key(&self) -> Option<TokenKey> {
-        self.token_key
+        Some(self.token_key)
     }
 
     fn applied(&self) -> u64 {

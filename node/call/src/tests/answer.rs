@@ -1,4 +1,4 @@
-use holdline_model::{Cause, Disposition, HangupBy, Phase};
+use holdline_model::{Disposition, HangupBy, Phase};
 
 use super::driver::*;
 use crate::{Event, Unconfirmed};
@@ -78,7 +78,7 @@ fn without_an_ack_both_sides_get_a_bye_after_64_t1() {
     let cdr = world.cdr();
     assert_eq!(cdr.disposition, Disposition::Answered);
     assert_eq!(cdr.hangup_by, HangupBy::Timer);
-    assert_eq!((cdr.duration_ms, &cdr.cause), (0, &Cause::unconfirmed()), "nobody has talked");
+    assert_eq!((cdr.duration_ms, cdr.cause.status), (0, 408), "nobody has talked");
     assert_eq!(cdr.ended_at.since(cdr.answered_at.unwrap()), 32_000);
     let what = Unconfirmed::Answer;
     assert!(world.events.contains(&Event::GaveUp { call: world.call(), what }));
@@ -109,7 +109,7 @@ fn a_request_of_the_early_dialog_does_not_confirm_the_answer() {
     let (_, ok) = world.answered();
     world.receive(caller(), request_from_caller("PRACK", 2, &ok, ""));
     world.pass(32_000);
-    assert_eq!(world.cdr().cause, Cause::unconfirmed());
+    assert_eq!(&*world.cdr().cause.text, "the caller never confirmed the answer");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, FormCluster, Format, Hop,
+    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, FormCluster, Hop,
     Incarnation, Millis, NodeId, NodeUp, Reply, SlotId, SlotMove, TokenKey, TransferReason,
     TransferSlots, Transport,
 };
@@ -126,7 +126,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// One that gives its calls seals.
 fn engine(options: CallOptions, routing: Arc<Routing>) -> CallEngine {
-    let nobody = NoUsers { token_key: Some(TokenKey::new([7; 16])) };
+    let nobody = NoUsers { token_key: TokenKey::new([7; 16]) };
     let (registrar, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
     CallEngine::new(options, routing, [7; 32]).with_registrar(registrar, key, Arc::new(nobody))
 }
@@ -149,7 +149,7 @@ impl World {
         let mut world = Self {
             now: START,
             engine,
-            state: MapState { format: Format::NEWEST, ..MapState::default() },
+            state: MapState::default(),
             decide: Decide::Commit,
             held: Vec::new(),
             proposed: 0,
@@ -178,6 +178,7 @@ impl World {
             })));
         }
         world.command(Command::FormCluster(FormCluster {
+            token_key: holdline_model::TokenKey::new([7; 16]),
             cluster: ClusterId(1),
             slots: 2,
             members: vec![NodeId(1), NodeId(2)],

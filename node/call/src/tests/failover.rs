@@ -197,7 +197,7 @@ fn the_cdr_has_every_attempt_with_its_times_although_the_owner_changed_and_no_co
         world.pass(20);
         world.receive(target(1), response(&second, status, ""));
     }
-    let attempts = world.cdr().setup.as_ref().unwrap().attempts.iter();
+    let attempts = world.cdr().attempts.iter();
     let told: Vec<_> = attempts.map(|it| (it.sent_ms, it.rang_ms, it.over_ms, it.status)).collect();
     assert_eq!(told, [(0, None, Some(30), Some(503)), (30, Some(60), Some(100), Some(486))]);
     assert_eq!(world.record().step.0, 4, "admitted, attempted, ringing, failed");

@@ -32,6 +32,10 @@ pub(super) const OURS: &str = "192.0.2.1:5060";
 pub(super) struct Shared(pub(super) Arc<Mutex<MapState>>, pub(super) Arc<AtomicU64>);
 
 impl Directory for Shared {
+    fn token_key(&self) -> Option<holdline_model::TokenKey> {
+        Some(holdline_model::TokenKey::new([7; 16]))
+    }
+
     fn applied(&self) -> u64 {
         self.1.load(std::sync::atomic::Ordering::Relaxed)
     }
@@ -170,7 +174,7 @@ impl World {
             })));
         }
         let at = Millis(START);
-        let form = FormCluster { cluster: ClusterId(1), slots: 2, members, at };
+        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at };
         self.apply(&Command::FormCluster(form));
     }
 

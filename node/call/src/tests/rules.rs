@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{Aor, CallId, CallRecord, Format, HangupBy, Hop, LocationRecord, UserRecord};
+use holdline_model::{HangupBy, Hop};
 use holdline_routing::{
     Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Policy, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkState,
     TrunkGroup, TrunkHealth, Reachability, TrunkTrials, TrunksView,
 };
-use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
 use super::driver::*;
 use super::redirects::moved;
-use crate::{CallEngine, CallOptions, Directory, RegistrarOptions, TestedCall, Unreadable};
+use crate::{CallEngine, CallOptions, TestedCall};
 
 fn written(format: NumberFormat) -> Vec<NumberRule> {
     vec![NumberRule { prefix: String::new(), edit: NumberEdit::Format(format, Country::new(49)) }]
@@ -246,7 +245,7 @@ fn other_percentages_move_as_many_old_calls_as_they_differ_by() {
     let is_moved = |nonce: &u64| {
         cdr.call.nonce = *nonce;
         let [was, is] =
-            both.each_ref().map(|it| it.destination(&cdr, crate::USERS, "", &|_| false));
+            both.each_ref().map(|it| it.destination(&cdr, crate::USERS, &|_| false));
         was != is
     };
     let moved = (0..1_000).filter(is_moved).count();
@@ -356,50 +355,4 @@ fn the_service_urn_of_an_emergency_call_stays_in_to() {
     let found =
         tester().test_route(START, Hop::udp(switch(), caller()), &TrunksView::default(), &call);
     assert!(found.targets[0].1.iter().any(|field| field == "To: <urn:service:sos>"));
-}
-
-#[derive(Debug)]
-struct HeldAtFive;
-
-impl Directory for HeldAtFive {
-    fn format(&self) -> Format {
-        Format(5)
-    }
-
-    fn applied(&self) -> u64 {
-        0
-    }
-
-    fn user(&self, _: &Aor) -> Result<Option<UserRecord>, Unreadable> {
-        Ok(None)
-    }
-
-    fn location(&self, _: &Aor) -> Result<Option<LocationRecord>, Unreadable> {
-        Ok(None)
-    }
-
-    fn call(&self, _: CallId) -> Result<Option<CallRecord>, Unreadable> {
-        Ok(None)
-    }
-}
-
-#[test]
-fn an_older_format_gets_nothing_that_an_older_program_would_misread() {
-    for (to, status) in [("069123", Some(503)), ("0900123", Some(603)), ("110", None)] {
-        let engine = tester().with_registrar(
-            RegistrarOptions::default(),
-            NonceKey::new([0; 32]),
-            Arc::new(HeldAtFive),
-        );
-        let found = engine.test_route(
-            START,
-            Hop::udp(switch(), caller()),
-            &TrunksView::default(),
-            &tested(to),
-        );
-        assert_eq!(found.refusal.map(|cause| cause.status), status);
-        assert!(
-            found.record.is_none_or(|it| it.terms().is_none() && it.targets[0].fields.is_empty())
-        );
-    }
 }

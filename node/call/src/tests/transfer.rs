@@ -134,6 +134,9 @@ fn the_call_that_is_replaced_may_be_another_nodes() {
     #[derive(Debug)]
     struct Others(CallRecord);
     impl Directory for Others {
+        fn token_key(&self) -> Option<holdline_model::TokenKey> {
+            Some(holdline_model::TokenKey::new([7; 16]))
+        }
         fn applied(&self) -> u64 {
             0
         }

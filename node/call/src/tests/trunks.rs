@@ -130,7 +130,8 @@ fn a_call_for_help_has_its_ceiling_however_it_is_written() {
     world.engine.env.emergency = Arc::new(Numbers("tel:112"));
     world.receive(caller(), invite_to("1", "%31%31%32", SDP));
     let admission = &world.record().admission;
-    assert_eq!(admission.demand.called, "beyond 112");
+    assert_eq!(admission.demand.called, "112");
+    assert!(admission.demand.emergency_throttled);
     assert!(admission.to.starts_with("sip:112@"), "{}", admission.to);
 }
 

@@ -2,7 +2,7 @@
 
 use holdline_apply::{Action, LogPosition, apply};
 use holdline_model::{
-    CallCommand, CallId, CallRecord, ClusterId, Command, Epoch, FormCluster, Format, Incarnation,
+    CallCommand, CallId, CallRecord, ClusterId, Command, Epoch, FormCluster, Incarnation,
     LimitTick, Millis, Name, NodeId, NodeUp, Reply, SlotId, SlotMove, Sweep, TransferReason,
     TransferSlots,
 };
@@ -25,7 +25,7 @@ pub(crate) struct Consensus {
 impl Consensus {
     /// A formed cluster of three nodes.
     pub(crate) fn new(now: Millis, mutant: Mutant, limit: Limit) -> Self {
-        let tables = MapState { format: Format::NEWEST, ..MapState::default() };
+        let tables = MapState::default();
         let mut this = Self { tables, index: 0, mutant };
         let members: Vec<NodeId> = (1..=3).map(NodeId).collect();
         for node in &members {
@@ -44,7 +44,7 @@ impl Consensus {
                 role: holdline_model::NodeRole::Full,
             })));
         }
-        let form = FormCluster { cluster: ClusterId(1), slots: SLOTS, members, at: now };
+        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(1), slots: SLOTS, members, at: now };
         this.run(&Command::FormCluster(form));
         limit.set(&mut this.tables, now);
         this

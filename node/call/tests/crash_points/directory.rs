@@ -15,13 +15,13 @@ use super::node::address;
 #[derive(Debug)]
 pub(crate) struct Bindings {
     location: LocationRecord,
-    token_key: Option<TokenKey>,
+    token_key: TokenKey,
 }
 
-/// Each node has another key, and the last has none: who takes a call over needs none but what the record has.
-pub(crate) fn token_key(node: NodeId) -> Option<TokenKey> {
+/// Gives each node a different key, to show that a successor needs only the key in the call's record.
+pub(crate) fn token_key(node: NodeId) -> TokenKey {
     let byte = u8::try_from(node.0).expect("few nodes");
-    (byte < 3).then(|| TokenKey::new([byte; 16]))
+    TokenKey::new([byte; 16])
 }
 
 impl Bindings {
@@ -47,7 +47,7 @@ impl Bindings {
         let aor = Aor::new("+4930123", &domain).expect("constant");
         Self {
             location: LocationRecord { aor, bindings, requests: Vec::new(), former: Vec::new() },
-            token_key: None,
+            token_key: token_key(NodeId(0)),
         }
     }
 
@@ -69,7 +69,7 @@ impl Directory for Bindings {
     }
 
     fn token_key(&self) -> Option<TokenKey> {
-        self.token_key
+        Some(self.token_key)
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {

@@ -1,6 +1,6 @@
 //! What a run led to, and what is wrong with it: by itself, and against the undisturbed run.
 
-use holdline_model::{Cause, Disposition, HangupBy};
+use holdline_model::{Disposition, HangupBy};
 
 use super::caller::Ended;
 use super::limit::Limit;
@@ -226,7 +226,7 @@ fn bad_bills(world: &World) -> Vec<String> {
         {
             faults.push(format!("the CDR is wrong: {cdr:?}"));
         }
-        if cdr.cause == Cause::unconfirmed() && cdr.duration_ms > 0 {
+        if &*cdr.cause.text == "the caller never confirmed the answer" && cdr.duration_ms > 0 {
             faults.push(format!("{} ms are billed to nobody", cdr.duration_ms));
         }
     }

@@ -124,7 +124,7 @@ impl World {
             })));
         }
         let members = vec![NodeId(1), NodeId(2)];
-        let form = FormCluster { cluster: ClusterId(1), slots: 2, members, at: Millis(1) };
+        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at: Millis(1) };
         world.run(&Command::FormCluster(form));
         world.gain();
         world

@@ -75,6 +75,7 @@ impl OfferedRequest {
                 pop: self.pop.clone(),
                 caller: self.caller.to_string(),
                 called: self.called.to_string(),
+                emergency_throttled: false,
             },
             ..Admit::blank(hop)
         }

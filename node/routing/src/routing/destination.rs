@@ -30,7 +30,6 @@ impl Routing {
         &self,
         cdr: &Cdr,
         users: &str,
-        pop: &str,
         is_listed: &dyn Fn(&str) -> bool,
     ) -> Destination {
         let from = self.trunk(&cdr.trunk_in);
@@ -40,7 +39,7 @@ impl Routing {
         let (caller, uri) = cdr.received();
         let origin = CallOrigin {
             now: cdr.started_at,
-            pop: cdr.decision.as_ref().map_or(pop, |decision| &decision.pop),
+            pop: &cdr.pop,
             tenant: from.map_or(&cdr.tenant, |trunk| &trunk.tenant),
             trunk: &cdr.trunk_in,
             caller: &Self::number(caller),

@@ -6,7 +6,7 @@ use holdline_model::access::{
     AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, IdempotencyRecord,
     Sha256Hash,
 };
-use holdline_model::{Command, Format};
+use holdline_model::Command;
 use holdline_storage::ScanOrder;
 
 use super::api::NodeApi;
@@ -23,12 +23,10 @@ impl AccessApi for NodeApi {
     }
 
     async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError> {
-        self.wait_for_format(Format::ACCESS).await?;
         self.read(move |state| state.keyed(&key)).await
     }
 
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {
-        self.wait_for_format(Format::ACCESS).await?;
         self.committed(&Command::Access(Box::new(command))).await
     }
 
@@ -41,7 +39,6 @@ impl AccessApi for NodeApi {
     }
 
     async fn audit_log(&self) -> Result<AuditLog, ClusterApiError> {
-        self.wait_for_format(Format::ACCESS).await?;
         Ok(self.read(|state| state.keyed(&[])).await?.unwrap_or_default())
     }
 

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use holdline_admin::alarm::NodeReport;
 use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterFacts};
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
-use holdline_model::{Command, Format};
+use holdline_model::Command;
 
 use super::api::NodeApi;
 
@@ -32,7 +32,6 @@ impl AlarmApi for NodeApi {
     }
 
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {
-        self.wait_for_format(Format::ALARMS).await?;
         self.committed(&Command::Alarm(Box::new(command))).await
     }
 }

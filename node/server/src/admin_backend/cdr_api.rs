@@ -14,21 +14,18 @@ use crate::controller::cdrs::{self, PurgeError};
 #[async_trait]
 impl CdrApi for NodeApi {
     async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
-        // Its Call-ID on the callee's side follows from its id; before there was a key it had no seal.
-        let seal = self.state.token_key().map(|key| key.seal(call));
-        for seal in [seal, None] {
-            let call_id = Some(CallTokens { call, seal }.callee_call_id());
-            let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
-            loop {
-                let page = self.cdrs(&query).await?;
-                match (page.items.into_iter().find(|cdr| cdr.call == call), page.next) {
-                    (Some(cdr), _) => return Ok(Some(cdr)),
-                    (None, None) => break,
-                    (None, next) => query.after = next,
-                }
+        // CDRs are indexed by Call-ID, and the Call-ID of the callee's leg follows from the call's ID.
+        let Some(key) = self.state.token_key() else { return Ok(None) };
+        let call_id = Some(CallTokens { call, seal: key.seal(call) }.callee_call_id());
+        let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
+        loop {
+            let page = self.cdrs(&query).await?;
+            match (page.items.into_iter().find(|cdr| cdr.call == call), page.next) {
+                (Some(cdr), _) => return Ok(Some(cdr)),
+                (None, None) => return Ok(None),
+                (None, next) => query.after = next,
             }
         }
-        Ok(None)
     }
 
     async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError> {

@@ -12,7 +12,7 @@ use holdline_admin::cluster_api::{
 use holdline_cluster::forward::QueryRejection;
 use holdline_config::ConfigHistory;
 use holdline_model::deck::RatesId;
-use holdline_model::{Command, ConfirmConfig, Format, Name, NodeId, Rejection, SetConfig};
+use holdline_model::{Command, ConfirmConfig, Name, NodeId, Rejection, SetConfig};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -51,9 +51,6 @@ impl ConfigApi for NodeApi {
         &self,
         mut change: ConfigChange,
     ) -> Result<ConfigOutcome, ClusterApiError> {
-        if !change.is_trial {
-            self.wait_for_format(Format::SHARED_CONFIG).await?;
-        }
         for _ in 0..TRIES {
             let history = self.config_history();
             // A change of one thing is made again on top of somebody else's; a whole text would undo that.
@@ -74,18 +71,6 @@ impl ConfigApi for NodeApi {
 }
 
 impl NodeApi {
-    /// A new cluster begins with the oldest format, and has the newest after a second or two.
-    pub(super) async fn wait_for_format(&self, needed: Format) -> Result<(), ClusterApiError> {
-        let until = self.clock.monotonic() + FORMAT_WITHIN;
-        while self.state.format() < needed {
-            if self.clock.monotonic() >= until {
-                return Err(ClusterApiError::OldFormat { found: self.state.format(), needed });
-            }
-            tokio::time::sleep(FORMAT_PAUSE).await;
-        }
-        Ok(())
-    }
-
     fn config_history(&self) -> ConfigHistory {
         ConfigHistory::read(&self.of_node, &self.state)
     }
@@ -175,9 +160,6 @@ impl InForceQuestion {
 /// How often a change is made again because others were faster.
 const TRIES: usize = 8;
 
-/// How long a change waits for the cluster's format, and how often it looks.
-const FORMAT_WITHIN: Duration = Duration::from_secs(5);
-const FORMAT_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long a change waits to be in force at a node.
 const IN_FORCE_WITHIN: Duration = Duration::from_secs(2);

@@ -10,7 +10,7 @@ use holdline_admin::cluster_api::{
 use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::ImportError;
 use holdline_model::deck::{CHUNK_BYTES, DeckCommand, RatesChunk, RatesId, StoredRates};
-use holdline_model::{Command, Format, Name, Rejection};
+use holdline_model::{Command, Name, Rejection};
 use holdline_routing::Routing;
 
 use super::api::NodeApi;
@@ -45,7 +45,6 @@ impl DeckApi for NodeApi {
         if self.config.borrow().shared.decks.iter().any(|deck| deck.rates == Some(rates.id)) {
             return Ok(());
         }
-        self.wait_for_format(Format::SHARED_CONFIG).await?;
         let (id, parts) = (rates.id, rates.bytes.chunks(CHUNK_BYTES));
         let chunks = u16::try_from(parts.len()).unwrap_or(u16::MAX);
         let stored = self.read(move |state| state.keyed::<StoredRates>(&id.0)).await?;

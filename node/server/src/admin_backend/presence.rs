@@ -107,7 +107,7 @@ mod tests {
             rpc: record.rpc,
             admin: record.admin,
             version: record.version,
-            reads: Format::NEWEST,
+            reads: Format::newest(),
             load: NodeLoad::default(),
             trunks: BTreeMap::new(),
         };

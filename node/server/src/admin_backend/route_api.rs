@@ -57,11 +57,10 @@ impl NodeApi {
     /// Adds to a trial's outcome how many calls would have gone elsewhere. A plan is of use without that, too.
     pub(super) async fn count_rerouted(&self, planned: Routing, outcome: &mut ConfigOutcome) {
         let in_force = Arc::clone(&self.config.borrow().routing);
-        let (now, pop, protection) =
-            (self.clock.now(), self.pop.clone(), Arc::clone(&self.protection));
+        let (now, protection) = (self.clock.now(), Arc::clone(&self.protection));
         let ways = move |cdr: &Cdr| {
             [&*in_force, &planned]
-                .map(|it| it.destination(cdr, USERS, &pop, &|uri| protection.is_emergency(uri)))
+                .map(|it| it.destination(cdr, USERS, &|uri| protection.is_emergency(uri)))
         };
         match self.read(move |state| rerouted(state, now, ways)).await {
             Ok(found) => outcome.rerouted = Some(found),

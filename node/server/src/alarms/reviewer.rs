@@ -9,7 +9,7 @@ use futures::future::join_all;
 use holdline_admin::alarm::{AlarmKind, Hysteresis, NodeReport, Observation};
 use holdline_admin::cluster_api::AlarmApi as _;
 use holdline_model::alarm::{AlarmCommand, AlarmKey, AlarmReview, AlarmTable, Finding};
-use holdline_model::{Format, NodeId};
+use holdline_model::NodeId;
 use tracing::{info, warn};
 
 use super::notifier::Notifier;
@@ -21,7 +21,7 @@ pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
     loop {
         holdline_metrics::alarms_suppressed().set(0.0);
         tokio::time::sleep(period(&api)).await;
-        if let Some(term) = leading_term(&api).filter(|_| api.state.format() >= Format::ALARMS) {
+        if let Some(term) = leading_term(&api) {
             lead(&api, &sender, term).await;
         }
     }

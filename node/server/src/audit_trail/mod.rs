@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use holdline_admin::cluster_api::ClusterApiError;
 use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, AuditLog};
-use holdline_model::{Command, Format, NodeId, Reply};
+use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
 use holdline_storage::{AuditSpool, StateError};
 use tokio::sync::{Notify, watch};
@@ -79,11 +79,8 @@ impl AuditTrail {
         .await
     }
 
-    /// Waits until all that is spooled now is committed. A format without an audit log holds nothing up.
+    /// Waits until all that is spooled now is committed.
     pub(crate) async fn committed(&self) -> Result<(), ClusterApiError> {
-        if !self.has_log() {
-            return Ok(());
-        }
         let mut progress = self.progress.subscribe();
         let wanted = progress.borrow().spooled;
         let waited = timeout(COMMIT_WITHIN, progress.wait_for(|it| it.committed >= wanted)).await;
@@ -101,7 +98,7 @@ impl AuditTrail {
         let dropped = holdline_metrics::audit_events_dropped_total(event.kind.as_str());
         if spool.waiting().len() >= room {
             dropped.increment(1);
-            return if self.has_log() { Err(ClusterApiError::Overloaded) } else { Ok(()) };
+            return Err(ClusterApiError::Overloaded);
         }
         spool.push(event).inspect_err(|_| dropped.increment(1))?;
         self.progress.send_modify(|progress| progress.spooled += 1);
@@ -136,7 +133,7 @@ impl AuditTrail {
 
     /// Whether there was something to commit.
     async fn commit_next(self: &Arc<Self>) -> Result<bool, ClusterApiError> {
-        if !self.has_log() || !self.raft.knows_time() {
+        if !self.raft.knows_time() {
             return Ok(false);
         }
         let Some(events) = self.on_disk(Self::next).await? else { return Ok(false) };
@@ -172,10 +169,6 @@ impl AuditTrail {
                 || oldest.iter().any(|(_, entry)| now.since(entry.event.at) > retention.keep_ms);
         }
         Ok(is_due)
-    }
-
-    fn has_log(&self) -> bool {
-        self.raft.state().format() >= Format::ACCESS
     }
 
     async fn on_disk<T: Send + 'static>(

@@ -65,7 +65,6 @@ pub(super) async fn enroll<M: Machine>(
         node: (config.node.id != NodeId(0)).then_some(config.node.id),
         is_rejoin: false,
         had_store: false,
-        nonce: getrandom::u64()?.max(1),
         rpc: config.cluster.advertise,
         pop: config.node.pop.clone(),
         role: config.node.role,

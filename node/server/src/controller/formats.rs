@@ -1,8 +1,7 @@
 //! The cluster's format: raised by the leader when every member reads a newer one, and followed by the
-//! data folder of each node. With it comes the key of the tokens of calls.
+//! data folder of each node.
 //!
-//! Who reads what is told by gossip, by each run of a node; what a run before has said does not count. A
-//! program of before does not say anything: it reads the oldest.
+//! Who reads what is told by gossip, by each run of a node; what a run before has said does not count.
 //!
 //! Invariant: a format is proposed only when all members, learners too, are alive and read it.
 
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster::gossip::ClusterView;
-use holdline_model::{Command, Format, NodeId, SetFormat, SetTokenKey, TokenKey};
+use holdline_model::{Command, Format, NodeId, SetFormat};
 use holdline_raft::Member;
 use holdline_storage::{DataDir, StateReader};
 use tokio::sync::mpsc;
@@ -56,23 +55,6 @@ impl LeaderLoop {
             self.propose(Command::SetFormat(set), "raise the format").await;
         }
     }
-
-    /// Draws the key of the tokens of calls, once all members know of seals.
-    pub(crate) async fn set_token_key(&self) {
-        if self.state.format() < Format::SEALED_CALLS || self.state.token_key().is_some() {
-            return;
-        }
-        let mut key = [0; 16];
-        if let Err(error) = getrandom::fill(&mut key) {
-            error!(
-                event = "key.generation_failed", %error,
-                "cannot generate the key for call identifiers; retrying"
-            );
-            return;
-        }
-        let set = SetTokenKey { key: TokenKey::new(key), at: self.clock.now() };
-        self.propose(Command::SetTokenKey(set), "set the key for call identifiers").await;
-    }
 }
 
 /// Lets the data folder say which format the state has, and the dispatcher know the key of tokens, until `stop`
@@ -91,8 +73,8 @@ pub(crate) async fn follow(
             protection.token_key.get_or_init(|| key);
         }
         holdline_metrics::format_version().set(f64::from(format.0));
-        if format > Format::NEWEST {
-            let newest = Format::NEWEST;
+        if format > Format::newest() {
+            let newest = Format::newest();
             let why = format!(
                 "the cluster has format {format}, and this program reads up to {newest}: start a newer program"
             );
@@ -159,11 +141,11 @@ mod tests {
         let data_dir = DataDir::open(folder.path(), &identity).unwrap();
         let in_the_way = folder.path().join("IDENTITY.tmp");
         std::fs::create_dir(&in_the_way).unwrap();
-        assert!(!note(&data_dir, Format::NEWEST, false));
+        assert!(!note(&data_dir, Format::TEST, false));
         assert_eq!(data_dir.format(), Format::OLDEST);
         std::fs::remove_dir(&in_the_way).unwrap();
-        assert!(note(&data_dir, Format::NEWEST, true));
-        assert_eq!(data_dir.format(), Format::NEWEST);
+        assert!(note(&data_dir, Format::TEST, true));
+        assert_eq!(data_dir.format(), Format::TEST);
     }
 
     #[test]

@@ -96,7 +96,6 @@ pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: Can
             duties.tick().await;
             duties.look_after_members(&mut up, &mut waits_for_vote).await;
             duties.raise_format().await;
-            duties.set_token_key().await;
             duties.roll_back_unconfirmed_config().await;
         }
     }
@@ -104,7 +103,16 @@ pub(crate) async fn run(duties: LeaderLoop, mut refused: RefusedMoves, stop: Can
 
 impl LeaderLoop {
     async fn form(&self) {
+        let mut key = [0; 16];
+        if let Err(error) = getrandom::fill(&mut key) {
+            tracing::error!(
+                event = "key.generation_failed", %error,
+                "cannot generate the key that signs call identifiers; retrying"
+            );
+            return;
+        }
         let form = FormCluster {
+            token_key: holdline_model::TokenKey::new(key),
             cluster: self.cluster,
             slots: self.slots,
             members: self.owners.clone(),

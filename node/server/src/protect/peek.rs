@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn what_belongs_to_a_call_is_exempt() {
         let is_within = |bytes: &Bytes| is_within(bytes, None);
-        let tokens = CallTokens { call: CALL, seal: None };
+        let tokens = CallTokens { call: CALL, seal: TokenKey::new([7; 16]).seal(CALL) };
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
         assert!(is_within(&request("BYE", "sip:a@b", &ours, "x")));
         assert!(is_within(&request("ACK", "sip:a@b", &ours, "x")));
@@ -120,9 +120,10 @@ mod tests {
             let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
             is_within(&request("BYE", "sip:a@b", &ours, "x"), Some(&key))
         };
-        assert!(passes(Some(key.seal(CALL))));
-        assert!(!passes(Some(TokenKey::new([8; 16]).seal(CALL))));
-        assert!(!passes(None));
+        assert!(passes(key.seal(CALL)));
+        assert!(!passes(TokenKey::new([8; 16]).seal(CALL)));
+        let unsigned = format!("<sip:b@c>;tag=hl{CALL}a");
+        assert!(!is_within(&request("BYE", "sip:a@b", &unsigned, "x"), Some(&key)));
     }
 
     #[test]

@@ -119,7 +119,8 @@ fn invite() -> Bytes {
 }
 
 fn bye() -> Bytes {
-    let tokens = CallTokens { call: CallId { slot: SlotId(3), nonce: 9 }, seal: None };
+    let call = CallId { slot: SlotId(3), nonce: 9 };
+    let tokens = CallTokens { call, seal: holdline_model::TokenKey::new([7; 16]).seal(call) };
     request("BYE", "sip:b@c", &format!("<sip:b@c>;tag={}", tokens.caller_tag()))
 }
 

@@ -1,7 +1,7 @@
 //! Users, bindings and calls for the engines, as this node has applied them.
 
 use holdline_call::{Directory, Unreadable};
-use holdline_model::{Aor, CallId, CallRecord, Format, LocationRecord, TokenKey, UserRecord};
+use holdline_model::{Aor, CallId, CallRecord, LocationRecord, TokenKey, UserRecord};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 
@@ -24,10 +24,6 @@ impl Directory for StateDirectory {
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
         self.state.call(call).map_err(|error| unreadable(&error))
-    }
-
-    fn format(&self) -> Format {
-        self.state.format()
     }
 
     fn token_key(&self) -> Option<TokenKey> {

@@ -101,7 +101,6 @@ mod tests {
             rpc: ([127, 0, 0, 1], 7060).into(),
             pop: Name::from("a"),
             role: NodeRole::Full,
-            nonce: 1,
             held: false,
             at: Millis(1_000),
         };

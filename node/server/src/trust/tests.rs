@@ -119,7 +119,7 @@ fn removed(node: u64) -> Roster {
         rpc: ([127, 0, 0, 1], 7060).into(),
         pop: Name::from("a"),
         role: NodeRole::Full,
-        nonce: 1,
+        had_store: false,
         held: false,
         at: Millis(0),
     };

@@ -32,9 +32,9 @@ fn a_trunk_that_was_failed_over_from_has_the_failure_and_a_challenge_is_none() {
 }
 
 #[test]
-fn a_followed_redirection_is_one_call_and_an_old_record_counts_at_its_last_trunk() {
+fn a_followed_redirection_is_one_call() {
     let first = Cdr { hangup_by: HangupBy::Switch, ..call(0, "+331", &[("a", 302)]) };
-    let second = Cdr { setup: None, ..call(1_000, "+491", &[("b", 200)]) };
+    let second = call(1_000, "+491", &[("b", 200)]);
     let report = Node::at(HOUR, &log([first, second])).report(&by(&[Dimension::Trunk]));
     let told: Vec<_> = report.rows.iter().chain([&report.total]).map(statuses).collect();
     assert_eq!(told, ["a [(302, 1)]", "b [(200, 1)]", "all calls [(200, 1)]"]);

@@ -5,7 +5,7 @@ mod counting;
 mod folding;
 
 use holdline_model::{
-    CallId, CallSetup, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, SlotId, TrunkAttempt,
+    CallId, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, SlotId, TrunkAttempt,
 };
 
 use crate::*;
@@ -49,7 +49,8 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
         owners: Vec::new(),
         takeovers: 0,
         decision: None,
-        setup: Some(CallSetup { pop: "fra".into(), attempts: attempts.collect() }),
+        pop: "fra".into(),
+        attempts: attempts.collect(),
     }
 }
 

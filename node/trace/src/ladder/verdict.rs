@@ -157,7 +157,7 @@ fn refused(cause: &str) -> (Blame, &'static str) {
             Switch,
             "the node had no room for another call (503); raise `sip.max_calls`, or spread the calls",
         ),
-        "stale_state" | "not_admitted" | "old_format" => {
+        "stale_state" | "not_admitted"  => {
             (Switch, "it could not admit the call ({status}, {cause}); see `holdline status`")
         }
         _ => (

@@ -206,7 +206,7 @@ impl Recorder {
         };
         let trunks = targets.iter().map(|(trunk, _)| trunk.as_str());
         let limits =
-            self.limits.as_ref().map(|it| it.applicable_limits(&request, trunks)).unwrap_or_default();
+            self.limits.as_ref().map(|it| it.applicable_limits(&request, demand.emergency_throttled, trunks)).unwrap_or_default();
         let route =
             RouteTaken { route: decision.route, version: decision.version, targets, limits };
         self.add(trace, at, TraceEvent::Routed(Box::new(route)));

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use holdline_model::{
     AckSeen, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId, Command,
-    CseqShift, Dialog, Disposition, Early, End, Fail, Format, HangupBy, Millis, Name, Phase,
-    Rejection, Reply, SetTokenKey, Sweep, TokenKey, limits,
+    CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, Millis, Name, Phase,
+    Rejection, Reply, Sweep, TokenKey, limits,
 };
 
 use super::{CALL, Cluster, admit, hop};
@@ -42,6 +42,7 @@ pub(super) fn end(by: HangupBy) -> CallChange {
     CallChange::End(End {
         by,
         cause: Cause { status: 200, text: Name::from("Normal call clearing") },
+        ack_timed_out: false,
         bye_caller: by != HangupBy::Caller,
         bye_callee: by != HangupBy::Callee,
         bye_cseq: Some(2),
@@ -84,7 +85,7 @@ fn an_answered_call_is_billed_from_answer_to_end_by_the_ending_entry() {
         (cdr.started_at, cdr.answered_at, cdr.ended_at),
         (Millis(2_000), Some(Millis(5_000)), Millis(65_321))
     );
-    assert_eq!(cdr.callee_call_id, "hl00000000000000000abcc");
+    assert_eq!(cdr.callee_call_id, "hl00000000000000000abc-13bbcfff670ab914c");
     assert_eq!(cdr.takeovers, 0);
     assert_eq!(cdr.owners.len(), 1);
     assert_eq!(cluster.actions, [], "no task is woken for a call");
@@ -97,19 +98,18 @@ fn an_answered_call_is_billed_from_answer_to_end_by_the_ending_entry() {
 }
 
 #[test]
-fn an_answer_that_nobody_confirmed_is_billed_with_no_duration_since_format_6() {
-    for (format, duration_ms) in [(5, 32_000), (6, 0)] {
+fn a_call_whose_ack_timed_out_is_billed_with_no_duration() {
+    for (ack_timed_out, duration_ms) in [(false, 32_000), (true, 0)] {
         let mut cluster = Cluster::new();
-        cluster.state.format = Format(format);
         cluster.call(1, 1, 2_000, admit());
         cluster.call(1, 2, 5_000, answer());
         let mut end = end(HangupBy::Timer);
         if let CallChange::End(end) = &mut end {
-            end.cause = Cause::unconfirmed();
+            end.ack_timed_out = ack_timed_out;
         }
         assert!(matches!(cluster.call(1, 3, 37_000, end), Reply::Ended(_)));
         let cdr = &cluster.state.cdrs[0];
-        assert_eq!(cdr.duration_ms, duration_ms, "format {format}");
+        assert_eq!(cdr.duration_ms, duration_ms);
         assert_eq!((cdr.answered_at, cdr.ended_at), (Some(Millis(5_000)), Millis(37_000)));
         assert_eq!(cdr.disposition, Disposition::Answered);
     }
@@ -236,20 +236,14 @@ fn tombstones_stay_for_32_seconds() {
 }
 
 #[test]
-fn the_key_of_tokens_is_set_once_and_a_call_keeps_the_seal_that_it_was_admitted_with() {
+fn a_call_keeps_the_signing_key_of_its_admission() {
     let mut cluster = Cluster::new();
-    let (first, second) = (TokenKey::new([1; 16]), TokenKey::new([2; 16]));
-    for key in [first, second] {
-        let set = SetTokenKey { key, at: Millis(2_000) };
-        assert!(matches!(cluster.run(&Command::SetTokenKey(set)), Reply::At(_)));
-        assert_eq!(cluster.state.token_key, Some(first));
-    }
+    let key = TokenKey::new([2; 16]);
     let CallChange::Admit(mut admit) = admit() else { panic!("it is an admission") };
-    admit.additions.seal = Some(second.seal(CALL));
-    let additions = admit.additions.clone();
+    admit.seal = key.seal(CALL);
     assert_eq!(cluster.call(1, 1, 2_000, CallChange::Admit(admit)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
-    assert_eq!(record.admission.additions, additions, "whatever key the cluster has");
+    assert_eq!(record.admission.seal, key.seal(CALL), "whatever key the cluster has");
     let call_id = record.tokens().callee_call_id();
     cluster.call(1, 2, 2_100, answer());
     cluster.call(1, 3, 2_200, end(HangupBy::Caller));

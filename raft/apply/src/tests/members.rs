@@ -9,10 +9,10 @@ use holdline_model::{
 use super::{Cluster, node_up};
 use crate::Action;
 
-fn admit(node: Option<u64>, nonce: u64, port: u16) -> Command {
+fn admit(node: Option<u64>, port: u16) -> Command {
     Command::AdmitNode(Box::new(AdmitNode {
         node: node.map(NodeId),
-        nonce,
+        expected: false,
         rpc: ([127, 0, 0, 9], port).into(),
         pop: Name::from("pop-b"),
         role: NodeRole::Full,
@@ -44,28 +44,29 @@ fn empty(cluster: &mut Cluster, node: u64, to: u64) {
 #[test]
 fn numbers_are_given_above_the_highest_and_once_per_attempt() {
     let mut cluster = Cluster::new();
-    assert_eq!(cluster.run(&admit(None, 7, 1)), Reply::Node(NodeId(4)));
-    assert_eq!(cluster.run(&admit(None, 7, 1)), Reply::Node(NodeId(4)), "the same attempt");
-    assert_eq!(cluster.run(&admit(None, 8, 1)), Reply::Node(NodeId(4)), "it tries again");
-    assert_eq!(cluster.run(&admit(None, 9, 2)), Reply::Node(NodeId(5)), "another machine");
-    assert_eq!(cluster.run(&admit(Some(9), 10, 3)), Reply::Node(NodeId(9)), "a number it wants");
+    assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
+    assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)), "it tries again");
+    assert_eq!(cluster.run(&admit(None, 2)), Reply::Node(NodeId(5)), "another machine");
+    assert_eq!(cluster.run(&admit(Some(9), 3)), Reply::Node(NodeId(9)), "a number it wants");
     let used = Reply::Rejected(Rejection::NodeUsed { node: NodeId(6), highest: NodeId(9) });
-    assert_eq!(cluster.run(&admit(Some(6), 11, 4)), used, "below one that was used");
-    assert_eq!(cluster.run(&admit(None, 12, 5)), Reply::Node(NodeId(10)));
+    assert_eq!(cluster.run(&admit(Some(6), 4)), used, "below one that was used");
+    assert_eq!(cluster.run(&admit(None, 5)), Reply::Node(NodeId(10)));
 }
 
 #[test]
 fn an_expected_node_gets_its_number_and_an_address_in_use_gives_none() {
     let mut cluster = Cluster::new();
-    assert_eq!(cluster.run(&admit(None, 0, 1)), Reply::Node(NodeId(4)));
+    let Command::AdmitNode(node) = admit(None, 1) else { panic!("not an AdmitNode") };
+    let expect = Command::AdmitNode(Box::new(AdmitNode { expected: true, ..*node }));
+    assert_eq!(cluster.run(&expect), Reply::Node(NodeId(4)));
     let roster = |cluster: &Cluster| cluster.state.cluster.clone().unwrap().roster;
     assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().standing, MemberStanding::Expected);
-    assert_eq!(cluster.run(&admit(None, 7, 2)), Reply::Node(NodeId(5)), "somebody else");
-    assert_eq!(cluster.run(&admit(None, 8, 1)), Reply::Node(NodeId(4)));
+    assert_eq!(cluster.run(&admit(None, 2)), Reply::Node(NodeId(5)), "somebody else");
+    assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
     assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().standing, MemberStanding::Admitted);
     // All nodes of these tests announce themselves there.
     let rpc = "127.0.0.1:7060".parse().unwrap();
-    let mut taken = admit(None, 9, 3);
+    let mut taken = admit(None, 3);
     if let Command::AdmitNode(admit) = &mut taken {
         admit.rpc = rpc;
     }
@@ -96,7 +97,7 @@ fn a_removed_node_leaves_its_homes_to_its_heir_and_never_comes_back() {
     let (moves, reason, at) = (vec![step], TransferReason::Failure, Millis(4_000));
     let back = Command::TransferSlots(TransferSlots { moves, reason, at });
     assert_eq!(cluster.run(&back), gone, "nor does it get slots");
-    assert_eq!(cluster.run(&admit(None, 7, 1)), Reply::Node(NodeId(4)));
+    assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
     assert_eq!(
         cluster.run(&remove(8, None)),
         Reply::Rejected(Rejection::UnknownNode { node: NodeId(8) })

@@ -38,7 +38,7 @@ impl Cluster {
         for node in &members {
             cluster.run(&node_up(*node, 1));
         }
-        let form = FormCluster { cluster: ClusterId(7), slots: 6, members, at: Millis(1_000) };
+        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(7), slots: 6, members, at: Millis(1_000) };
         assert_eq!(cluster.run(&Command::FormCluster(form)), Reply::Done);
         cluster.actions.clear();
         cluster

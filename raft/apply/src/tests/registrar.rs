@@ -285,13 +285,10 @@ fn former(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn contacts_that_a_device_had_are_kept_once_the_format_has_them() {
+fn the_previous_contacts_of_a_device_are_kept() {
     let mut cluster = with_users();
-    assert_eq!(run(&mut cluster, register(1, 1, vec![moved("sip:a@1", 1)])), Reply::Done);
     assert_eq!(run(&mut cluster, register(2, 2, vec![moved("sip:a@2", 2)])), Reply::Done);
-    assert!(former(&cluster).is_empty(), "format 2 has none");
-    let set = |format| Command::SetFormat(SetFormat { format: Format(format), at: Millis(2_000) });
-    cluster.run(&set(3));
+    assert!(former(&cluster).is_empty());
     assert_eq!(run(&mut cluster, register(3, 3, vec![moved("sip:a@3", 3)])), Reply::Done);
     assert_eq!(run(&mut cluster, register(4, 4, vec![moved("sip:a@3", 4)])), Reply::Done);
     assert_eq!(run(&mut cluster, register(5, 5, vec![moved("sip:a@4", 5)])), Reply::Done);

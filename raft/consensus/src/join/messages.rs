@@ -48,8 +48,6 @@ pub(crate) struct JoinRequest {
     pub(crate) is_rejoin: bool,
     /// The node knows that it once had a store. A newly started leader may have no record of that.
     pub(crate) had_store: bool,
-    /// Distinguishes join attempts. Never 0.
-    pub(crate) nonce: u64,
     /// The sender's RPC address.
     pub(crate) rpc: SocketAddr,
     pub(crate) pop: Name,
@@ -57,6 +55,7 @@ pub(crate) struct JoinRequest {
     /// The sender's wall clock.
     pub(crate) at: Millis,
 }
+
 
 /// The response to a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

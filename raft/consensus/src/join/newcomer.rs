@@ -19,8 +19,6 @@ pub struct Joining {
     pub is_rejoin: bool,
     /// The node knows that it once had a store, which was quarantined or rolled back.
     pub had_store: bool,
-    /// Distinguishes this join attempt from others. Must not be 0.
-    pub nonce: u64,
     /// The node's RPC address.
     pub rpc: SocketAddr,
     pub pop: Name,
@@ -98,8 +96,8 @@ pub async fn join(
 }
 
 fn request(joining: &Joining, at: Millis) -> JoinRequest {
-    let Joining { cluster, node, is_rejoin, had_store, nonce, rpc, pop, role } = joining.clone();
-    JoinRequest { cluster, node, is_rejoin, had_store, nonce, rpc, pop, role, at }
+    let Joining { cluster, node, is_rejoin, had_store, rpc, pop, role } = joining.clone();
+    JoinRequest { cluster, node, is_rejoin, had_store, rpc, pop, role, at }
 }
 
 const PAUSE: Duration = Duration::from_millis(200);

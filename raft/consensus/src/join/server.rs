@@ -115,7 +115,7 @@ impl JoinService {
         lead.check_capacity().map_err(|error| to_response(&error))?;
         let admit_node = AdmitNode {
             node: request.node,
-            nonce: request.nonce.max(1),
+            expected: false,
             rpc: request.rpc,
             pop: request.pop.clone(),
             role: request.role,

@@ -137,7 +137,7 @@ pub enum ChangeError {
     NotTakenOver {
         node: NodeId,
     },
-    /// The node to be removed has CDRs that no other live member has.
+    /// No other member that is up has some of the records.
     #[error("node {node} has the only copy of CDRs {records}")]
     HasOnlyCopy {
         node: NodeId,

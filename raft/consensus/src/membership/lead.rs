@@ -122,7 +122,7 @@ impl MembershipLeader {
     ) -> Result<ChangedMembership, ChangeError> {
         self.check_capacity()?;
         let at = self.shared().wall.now();
-        let admit = AdmitNode { node: None, nonce: 0, rpc, pop, role, held: false, at };
+        let admit = AdmitNode { node: None, expected: true, rpc, pop, role, held: false, at };
         let node = admit_node(&self.handle, admit).await?;
         Ok(self.unchanged(node))
     }

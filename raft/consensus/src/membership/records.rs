@@ -2,7 +2,7 @@
 //! fetch them.
 
 use futures::future::join_all;
-use holdline_model::{Format, NodeId};
+use holdline_model::NodeId;
 use holdline_storage::CdrRange;
 use tokio::time::timeout;
 
@@ -19,9 +19,6 @@ pub(super) async fn check_copies(
     status: &RaftStatus,
     node: NodeId,
 ) -> Result<(), ChangeError> {
-    if handle.shared.reader.format() < Format::RECORDS_APART {
-        return Ok(());
-    }
     let pending = status.members.iter().map(async |(id, member)| {
         let is_near = status.node == *id || status.lag.get(id).is_some_and(|it| *it <= CAUGHT_UP);
         let gaps = if is_near { gaps(handle, *id, member.rpc).await } else { None };

@@ -13,7 +13,7 @@ pub(super) const SLOTS: u16 = 8;
 
 pub(super) fn form(members: impl IntoIterator<Item = NodeId>) -> Command {
     let members = members.into_iter().collect();
-    Command::FormCluster(FormCluster { cluster: CLUSTER, slots: SLOTS, members, at: Millis(1) })
+    Command::FormCluster(FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: CLUSTER, slots: SLOTS, members, at: Millis(1) })
 }
 
 /// Returns the ID of call `number`. Calls are assigned to slots round-robin.

@@ -2,7 +2,7 @@
 
 use std::num::{NonZeroU64, NonZeroUsize};
 
-use holdline_model::{Cdr, Command, Format, Millis, NodeId, SetFormat};
+use holdline_model::{Cdr, NodeId};
 use holdline_storage::{CdrQuery, CdrRange, CdrReadError};
 
 use super::calls;
@@ -73,9 +73,7 @@ async fn a_node_fetches_the_records_that_it_lacks(kind: Kind) {
         ..slow_tuning()
     };
     let mut cluster = Cluster::formed(kind, 3, tuning).await;
-    let set = Command::SetFormat(SetFormat { format: Format::RECORDS_APART, at: Millis(1) });
     let leader = cluster.leader().await;
-    cluster.handle(leader).propose(&set).await.unwrap();
     let follower = cluster.follower().await;
     let call = async |cluster: &Cluster, number| {
         cluster.handle(leader).propose(&calls::admit(number)).await.unwrap();

@@ -72,9 +72,10 @@ impl LimitPlan {
     pub fn applicable_limits<'a>(
         &self,
         request: &LimitRequest<'_>,
+        emergency_throttled: bool,
         trunks: impl Iterator<Item = &'a str> + Clone,
     ) -> Vec<String> {
-        if self.is_emergency(request.called) {
+        if self.is_emergency(request.called) && !emergency_throttled {
             return Vec::new();
         }
         let classes = self.classes_of(request).filter_map(|at| self.classes.get(at));
@@ -108,7 +109,7 @@ impl LimitTable {
             return LimitVerdict::Rejected(rejection.clone());
         }
         let request = AdmissionRequest::new(admit).request();
-        if self.plan.is_emergency(request.called) {
+        if self.plan.is_emergency(request.called) && !admit.demand.emergency_throttled {
             return LimitVerdict::Admitted(Passage::default());
         }
         match self.first_available_target(call, &request, admit).and_then(|first| {
@@ -126,7 +127,8 @@ impl LimitTable {
     #[must_use]
     pub fn applicable_limits(&self, record: &CallRecord) -> Vec<String> {
         let trunks = record.targets.iter().map(|target| target.trunk.as_str());
-        self.plan.applicable_limits(&AdmissionRequest::of_record(record).request(), trunks)
+        let request = AdmissionRequest::of_record(record).request();
+        self.plan.applicable_limits(&request, record.admission.demand.emergency_throttled, trunks)
     }
 
     /// Returns the index of the first target for which no concurrent call limit is reached, or the

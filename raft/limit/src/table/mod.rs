@@ -210,7 +210,7 @@ impl LimitTable {
     pub fn attempt(&self, record: &CallRecord, attempt: u16) -> Option<LimitRejection> {
         let trunk_out = crate::calls::trunk_of(record, attempt);
         let request = AdmissionRequest::of_record(record).request();
-        if self.plan.is_emergency(request.called) {
+        if self.plan.is_emergency(request.called) && !record.admission.demand.emergency_throttled {
             return None;
         }
         self.calls.rejects(&self.plan, record.call, &request, trunk_out.as_deref())

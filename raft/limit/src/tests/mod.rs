@@ -136,7 +136,7 @@ fn invite(number: u64, targets: &[&str]) -> Admit {
         call_id: format!("call-{number}"),
         branch: format!("z9hG4bK{number}"),
         targets: targets.iter().map(target).collect(),
-        demand: Demand { pop: "fra".into(), caller: "200".to_owned(), called: "100".to_owned() },
+        demand: Demand { pop: "fra".into(), caller: "200".to_owned(), called: "100".to_owned(), emergency_throttled: false },
         ..Admit::blank(hop)
     }
 }

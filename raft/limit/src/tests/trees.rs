@@ -1,11 +1,12 @@
 //! Token flow within class trees, and per-key limits.
 
+use holdline_model::{Millis, NodeId};
 use holdline_model::limit::{
     Borrow, ClassConfig, Dimension, LimitAction, LimitConfig, LimitVerdict, Passage, Rate,
     Shortage, Tokens,
 };
 
-use super::{World, class, config, per_key, is_admitted, tenant};
+use super::{START, World, class, config, per_key, invite, is_admitted, tenant};
 
 #[test]
 fn a_single_bucket_holds_its_burst_and_refills_at_its_rate() {
@@ -202,6 +203,22 @@ fn emergency_calls_are_never_limited() {
     }
     for called in ["1120", "urn:service:sosial"] {
         assert!(!is_admitted(&world.request_from("acme", "192.0.2.1", called)), "{called}");
+    }
+}
+
+#[test]
+fn a_throttled_emergency_call_is_limited() {
+    let mut limits = config(vec![class("all", None, 1, 1)]);
+    limits.emergency = vec!["112".to_owned()];
+    let mut world = World::new(&limits);
+    world.admitted("acme", 10);
+    for (nonce, is_throttled) in [(1, false), (2, true)] {
+        let mut admit = invite(nonce, &["carrier"]);
+        admit.demand.called = "112".to_owned();
+        admit.demand.emergency_throttled = is_throttled;
+        let call = holdline_model::CallId { slot: holdline_model::SlotId(0), nonce };
+        let verdict = world.table.admit(NodeId(1), Millis(START), call, &admit);
+        assert_eq!(is_admitted(&verdict), !is_throttled);
     }
 }
 

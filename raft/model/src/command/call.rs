@@ -1,16 +1,18 @@
 //! Commands of one call. Only the owner of its slot proposes them, one at a time per call.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::limit::Demand;
 use crate::record::{
-    BranchFailure, CallAdditions, CancelCause, Cause, Dialog, Disposition, HangupBy, SessionTimer,
+    BranchFailure, CallTerms, CancelCause, Cause, Dialog, Disposition, HangupBy, SessionTimer,
     Target,
 };
 use crate::{
     Asked, CallId, Counted, Epoch, Hop, Listener, Millis, Name, Pracked, Reinvited, Reinviting,
-    Step, TrunkAttempts, Updated,
+    Seal, Step, TrunkAttempts, Updated,
 };
 
 /// A change of one call, fenced by its slot's epoch and made idempotent by its step.
@@ -26,8 +28,7 @@ pub struct CallCommand {
     pub at: Millis,
     /// What changes.
     pub change: CallChange,
-    /// The targets that were tried, if the record knows less of them. Written apart, and never with an admission.
-    #[serde(skip)]
+    /// All attempts so far, if they differ from those in the record. Always `None` in an admission.
     pub attempts: Option<TrunkAttempts>,
 }
 
@@ -107,9 +108,13 @@ pub struct Admit {
     pub timer: SessionTimer,
     /// Those of its home's listeners that peers reach elsewhere.
     pub advertised: Vec<Listener>,
-    /// What newer formats have added. Written apart.
-    #[serde(skip)]
-    pub additions: CallAdditions,
+    /// The key that signs the call identifiers of this call.
+    pub seal: Seal,
+    /// The 3xx response that led to this call, with the contacts that remain to be tried.
+    pub redirect: Option<Bytes>,
+    /// What the configuration decided for the call. `None` if it was routed by a configuration
+    /// that has neither a version nor rules.
+    pub terms: Option<Arc<CallTerms>>,
 }
 
 impl Admit {
@@ -133,7 +138,9 @@ impl Admit {
             demand: Demand::default(),
             timer: SessionTimer::default(),
             advertised: Vec::new(),
-            additions: CallAdditions::default(),
+            seal: Seal::BLANK,
+            redirect: None,
+            terms: None,
         }
     }
 }
@@ -226,6 +233,9 @@ pub struct End {
     pub by: HangupBy,
     /// Why.
     pub cause: Cause,
+    /// Whether the call ends because the caller never acknowledged the 2xx (RFC 3261 section
+    /// 13.3.1.4). Such a call is billed with a duration of 0.
+    pub ack_timed_out: bool,
     /// We owe the caller a BYE.
     pub bye_caller: bool,
     /// We owe the callee a BYE.

@@ -15,6 +15,8 @@ pub struct FormCluster {
     pub slots: u16,
     /// The first members, in order of id.
     pub members: Vec<NodeId>,
+    /// The key that signs call identifiers, generated at random by the proposer.
+    pub token_key: TokenKey,
     /// The proposer's time.
     pub at: Millis,
 }
@@ -75,12 +77,3 @@ pub struct SetFormat {
     pub at: Millis,
 }
 
-/// The cluster has a key, of which the tokens of calls are made that are admitted from now on. Does nothing the
-/// second time. Since [`Format::SEALED_CALLS`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetTokenKey {
-    /// Of the proposer's randomness.
-    pub key: TokenKey,
-    /// The proposer's time.
-    pub at: Millis,
-}

@@ -13,8 +13,8 @@ use crate::{Millis, Name, NodeId, NodeRole, SlotId};
 pub struct AdmitNode {
     /// The number that it wants; it must be above all that were ever used. `None`: the next one.
     pub node: Option<NodeId>,
-    /// Tells one attempt to join from another; 0 for a node that an administrator expects.
-    pub nonce: u64,
+    /// Whether an administrator announces the node in advance. Otherwise the node itself is joining.
+    pub expected: bool,
     /// Where other nodes reach it.
     pub rpc: SocketAddr,
     /// Its site.

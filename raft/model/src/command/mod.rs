@@ -20,7 +20,7 @@ pub use call::{
     Fail,
 };
 pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs};
-pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, SetTokenKey, Sweep};
+pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, Sweep};
 pub use config::{ConfirmConfig, SetConfig};
 pub use limits::{LimitTick, ResetLimits};
 pub use membership::{AdmitNode, HoldNode, RemoveNode, SetHomes, SlotHome};
@@ -38,7 +38,6 @@ use crate::access::AccessCommand;
 use crate::alarm::AlarmCommand;
 use crate::deck::DeckCommand;
 use crate::limit::LeaseTokens;
-use crate::record::CallAdditions;
 
 /// One command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,8 +84,6 @@ pub enum Command {
     Cdr(CdrCommand),
     /// The cluster goes on in a newer format.
     SetFormat(SetFormat),
-    /// The cluster has a key for its tokens.
-    SetTokenKey(SetTokenKey),
     /// The configuration that all nodes share has a new version: one above the present one.
     SetConfig(Box<SetConfig>),
     /// A version of it is not to be taken back.
@@ -99,25 +96,3 @@ pub enum Command {
     Alarm(Box<AlarmCommand>),
 }
 
-impl Command {
-    /// What newer formats have added to a command of a call. It is written behind the command.
-    #[must_use]
-    pub fn additions(&self) -> CallAdditions {
-        let Self::Call(command) = self else { return CallAdditions::default() };
-        if let CallChange::Admit(admit) = &command.change {
-            return admit.additions.clone();
-        }
-        CallAdditions { attempts: command.attempts.clone(), ..CallAdditions::default() }
-    }
-
-    /// The same command with these additions.
-    #[must_use]
-    pub fn with_additions(mut self, additions: CallAdditions) -> Self {
-        if let Self::Call(CallCommand { change: CallChange::Admit(admit), .. }) = &mut self {
-            admit.additions = additions;
-        } else if let Self::Call(command) = &mut self {
-            command.attempts = additions.attempts;
-        }
-        self
-    }
-}

@@ -51,6 +51,9 @@ pub struct Demand {
     /// The dialled number: the user part of the Request-URI without visual separators, or the whole
     /// URI in lower case if it has none (`urn:service:sos`). As long at most.
     pub called: String,
+    /// Whether this is an emergency call above the rate allowed for emergency calls. Such a call is
+    /// subject to limits like any other.
+    pub emergency_throttled: bool,
 }
 
 /// A request as the limits see it.

@@ -28,11 +28,3 @@ pub struct TrunkAttempt {
 /// In the order in which they began; at most [`crate::limits::MAX_TARGETS`].
 pub type TrunkAttempts = Arc<[TrunkAttempt]>;
 
-/// How a call was set up, as its call detail record keeps it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CallSetup {
-    /// The site that it came in at.
-    pub pop: Name,
-    /// The targets that were tried.
-    pub attempts: TrunkAttempts,
-}

@@ -168,6 +168,7 @@ impl CallRecord {
             by: change.by,
             cause: change.cause.clone(),
             response: change.response.clone(),
+            ack_timed_out: false,
             bye_caller: false,
             bye_callee: change.late_answer.is_some(),
             late_answer: change.late_answer.clone(),

@@ -3,13 +3,16 @@
 //! The record holds ingredients, not messages to send: each message that may have to be sent again
 //! is a pure function of the record (`node/call`), its branch, tags, Call-ID and CSeq included.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::limit::{Demand, Passage};
-use crate::record::{Branches, CallAdditions, Cause, Dialog, HangupBy, SessionState, Side};
+use crate::record::{Branches, Cause, Dialog, HangupBy, SessionState, Side};
 use crate::{
-    Admit, CallId, CallTerms, CallTokens, CdrId, Epoch, Hop, Listener, Millis, Name, Step,
+    Admit, CallId, CallTerms, CallTokens, CdrId, Epoch, Hop, Listener, Millis, Name, Seal, Step,
+    TrunkAttempts,
 };
 
 /// Everything that another node needs to go on with a call.
@@ -34,6 +37,8 @@ pub struct CallRecord {
     /// Index of the target being tried, the first of those being tried together, or the one that
     /// answered.
     pub attempt: u16,
+    /// The timing and outcome of each INVITE sent to a target so far.
+    pub attempts: TrunkAttempts,
     /// When an unanswered call is given up.
     pub answer_by: Millis,
     /// The last provisional answer of each target being tried that gave one.
@@ -63,13 +68,13 @@ impl CallRecord {
     /// What the configuration has decided for it.
     #[must_use]
     pub fn terms(&self) -> Option<&CallTerms> {
-        self.admission.additions.terms.as_deref()
+        self.admission.terms.as_deref()
     }
 
     /// What makes its tags, branches and Call-ID.
     #[must_use]
     pub const fn tokens(&self) -> CallTokens {
-        CallTokens { call: self.call, seal: self.admission.additions.seal }
+        CallTokens { call: self.call, seal: self.admission.seal }
     }
 
     /// A hop of this call as its peer sees it: with the address where the peer reaches us.
@@ -108,11 +113,14 @@ impl CallRecord {
                 passage: Passage::default(),
                 timer: admit.timer,
                 advertised: admit.advertised.clone(),
-                additions: admit.additions.clone(),
+                seal: admit.seal,
+                redirect: admit.redirect.clone(),
+                terms: admit.terms.clone(),
             },
             invite: admit.invite.clone(),
             targets: admit.targets.clone(),
             attempt: 0,
+            attempts: TrunkAttempts::default(),
             answer_by: admit.answer_by,
             early: Vec::new(),
             cancel: None,
@@ -177,9 +185,13 @@ pub struct Admission {
     /// Those of its home's listeners that peers reach elsewhere: with the call, so that whoever owns it
     /// says the same, whatever is configured by then.
     pub advertised: Vec<Listener>,
-    /// What newer formats have added. Written apart.
-    #[serde(skip)]
-    pub additions: CallAdditions,
+    /// The key that signs the call identifiers of this call.
+    pub seal: Seal,
+    /// The 3xx response that led to this call, with the contacts that remain to be tried.
+    pub redirect: Option<Bytes>,
+    /// What the configuration decided for the call. `None` if it was routed by a configuration
+    /// that has neither a version nor rules.
+    pub terms: Option<Arc<CallTerms>>,
 }
 
 /// How the session timer of a call is dealt with (RFC 4028).
@@ -207,10 +219,14 @@ pub struct Target {
     pub together: bool,
     /// Its Route values, each a name-addr, in order: the Path of a registered contact.
     pub routes: Vec<String>,
-    /// Header fields that its INVITE has besides those that pass, each `Name: value`. Since
-    /// [`crate::Format::CALL_TERMS`] a From or To stands in place of the usual one, and `-Name` or `-Prefix*` keeps
-    /// fields of the caller's from passing.
+    /// Header fields added to the INVITE, each as `Name: value`.
     pub fields: Vec<String>,
+    /// Header fields of the caller's INVITE that are not relayed: a name, or a prefix ending in `*`.
+    pub removed_fields: Vec<String>,
+    /// The value of From, without a tag, if header manipulation replaces it.
+    pub from: Option<String>,
+    /// The value of To, if header manipulation replaces it.
+    pub to: Option<String>,
     /// How many redirections led to it (RFC 3261 section 8.1.3.4).
     pub redirects: u8,
 }
@@ -226,8 +242,27 @@ impl Target {
             together: false,
             routes: Vec::new(),
             fields: Vec::new(),
+            removed_fields: Vec::new(),
+            from: None,
+            to: None,
             redirects: 0,
         }
+    }
+
+    /// Returns the number of header fields that are added, removed or replaced for this target.
+    #[must_use]
+    pub fn edited_fields(&self) -> usize {
+        self.edits().count()
+    }
+
+    /// Returns the total size of those edits, in bytes.
+    #[must_use]
+    pub fn edited_bytes(&self) -> usize {
+        self.edits().map(String::len).sum()
+    }
+
+    fn edits(&self) -> impl Iterator<Item = &String> {
+        self.fields.iter().chain(&self.removed_fields).chain(&self.from).chain(&self.to)
     }
 }
 
@@ -283,6 +318,8 @@ pub struct EndState {
     pub cause: Cause,
     /// For an unanswered call: the final answer as received from the callee, or empty if it is ours.
     pub response: Bytes,
+    /// Whether the call ended because the caller never acknowledged the 2xx.
+    pub ack_timed_out: bool,
     /// We owe the caller a BYE.
     pub bye_caller: bool,
     /// We owe the callee a BYE.

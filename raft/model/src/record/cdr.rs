@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::record::{CallSetup, OwnerSpan, RouteDecision};
+use crate::record::{TrunkAttempts, OwnerSpan, RouteDecision};
 use crate::{CallId, CdrId, Millis, Name};
 
 /// One finished call, as it is billed.
@@ -38,8 +38,8 @@ pub struct Cdr {
     pub answered_at: Option<Millis>,
     /// When it ended.
     pub ended_at: Millis,
-    /// From answer to end, in milliseconds; 0 for a call that was not answered, or whose caller never
-    /// confirmed the answer ([`Cause::unconfirmed`]).
+    /// The time from answer to end, in milliseconds. It is 0 if the call was not answered or if the
+    /// caller never acknowledged the 2xx.
     pub duration_ms: u64,
     /// How it went.
     pub disposition: Disposition,
@@ -51,12 +51,12 @@ pub struct Cdr {
     pub owners: Vec<OwnerSpan>,
     /// How often the call changed owner.
     pub takeovers: u32,
-    /// By what it was routed. Written apart, since [`crate::Format::CALL_TERMS`].
-    #[serde(skip)]
+    /// The PoP at which the call arrived.
+    pub pop: Name,
+    /// The routing decision. `None` if the call had no [`crate::CallTerms`].
     pub decision: Option<RouteDecision>,
-    /// How it was set up. Written apart, since [`crate::Format::FIGURES`].
-    #[serde(skip)]
-    pub setup: Option<CallSetup>,
+    /// The timing and outcome of each INVITE sent to a target.
+    pub attempts: TrunkAttempts,
 }
 
 impl Cdr {
@@ -172,14 +172,6 @@ pub struct Cause {
     pub text: Name,
 }
 
-impl Cause {
-    /// The callee has answered, and the caller was never heard again: nobody has talked. Apply knows such an end by
-    /// this, so it stays as it is.
-    #[must_use]
-    pub fn unconfirmed() -> Self {
-        Self { status: 408, text: "the caller never confirmed the answer".into() }
-    }
-}
 
 /// Who ended a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -11,8 +11,8 @@ impl CallRecord {
     /// Takes what every command brings, whatever it changes.
     pub fn advance(&mut self, command: &CallCommand) {
         (self.step, self.epoch) = (command.step, command.epoch);
-        if command.attempts.is_some() {
-            self.admission.additions.attempts.clone_from(&command.attempts);
+        if let Some(attempts) = &command.attempts {
+            self.attempts.clone_from(attempts);
         }
     }
 
@@ -81,6 +81,7 @@ impl CallRecord {
             at,
             by: end.by,
             cause: end.cause.clone(),
+            ack_timed_out: end.ack_timed_out,
             response: Bytes::new(),
             bye_caller: end.bye_caller,
             bye_callee: end.bye_callee,

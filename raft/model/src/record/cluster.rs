@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Millis, Roster};
+use crate::{ClusterId, Millis, Roster, TokenKey};
 
 /// Written by the entry that forms the cluster; afterwards only the roster changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,4 +15,6 @@ pub struct ClusterRecord {
     pub formed_at: Millis,
     /// Which numbers were given to nodes.
     pub roster: Roster,
+    /// The key that signs call identifiers.
+    pub token_key: TokenKey,
 }

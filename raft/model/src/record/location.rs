@@ -17,9 +17,8 @@ pub struct LocationRecord {
     /// The last requests that changed it, oldest first, as hashes: each may come again, and is then
     /// answered as before. At most [`crate::limits::MAX_REMEMBERED_REQUESTS`].
     pub requests: Vec<u128>,
-    /// Contacts that devices with an instance-id had before they came back under another one, the oldest
-    /// first: their dialogs still name them. At most [`crate::limits::MAX_FORMER_CONTACTS`]. Since
-    /// [`crate::Format::FORMER_CONTACTS`].
+    /// Previous contacts of devices that registered again with the same instance ID, oldest first.
+    /// Existing dialogs still refer to them. At most [`crate::limits::MAX_FORMER_CONTACTS`].
     pub former: Vec<FormerContact>,
 }
 

@@ -1,6 +1,5 @@
 //! The persisted records, one file each. Their key layout and encoding are in `storage`.
 
-mod additions;
 mod attempt;
 mod branches;
 mod call;
@@ -19,8 +18,7 @@ mod terms;
 mod trunk;
 mod user;
 
-pub use additions::CallAdditions;
-pub use attempt::{CallSetup, TrunkAttempt, TrunkAttempts};
+pub use attempt::{TrunkAttempt, TrunkAttempts};
 pub use branches::{BranchFailure, Branches};
 pub use call::{
     Admission, AnswerState, CallRecord, CancelCause, EarlyState, EndState, Phase, SessionTimer,

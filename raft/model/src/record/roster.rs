@@ -30,8 +30,6 @@ pub struct RosterEntry {
     pub pop: Name,
     /// Its part.
     pub role: NodeRole,
-    /// Tells one attempt to join from another, so that a repeated one gets the same number.
-    pub nonce: u64,
     /// It is to stay without a vote until an administrator promotes it.
     pub held: bool,
     /// When this was last changed.

@@ -27,8 +27,6 @@ pub struct RouteDecision {
     pub version: u64,
     /// The name of its route, or its prefix; `None` if it took none.
     pub route: Option<Name>,
-    /// The site that it came in at.
-    pub pop: Name,
     /// The caller's URI as it came, if number rules have changed it.
     pub received_from: Option<String>,
     /// The same of the dialled URI.

@@ -146,7 +146,7 @@ impl<R: Read> FrameReader<R> {
         reader.header = header?;
         let found = reader.header.format;
         if Format::known(found).is_none() {
-            return Err(BackupError::OtherFormat { found, known: Format::NEWEST.0.into() });
+            return Err(BackupError::OtherFormat { found, known: Format::newest().0.into() });
         }
         Ok(reader)
     }

@@ -42,7 +42,7 @@ pub enum DataDirError {
     #[error(
         "data folder {} has format {found}, but this version reads formats {} to {}: \
          run the version that wrote it, or use another folder and let the node fetch its state",
-        path.display(), Format::OLDEST, Format::NEWEST
+        path.display(), Format::OLDEST, Format::newest()
     )]
     OtherFormat {
         /// The folder.

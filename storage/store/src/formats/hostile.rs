@@ -46,7 +46,7 @@ proptest! {
         }
         let _ = decode_command(&bytes);
         let _ = decode::<CallRecord>(&bytes);
-        let _: Result<Cdr, _> = holdline_codec::decode_cdr(&bytes);
+        let _ = decode::<Cdr>(&bytes);
         let _ = decode::<NodeRecord>(&bytes);
         let _ = decode::<SlotRecord>(&bytes);
         let _ = decode_message::<Vec<Command>>(&bytes);

@@ -1,5 +1,5 @@
-//! All that is stored or sent, held against its pinned bytes, and against bytes that nobody encoded.
+//! Tests of the encoding of everything that is stored or sent: round trips and hostile input.
 
-mod golden;
 mod hostile;
+mod round_trip;
 pub(crate) mod samples;

@@ -72,11 +72,11 @@ pub(crate) fn cluster() -> ClusterRecord {
         rpc: addr(7000),
         pop: "fra".into(),
         role: NodeRole::Witness,
-        nonce: 0xfeed,
         held: true,
         at: Millis(1000),
     };
     ClusterRecord {
+        token_key: token_key(),
         cluster: ClusterId(77),
         slots: 64,
         formed_at: Millis(1_700_000_000_000),
@@ -147,8 +147,9 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
         hangup_by: HangupBy::Callee,
         owners: vec![span()],
         takeovers: 1,
+        pop: "fra".into(),
         decision: None,
-        setup: None,
+        attempts: attempts(),
     }
 }
 
@@ -160,6 +161,9 @@ pub(crate) fn target() -> Target {
         together: true,
         routes: vec!["<sip:p;lr>".to_owned()],
         fields: vec!["X-A: b".to_owned()],
+        removed_fields: vec!["X-B*".to_owned()],
+        from: Some("<sip:c@h>".to_owned()),
+        to: Some("<sip:d@h>".to_owned()),
         redirects: 2,
     }
 }
@@ -190,11 +194,14 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             passage: Passage { marks: vec!["X-Limit: a".into()], hold_ms: 7, first: 1, late_ms: 9 },
             timer: SessionTimer::Insert,
             advertised: node(2).listeners,
-            additions: CallAdditions::default(),
+            seal: token_key().seal(id),
+            redirect: Some(Bytes::from_static(b"302")),
+            terms: Some(terms().into()),
         },
         invite: Bytes::from_static(b"INVITE"),
         targets: vec![target()],
         attempt: 1,
+        attempts: attempts(),
         answer_by: Millis(61_000),
         early: vec![EarlyState { attempt: 1, status: 183, response: Bytes::from_static(b"183") }],
         cancel: Some(CancelCause::NoAnswer),
@@ -212,6 +219,7 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             by: HangupBy::Timer,
             cause: cause(),
             response: Bytes::from_static(b"486"),
+            ack_timed_out: true,
             bye_caller: true,
             bye_callee: false,
             late_answer: Some(Box::new(dialog())),
@@ -316,7 +324,7 @@ fn new_target() -> NewTarget {
 }
 
 pub(crate) fn demand() -> Demand {
-    Demand { pop: "fra".into(), caller: "+491".to_owned(), called: "+492".to_owned() }
+    Demand { pop: "fra".into(), caller: "+491".to_owned(), called: "+492".to_owned(), emergency_throttled: false }
 }
 
 fn lease_tokens(at: Millis) -> LeaseTokens {
@@ -431,7 +439,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         .into_iter()
         .map(|(name, change)| {
             let (call, epoch, step) = (call_id(7, 0xfeed), Epoch(5), Step(2));
-            (name, Command::Call(CallCommand { call, epoch, step, at, change, attempts: None }))
+            (name, Command::Call(CallCommand { call, epoch, step, at, change, attempts: Some(attempts()) }))
         })
         .collect();
     let moves = vec![SlotMove { slot: SlotId(7), expected: Epoch(5), to: NodeId(3) }];
@@ -451,7 +459,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let up =
         NodeUp { node, incarnation, pop, sip, rpc, admin, version, at, listeners, gossip, role };
     let form =
-        FormCluster { cluster: ClusterId(77), slots: 64, members: vec![node, NodeId(1)], at };
+        FormCluster { token_key: token_key(), cluster: ClusterId(77), slots: 64, members: vec![node, NodeId(1)], at };
     let reason = TransferReason::HandBack;
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
@@ -463,7 +471,6 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         ("lease_tokens", Command::LeaseTokens(lease_tokens(at))),
         ("limit_tick", Command::LimitTick(LimitTick { node, at })),
         ("set_format", Command::SetFormat(SetFormat { format: Format(3), at })),
-        ("set_token_key", Command::SetTokenKey(SetTokenKey { key: token_key(), at })),
         ("set_config", Command::SetConfig(Box::new(set_config()))),
         ("confirm_config", Command::ConfirmConfig(ConfirmConfig { version: 5, at })),
         ("set_trunk", Command::SetTrunk(SetTrunk { trunk: "t1".into(), enabled: false, at })),
@@ -481,7 +488,7 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
     let node = NodeId(4);
     let admit = AdmitNode {
         node: Some(node),
-        nonce: 0xfeed,
+        expected: true,
         rpc: addr(7000),
         pop: "fra".into(),
         role: NodeRole::Witness,
@@ -511,4 +518,30 @@ pub(crate) fn cdr_keeping() -> CdrKeeping {
     let (floor, cursor) = (CdrId { index: 1, position: 2 }, CdrId { index: 5, position: 6 });
     let sinks = vec![CdrSink { name: "s1".into(), cursor, at: Millis(1000) }];
     CdrKeeping { version: 3, keep_ms: 90_000, floor, purged: 9, sinks }
+}
+
+fn attempts() -> TrunkAttempts {
+    let (trunk, rang_ms, over_ms, status) = ("a".into(), Some(3), Some(4), Some(200));
+    [TrunkAttempt { target: 1, trunk, sent_ms: 2, rang_ms, over_ms, status }].into()
+}
+
+pub(crate) fn terms() -> CallTerms {
+    let seconds = std::time::Duration::from_secs;
+    let alive = Some(AliveCheck { interval: seconds(10), failures: 3.try_into().unwrap() });
+    CallTerms {
+        decision: RouteDecision {
+            version: 7,
+            route: Some("r".into()),
+            received_from: None,
+            received_to: Some("t".into()),
+        },
+        max_duration: Some(seconds(60)),
+        refusal: Some(Cause { status: 403, text: "b".into() }),
+        trunks: vec![TrunkTerms {
+            name: "a".into(),
+            trust: Trust::Inside,
+            alive,
+            follows_redirects: true,
+        }],
+    }
 }

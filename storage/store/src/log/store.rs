@@ -101,8 +101,7 @@ impl LogStore {
             .transpose()
             .map_err(|error| LogError::PurgeMark { text: error.to_string() })?;
         let window = bounds(engine.as_ref(), group, purged.as_ref())?;
-        let is_new = vote.is_none() && purged.is_none() && window.is_empty();
-        let synced = synced(engine.as_ref(), group, is_new)?;
+        let synced = synced(engine.as_ref(), group)?;
         let inner = LogState::new(window, vote, committed, purged);
         Ok(Arc::new(LogShared::new(engine, group, options, inner, synced, wake)))
     }
@@ -360,15 +359,14 @@ fn read(engine: &dyn Engine, key: &[u8]) -> Result<Option<Bytes>, LogError> {
     Ok(bytes.map(Bytes::from))
 }
 
-/// What is synced so far. A new store gets a number, which its first synced write keeps; one of before there were any
-/// has 0.
-fn synced(engine: &dyn Engine, group: GroupId, is_new: bool) -> Result<SyncedWrites, LogError> {
+/// What is synced so far. A new store gets a number, which its first synced write keeps.
+fn synced(engine: &dyn Engine, group: GroupId) -> Result<SyncedWrites, LogError> {
     let number = |key: &[u8]| -> Result<Option<u64>, LogError> {
         let bytes = read(engine, key)?;
         Ok(bytes.and_then(|bytes| bytes.first_chunk().copied()).map(u64::from_be_bytes))
     };
     let (count, known) = (number(&synced_key(group))?, number(&store_key(group))?);
-    let new = || if is_new { RandomState::new().hash_one(group).max(1) } else { 0 };
+    let new = || RandomState::new().hash_one(group).max(1);
     Ok(SyncedWrites { store: known.unwrap_or_else(new), count: count.unwrap_or(0) })
 }
 

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 /// How much a store has made durable. It only grows: one that has fewer writes than it had is older than it was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncedWrites {
-    /// Tells it from other stores that the node has had; 0 for those of before there were numbers.
+    /// Tells it from other stores that the node has had.
     pub store: u64,
     /// Writes of the log that were synced.
     pub count: u64,

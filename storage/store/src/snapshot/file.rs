@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use holdline_codec as codec;
-use holdline_codec::CodecError;
-use holdline_model::{ClusterId, Format, GroupId};
+use holdline_model::{ClusterId, GroupId};
+use serde::{Deserialize, Serialize};
 
 use crate::engine::Table;
 use crate::seal::{FileReader, Keyring};
@@ -18,7 +18,7 @@ use crate::snapshot::{SnapshotDamage, SnapshotError};
 use crate::tables::CdrRange;
 
 /// What a snapshot is of.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotHeader {
     /// The cluster; `None` before it was formed.
     pub cluster: Option<ClusterId>,
@@ -28,34 +28,10 @@ pub struct SnapshotHeader {
     pub applied: Bytes,
     /// The membership as of the applied mark: bytes of the Raft glue; empty if never written.
     pub membership: Bytes,
-    /// The call detail records that are not in it; `None` if it holds all. In this order, with `None` left out, it is
-    /// written.
-    pub left_out: Option<CdrRange>,
+    /// The CDRs that existed. A snapshot contains no CDRs: the receiver fetches those that it lacks.
+    pub left_out: CdrRange,
 }
 
-impl SnapshotHeader {
-    /// In the oldest format that can say it.
-    pub(super) fn encode(&self) -> Result<Vec<u8>, CodecError> {
-        let Self { cluster, group, applied, membership, left_out } = self;
-        let known = (cluster, group, applied, membership);
-        match left_out {
-            Some(left_out) => codec::encode_as(Format::RECORDS_APART, &(known, left_out)),
-            None => codec::encode(&known),
-        }
-    }
-
-    fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        let (known, left_out) = match codec::format_of(bytes) {
-            Some(Format::RECORDS_APART) => {
-                let (known, left_out) = codec::decode_as(Format::RECORDS_APART, bytes)?;
-                (known, Some(left_out))
-            }
-            _ => (codec::decode(bytes)?, None),
-        };
-        let (cluster, group, applied, membership) = known;
-        Ok(Self { cluster, group, applied, membership, left_out })
-    }
-}
 
 /// A snapshot file that was checked whole. Kept open: it can be sent to its end even if a newer
 /// snapshot takes its place meanwhile.
@@ -166,7 +142,7 @@ fn walk(
     if kind != BlockKind::Header {
         return Err(blocks.damaged(SnapshotDamage::Order));
     }
-    let header = SnapshotHeader::decode(&payload)?;
+    let header = codec::decode::<SnapshotHeader>(&payload)?;
     let group = header.group.0.to_be_bytes();
     let mut counts: RecordCounts = [0; Table::ALL.len()];
     loop {

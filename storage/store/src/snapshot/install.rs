@@ -73,16 +73,11 @@ pub(crate) fn resume(
 fn replace(engine: &dyn Engine, group: GroupId, file: &SnapshotFile) -> Result<(), SnapshotError> {
     let (from, to) = group_range(group);
     let mut batch = EngineBatch::new();
-    let left_out = file.header.left_out;
-    for table in Table::STATE.into_iter().filter(|it| *it != Table::Cdrs || left_out.is_none()) {
+    for table in Table::STATE.into_iter().filter(|it| *it != Table::Cdrs ) {
         batch.delete_range(table, from.as_slice(), to.as_slice());
     }
-    match left_out {
-        Some(left_out) => take_over(engine, group, left_out, &mut batch)
-            .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?,
-        // What follows from the records goes with them: it is made anew.
-        None => batch.delete_range(Table::CdrIndex, from.as_slice(), to.as_slice()),
-    }
+    take_over(engine, group, file.header.left_out, &mut batch)
+        .map_err(|cause| SnapshotError::Reload { cause: Box::new(cause) })?;
     file.for_each_record(|record| {
         batch.put(record.table, record.key, Bytes::copy_from_slice(record.value));
         if batch.bytes() >= BATCH_BYTES {

@@ -136,7 +136,7 @@ impl SnapshotStore {
         let (from, to) = group_range(group);
         let mut looked_at = 0;
         for table in Table::STATE {
-            if table == Table::Cdrs && header.left_out.is_some() {
+            if table == Table::Cdrs  {
                 continue;
             }
             let mut failed = None;

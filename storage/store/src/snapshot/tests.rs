@@ -61,10 +61,10 @@ impl Place {
 
 type Record = (Table, Vec<u8>, Vec<u8>);
 
-/// Everything in the state's tables.
+/// Returns all records that snapshots carry. CDRs are fetched separately (`tables::cdr_gaps`).
 fn contents(engine: &dyn Read) -> Vec<Record> {
     let mut records = Vec::new();
-    for table in Table::STATE {
+    for table in Table::STATE.into_iter().filter(|table| *table != Table::Cdrs) {
         let range = KeyRange { from: &[], to: &[0xff; 32] };
         engine
             .scan(table, range, ScanOrder::Forward, &mut |key, value| {
@@ -104,7 +104,8 @@ fn a_snapshot_is_built_sent_and_installed() {
     assert_eq!(built.header().cluster, Some(ClusterId(77)));
     assert_eq!(&*built.header().applied, b"applied 1");
     assert_eq!(&*built.header().membership, b"members 1");
-    assert_eq!(built.records(), 1000 + 7);
+    assert_eq!(built.records(), 1000 + 6);
+    assert!(built.header().left_out.to > cdr(1, 0).id);
     assert_eq!(built.bytes(), fs::metadata(built.path()).unwrap().len());
     let received = send(&built, &sink.snapshots, 10_000).unwrap();
     sink.state.install_snapshot(&sink.snapshots, &received).unwrap();

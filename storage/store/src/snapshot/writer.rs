@@ -35,7 +35,7 @@ impl SnapshotWriter {
             bytes: 0,
         };
         writer.write(MAGIC)?;
-        writer.write_block(BlockKind::Header, &header.encode()?)?;
+        writer.write_block(BlockKind::Header, &codec::encode(header)?)?;
         Ok(writer)
     }
 

@@ -13,7 +13,7 @@ use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
     Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
-    RegistrarTotals, SlotId, SlotRecord, State, TokenKey, UserRecord,
+    RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 use serde::Serialize;
 
@@ -39,7 +39,6 @@ pub struct StateBatch {
     writes: BatchWrites,
     keeping: Option<CdrKeeping>,
     format: Option<Format>,
-    token_key: Option<TokenKey>,
     /// Written or removed, by version.
     configs: BTreeMap<u64, Option<Arc<ConfigVersion>>>,
     keyed: KeyedWrites,
@@ -64,7 +63,6 @@ impl StateBatch {
             writes: BatchWrites::default(),
             keeping: None,
             format: None,
-            token_key: None,
             configs: BTreeMap::new(),
             keyed: KeyedWrites::default(),
             purge: None,
@@ -124,7 +122,6 @@ impl StateBatch {
         let mut cache = self.shared.cache_mut();
         cache.totals = self.registrar.totals.unwrap_or(cache.totals);
         cache.format = self.format.unwrap_or(cache.format);
-        cache.token_key = self.token_key.or(cache.token_key);
         if let Some(disabled) = self.disabled_trunks.take() {
             cache.disabled_trunks = disabled;
         }
@@ -174,7 +171,7 @@ impl StateBatch {
             let (from, _) = group_range(group);
             batch.delete_range(Table::Cdrs, from, cdrs::key(group, before));
         }
-        self.registrar.encode(&self.shared, &mut batch)?;
+        self.registrar.encode(&self.shared, self.format()?, &mut batch)?;
         if let Some(record) = &self.cluster {
             put(&mut batch, Table::Meta, meta::cluster_key(group), record)?;
         }
@@ -186,9 +183,6 @@ impl StateBatch {
         }
         if let Some(format) = &self.format {
             put(&mut batch, Table::Meta, meta::format_key(group), format)?;
-        }
-        if let Some(key) = &self.token_key {
-            put(&mut batch, Table::Meta, meta::token_key_key(group), key)?;
         }
         for (version, written) in &self.configs {
             let key = meta::config_key(group, *version);
@@ -332,15 +326,6 @@ impl State for StateBatch {
 
     fn put_format(&mut self, format: Format) -> Result<(), StateError> {
         self.format = Some(format);
-        Ok(())
-    }
-
-    fn token_key(&self) -> Result<Option<TokenKey>, StateError> {
-        Ok(self.token_key.or_else(|| self.shared.cache().token_key))
-    }
-
-    fn put_token_key(&mut self, key: TokenKey) -> Result<(), StateError> {
-        self.token_key = Some(key);
         Ok(())
     }
 

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use holdline_codec as codec;
 use holdline_model::{
     CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks, Format, GroupId, NodeId, NodeRecord,
-    RegistrarTotals, SlotId, SlotRecord, TokenKey,
-};
+    RegistrarTotals, SlotId, SlotRecord, };
 use serde::de::DeserializeOwned;
 
 use crate::engine::{KeyRange, Read, ScanOrder, Table};
@@ -28,7 +27,6 @@ pub(super) struct RecordCache {
     pub(super) totals: RegistrarTotals,
     pub(super) keeping: CdrKeeping,
     pub(super) format: Format,
-    pub(super) token_key: Option<TokenKey>,
     /// By version.
     pub(super) configs: BTreeMap<u64, Arc<ConfigVersion>>,
 }
@@ -56,10 +54,6 @@ impl RecordCache {
         let key = meta::format_key(group);
         if let Some(bytes) = engine.get(Table::Meta, &key)? {
             cache.format = decode(Table::Meta, &key, &bytes)?;
-        }
-        let key = meta::token_key_key(group);
-        if let Some(bytes) = engine.get(Table::Meta, &key)? {
-            cache.token_key = Some(decode(Table::Meta, &key, &bytes)?);
         }
         let (from, to) = (meta::config_key(group, 0), meta::config_key(group, u64::MAX));
         scan(engine, Table::Meta, &from, &to, |config: ConfigVersion| {

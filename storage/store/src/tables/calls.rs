@@ -1,15 +1,14 @@
-//! Table `calls`: key group, slot (u16), nonce (u64); value [`holdline_model::CallRecord`], and behind it what newer
-//! formats have added ([`holdline_model::CallAdditions`]). The calls of a slot lie side by side, since a takeover reads
-//! them all.
+//! Table `calls`: key group, slot (u16), nonce (u64); value [`holdline_model::CallRecord`]. The calls
+//! of a slot are adjacent, because a takeover reads all of them.
 
 use std::ops::ControlFlow;
 
-use holdline_codec::{self as codec, MAX_RECORD_BYTES};
 use holdline_model::{CallId, CallRecord, Epoch, GroupId, Phase, SlotId, Step};
 use serde::Deserialize;
 
 use crate::engine::{KeyRange, Read, Table};
-use crate::tables::cache::scan_by;
+use crate::tables::batch;
+use crate::tables::cache::{self, scan_by};
 use crate::tables::key::after_prefix;
 use crate::tables::{StateError, TableKey};
 
@@ -27,16 +26,12 @@ pub(super) fn slot_range(group: GroupId, slot: SlotId) -> (Vec<u8>, Vec<u8>) {
 
 /// The value of a call.
 pub(crate) fn encode(record: &CallRecord) -> Result<Vec<u8>, StateError> {
-    let bytes = codec::encode_call(record, &record.admission.additions, MAX_RECORD_BYTES);
-    bytes.map_err(|cause| StateError::Encode { table: Table::Calls, cause })
+    batch::encode(Table::Calls, record)
 }
 
 /// Reads it back.
 pub(crate) fn decode(key: &[u8], bytes: &[u8]) -> Result<CallRecord, StateError> {
-    let (mut record, additions): (CallRecord, _) = codec::decode_call(bytes, MAX_RECORD_BYTES)
-        .map_err(|cause| StateError::Corrupt { table: Table::Calls, key: key.to_vec(), cause })?;
-    record.admission.additions = additions;
-    Ok(record)
+    cache::decode(Table::Calls, key, bytes)
 }
 
 /// Calls `visit` with every call of a range, by id, until it breaks.

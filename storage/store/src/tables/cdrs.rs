@@ -16,11 +16,11 @@ pub(super) fn key(group: GroupId, id: CdrId) -> TableKey {
 }
 
 pub(super) fn encode(cdr: &Cdr) -> Result<Vec<u8>, StateError> {
-    codec::encode_cdr(cdr).map_err(|cause| StateError::Encode { table: Table::Cdrs, cause })
+    codec::encode(cdr).map_err(|cause| StateError::Encode { table: Table::Cdrs, cause })
 }
 
 pub(super) fn decode(key: &[u8], bytes: &[u8]) -> Result<Cdr, StateError> {
-    codec::decode_cdr(bytes).map_err(|cause| StateError::Corrupt {
+    codec::decode(bytes).map_err(|cause| StateError::Corrupt {
         table: Table::Cdrs,
         key: key.to_vec(),
         cause,

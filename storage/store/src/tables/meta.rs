@@ -9,9 +9,8 @@
 //! | group, `0x04` | [`holdline_model::DisabledTrunks`] |
 //! | group, `0x05` | [`holdline_model::CdrKeeping`] |
 //! | group, `0x06` | [`holdline_model::Format`]; not there: the oldest |
-//! | group, `0x07` | [`holdline_model::TokenKey`], since format 4 |
-//! | group, `0x08`, version (u64) | [`holdline_model::ConfigVersion`], since format 6 |
-//! | group, `0x09`, keyspace (u8), key | [`holdline_model::Keyed`] records, since format 6 |
+//! | group, `0x08`, version (u64) | [`holdline_model::ConfigVersion`] |
+//! | group, `0x09`, keyspace (u8), key | [`holdline_model::Keyed`] records |
 
 use holdline_model::GroupId;
 
@@ -50,11 +49,6 @@ pub(crate) fn cdr_keeping_key(group: GroupId) -> TableKey {
 /// The key of the format.
 pub(crate) fn format_key(group: GroupId) -> TableKey {
     TableKey::new(group).u8(6)
-}
-
-/// The key of the key of tokens.
-pub(crate) fn token_key_key(group: GroupId) -> TableKey {
-    TableKey::new(group).u8(7)
 }
 
 /// The key of a version of the configuration that all nodes share.

@@ -15,7 +15,7 @@ use holdline_model::{
 
 use crate::backup::{self, BackupError, BackupFacts};
 use crate::engine::{KeyRange, ScanOrder, Table};
-use crate::tables::cache::{scan, scan_by};
+use crate::tables::cache::scan_by;
 use crate::tables::calls::CallHead;
 use crate::tables::cdr_gaps::{self, CdrLot, CdrRange, LotError};
 use crate::tables::keyed::KeyedWrites;
@@ -180,7 +180,7 @@ impl StateReader {
     /// The key of the tokens of calls; `None` if none was set.
     #[must_use]
     pub fn token_key(&self) -> Option<TokenKey> {
-        self.shared.cache().token_key
+        self.shared.cache().cluster.as_ref().map(|cluster| cluster.token_key)
     }
 
     /// The newest version of the configuration that all nodes share; `None` if there is none.
@@ -309,7 +309,8 @@ impl StateReader {
         let (from, to) = group_range(self.shared.group);
         let from = after.map_or(from, |aor| successor(&users::key(self.shared.group, aor)));
         let mut page = UserPage::default();
-        scan(self.shared.engine_as_is(), Table::Users, &from, &to, |user: UserRecord| {
+        let (engine, range) = (self.shared.engine_as_is(), KeyRange { from: &from, to: &to });
+        scan_by(engine, Table::Users, range, users::decode, |user| {
             if page.users.len() == limit {
                 page.next = page.users.last().map(|last| last.aor.clone());
                 return ControlFlow::Break(());

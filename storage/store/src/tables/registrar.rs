@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use holdline_model::{Aor, LocationRecord, Millis, RegistrarTotals, UserRecord};
+use holdline_model::{Aor, Format, LocationRecord, Millis, RegistrarTotals, UserRecord};
 
 use crate::engine::{EngineBatch, KeyRange, ScanOrder, Table};
 use crate::tables::batch::put;
-use crate::tables::cache::decode;
 use crate::tables::store::StateShared;
 use crate::tables::{StateError, binding_ends, group_range, locations, meta, users};
 
@@ -26,13 +25,14 @@ impl RegistrarWrites {
     pub(super) fn encode(
         &self,
         shared: &StateShared,
+        format: Format,
         batch: &mut EngineBatch,
     ) -> Result<(), StateError> {
         let group = shared.group;
         for (aor, record) in &self.users {
             let key = users::key(group, aor);
             match record {
-                Some(record) => put(batch, Table::Users, key, record)?,
+                Some(record) => batch.put(Table::Users, key, users::encode(record, format)?),
                 None => batch.delete(Table::Users, key),
             }
         }
@@ -116,7 +116,7 @@ impl RegistrarWrites {
 pub(super) fn read_user(shared: &StateShared, aor: &Aor) -> Result<Option<UserRecord>, StateError> {
     let key = users::key(shared.group, aor);
     let bytes = shared.engine_as_is().get(Table::Users, &key)?;
-    bytes.map(|bytes| decode(Table::Users, &key, &bytes)).transpose()
+    bytes.map(|bytes| users::decode(&key, &bytes)).transpose()
 }
 
 /// Reads the bindings of an address of record as last committed.

@@ -23,7 +23,9 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         demand: demand(),
         timer: SessionTimer::Off,
         advertised: node(2).listeners,
-        additions: CallAdditions::default(),
+        seal: token_key().seal(super::call_id(7, 1)),
+        redirect: Some(Bytes::from_static(b"302")),
+        terms: Some(terms().into()),
     };
     let response = Bytes::from_static(b"200");
     let answer = CalleeAnswer {
@@ -45,6 +47,7 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
     let end = End {
         by: HangupBy::Admin,
         cause: cause(),
+        ack_timed_out: true,
         bye_caller: true,
         bye_callee: false,
         bye_cseq: Some(9),

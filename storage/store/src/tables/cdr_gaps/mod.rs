@@ -1,6 +1,6 @@
 //! Which call detail records this node lacks: its *gaps*.
 //!
-//! Since format 5 a snapshot holds no records, only from which id to which there are any ([`left_out`]).
+//! A snapshot holds no records, only from which id to which there are any ([`left_out`]).
 //! Whoever installs it keeps what it has and notes the rest as a gap ([`take_over`]), which is filled from
 //! other nodes, a lot at a time ([`lot`]). Gaps are no part of the replicated state: they lie in the table of
 //! the index, beside which nothing else is a node's own.
@@ -19,7 +19,7 @@ use std::fmt;
 use std::ops::ControlFlow;
 
 use holdline_codec as codec;
-use holdline_model::{CdrId, CdrKeeping, Format, GroupId};
+use holdline_model::{CdrId, CdrKeeping, GroupId};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{EngineBatch, KeyRange, Read, ScanOrder, Table};
@@ -129,17 +129,10 @@ impl CdrHoldings {
     }
 }
 
-/// Which records a snapshot of this view leaves out; `None` if it has to hold them, for the sake of older
-/// programs.
-pub(crate) fn left_out(view: &dyn Read, group: GroupId) -> Result<Option<CdrRange>, StateError> {
-    let key = meta::format_key(group);
-    let format = view.get(Table::Meta, &key)?;
-    let format = format.map(|bytes| decode::<Format>(Table::Meta, &key, &bytes)).transpose()?;
-    if format.unwrap_or_default() < Format::RECORDS_APART {
-        return Ok(None);
-    }
+/// Returns the range of CDRs that a snapshot of this view refers to but does not contain.
+pub(crate) fn left_out(view: &dyn Read, group: GroupId) -> Result<CdrRange, StateError> {
     let from = keeping(view, group)?.floor;
-    Ok(Some(CdrRange { from, to: end(view, group)?.max(from) }))
+    Ok(CdrRange { from, to: end(view, group)?.max(from) })
 }
 
 /// Whether anything is missing in this view, of which a backup would lack it.

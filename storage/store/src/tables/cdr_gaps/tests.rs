@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{Cdr, CdrId, CdrKeeping, Format, GroupId, Millis, State as _};
+use holdline_model::{Cdr, CdrId, CdrKeeping, GroupId, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -62,7 +62,6 @@ impl GapsNode {
     fn apply(&self, log: &[Entry]) {
         for (at, entry) in log.iter().enumerate().skip(self.applied()) {
             let mut batch = self.state.batch();
-            batch.put_format(Format::RECORDS_APART).unwrap();
             match *entry {
                 Entry::Records(records) => {
                     (0..records).for_each(|n| batch.put_cdr(&cdr(at as u64, n)).unwrap());

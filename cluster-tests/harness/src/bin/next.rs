@@ -1,0 +1,12 @@
+//! Stands in for a future release in the rolling-upgrade tests: `holdline`, plus support for the
+//! test-only format 2.
+
+use std::process::ExitCode;
+
+use holdline_model::Format;
+use holdline_server::bootstrap::Node;
+
+fn main() -> ExitCode {
+    Format::enable_test_format();
+    holdline::main(&*Node::real())
+}
