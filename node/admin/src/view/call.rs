@@ -54,7 +54,7 @@ pub struct CallDetailView {
     pub epoch: Option<u64>,
     /// Every owner of the call, in order, the present one last.
     pub owners: Vec<OwnerView>,
-    /// The version of the configuration that decided it; `null` or 0 if that was a node's own file.
+    /// The version of the configuration that decided it.
     pub config_version: Option<u64>,
     /// The name of its route, or its prefix; `null` if it took none.
     pub route: Option<String>,

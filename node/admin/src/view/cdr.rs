@@ -55,7 +55,7 @@ pub struct CdrView {
     pub owners: Vec<OwnerView>,
     /// How often it changed owner.
     pub takeovers: u32,
-    /// The version of the configuration that decided it; `null` or 0 if that was a node's own file.
+    /// The version of the configuration that decided it.
     pub config_version: Option<u64>,
     /// The name of its route, or its prefix; `null` if it took none.
     pub route: Option<String>,

@@ -44,7 +44,7 @@ pub(crate) fn run(
     }
     let RouteTestView { config_version, steps, targets, limits, status } = answer.read()?;
     output.line(&match config_version {
-        0 => "by the node's own file".to_owned(),
+        0 => "the cluster has no configuration yet".to_owned(),
         version => format!("by version {version} of the configuration"),
     })?;
     for step in steps {

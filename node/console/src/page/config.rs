@@ -16,7 +16,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     shown(&config, |config| {
         html! {
             div.heading {
-                h2 { @if config.version == 0 { "Each node goes by its own file" } @else { "Version " (config.version) } }
+                h2 { @if config.version == 0 { "No configuration yet" } @else { "Version " (config.version) } }
                 @if visitor.identity.may(&Method::PUT, "/v1/config") { a.button href="#/config/edit" { "Edit" } }
             }
             @if let Some(by) = &config.confirm_by { div #unconfirmed .notice.warn.heading {

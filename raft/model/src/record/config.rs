@@ -9,7 +9,7 @@ use crate::Millis;
 pub struct ConfigVersion {
     /// From 1 on, without a gap.
     pub version: u64,
-    /// TOML, its secrets sealed; empty if each node goes by its own file again. At most [`crate::limits::MAX_CONFIG_BYTES`].
+    /// The TOML document, with its secrets encrypted. At most [`crate::limits::MAX_CONFIG_BYTES`].
     pub text: String,
     /// When it came into force.
     pub at: Millis,

@@ -23,7 +23,7 @@ pub struct CallTerms {
 /// By what a call was routed, and what it takes to route it again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteDecision {
-    /// The version of the cluster's configuration; 0: a node's own file.
+    /// The version of the cluster's configuration.
     pub version: u64,
     /// The name of its route, or its prefix; `None` if it took none.
     pub route: Option<Name>,
