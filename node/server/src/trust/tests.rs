@@ -119,7 +119,6 @@ fn removed(node: u64) -> Roster {
         rpc: ([127, 0, 0, 1], 7060).into(),
         pop: Name::from("a"),
         role: NodeRole::Full,
-        had_store: false,
         held: false,
         at: Millis(0),
     };

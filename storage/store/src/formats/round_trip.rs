@@ -60,8 +60,8 @@ fn replies_round_trip() {
     let passage = Passage { marks: vec!["X-A: b".into()], hold_ms: 3, first: 1, late_ms: 9 };
     check(&Reply::Admitted(passage));
     let (class, shortage) = ("a".into(), Shortage::Ceiling);
-    let refusal = LimitRefusal { class, shortage, status: 429, retry_after_ms: 8 };
-    check(&Reply::Refused(refusal));
+    let rejection = LimitRejection { class, shortage, status: 429, retry_after_ms: 8 };
+    check(&Reply::Refused(rejection));
     let (granted, version) = (Tokens(4), 7);
     let grant = TokenGrant { granted, valid_ms: 5, retry_after_ms: 6, version };
     check(&Reply::Leased(grant));
