@@ -1,6 +1,7 @@
-//! `AccessCommand`: tokens of the admin API, and the audit log.
+//! `AccessCommand`: API tokens, idempotency keys and the audit log.
 //!
-//! Invariant: the entries of a kind lead from its chain's anchor to its head, hash by hash.
+//! Invariant: the entries of each kind form an unbroken hash chain from the chain's anchor to its
+//! head.
 
 use holdline_model::access::{
     AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash, TokenFault,
@@ -73,7 +74,7 @@ fn audit<S: State>(
         return Ok(Err(out_of_bounds("the size of audit events")));
     }
     let mut log: AuditLog = state.keyed(&[])?.unwrap_or_default();
-    // A node that did not hear the reply sends the same again, perhaps with more behind it.
+    // A node that missed the reply sends the same events again, possibly followed by new ones.
     let known = events.iter().position(|event| log.spooled.get(&node) == Some(&event.id()));
     for event in events.iter().skip(known.map_or(0, |at| at + 1)) {
         log.spooled.insert(node, event.id());
@@ -88,7 +89,8 @@ fn audit<S: State>(
     state.put_keyed(&[], &log).map(Ok)
 }
 
-/// A version that the cluster has made by itself came through no API: it gets its entry here.
+/// Audits a configuration version that the cluster created itself, since it did not pass through
+/// the API.
 pub(crate) fn audit_config<S: State>(state: &mut S, new: &ConfigVersion) -> Result<(), S::Error> {
     if new.author != ApiToken::CLUSTER {
         return Ok(());
@@ -145,5 +147,6 @@ fn out_of_bounds(what: &str) -> Rejection {
     Rejection::OutOfBounds { what: what.to_owned() }
 }
 
-/// Entries of a kind that one command purges at most: calls wait meanwhile.
+/// The maximum number of entries of one kind that a command purges. It is small because calls wait
+/// for apply.
 const PURGE_LIMIT: u64 = 128;

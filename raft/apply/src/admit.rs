@@ -1,6 +1,7 @@
-//! `Admit`: the limits say their verdict, and the call's record is made; everything another node needs
-//! to go on is in it. A refused call leaves no record and no CDR: it is counted by the class that
-//! refused it, and its INVITE is remembered for a while, so that it is refused again.
+//! `Admit`: checks the limits and creates the call's record.
+//!
+//! A call rejected by a limit gets no record and no CDR. The limit counts it and remembers its
+//! INVITE for a while, so that a retransmission is rejected too.
 
 use holdline_limit::LimitState;
 use holdline_model::limit::{LimitVerdict, Passage};
@@ -47,12 +48,13 @@ pub(crate) fn apply<S: LimitState>(
     }
 }
 
-/// The reply to an admission; the plain one says nothing about limits.
+/// Returns the reply to an admission. It is `Done` unless the limits impose conditions.
 fn admitted(passage: &Passage) -> Reply {
     if passage.is_plain() { Reply::Done } else { Reply::Admitted(passage.clone()) }
 }
 
-/// The same admission again is answered as before; another call under the same id is refused.
+/// Returns the original reply for a duplicate admission, and rejects a different call with the same
+/// ID.
 fn repeated(existing: &CallRecord, command: &CallCommand, admit: &Admit) -> ApplyOutcome {
     let same = existing.admission.call_id == admit.call_id
         && existing.admission.from_tag == admit.from_tag
@@ -78,7 +80,7 @@ fn out_of_bounds(admit: &Admit) -> Option<&'static str> {
         return Some("size of the INVITE");
     }
     if admit.redirect.as_ref().is_some_and(|message| message.len() > limits::MAX_MESSAGE_BYTES) {
-        return Some("size of the redirection");
+        return Some("size of the redirect response");
     }
     let terms = admit.terms.as_ref();
     if terms.is_some_and(|terms| terms.trunks.len() > limits::MAX_TARGETS + 1) {

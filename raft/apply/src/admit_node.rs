@@ -1,6 +1,6 @@
-//! `AdmitNode`: a number for a node that joins, or that an administrator expects.
+//! `AdmitNode`: assigns an ID to a node that joins or is expected to join.
 //!
-//! Invariant: no number is given out twice.
+//! Invariant: no ID is assigned twice.
 
 use holdline_model::{
     AdmitNode, MemberStanding, NodeId, Rejection, Reply, Roster, RosterEntry, State, limits,
@@ -11,7 +11,7 @@ use crate::ApplyOutcome;
 pub(crate) fn apply<S: State>(state: &mut S, admit: &AdmitNode) -> Result<ApplyOutcome, S::Error> {
     let Some(mut cluster) = state.cluster()? else { return Ok(Err(Rejection::NotFormed)) };
     if admit.pop.as_str().len() > limits::MAX_NAME_BYTES {
-        return Ok(Err(Rejection::OutOfBounds { what: "length of the site's name".to_owned() }));
+        return Ok(Err(Rejection::OutOfBounds { what: "length of the PoP name".to_owned() }));
     }
     let present = state.nodes()?.into_iter().filter(|record| record.removed.is_none());
     let present: Vec<_> = present.map(|record| (record.node, record.rpc)).collect();
@@ -29,7 +29,7 @@ pub(crate) fn apply<S: State>(state: &mut S, admit: &AdmitNode) -> Result<ApplyO
     Ok(Ok(Reply::Node(node)))
 }
 
-/// The number that the node gets; `present` are those that have announced themselves.
+/// Chooses the ID. `present` lists the nodes that have announced themselves and are not removed.
 fn number(
     roster: &Roster,
     present: &[(NodeId, std::net::SocketAddr)],
@@ -39,7 +39,7 @@ fn number(
         return Err(Rejection::AddressTaken { rpc: *rpc, node: *node });
     }
     let highest = roster.highest;
-    // One that is known there and never came up: it was expected, or tries again.
+    // The address is in the roster, but its node never started: it was expected, or it is retrying.
     if let Some(known) = roster.at_address(admit.rpc) {
         return match admit.node {
             Some(node) if node != known.node => Err(Rejection::NodeUsed { node, highest }),
@@ -53,6 +53,6 @@ fn number(
             .0
             .checked_add(1)
             .map(NodeId)
-            .ok_or(Rejection::OutOfBounds { what: "number of the node".to_owned() }),
+            .ok_or(Rejection::OutOfBounds { what: "node ID".to_owned() }),
     }
 }

@@ -1,7 +1,9 @@
-//! `AlarmCommand`: alarms begin, are acknowledged, silenced and end; receivers' cursors move on.
+//! `AlarmCommand`: raises, acknowledges, silences and clears alarms, and advances the receivers'
+//! cursors.
 //!
-//! Invariant: of the reviews that went by one revision, one takes effect. The others get `Reply::Count(0)`.
-//! Invariant: the entry that changes an alarm writes its event.
+//! Invariant: only one review per revision takes effect. The others get `Reply::Count(0)`.
+//!
+//! Invariant: the entry that changes an alarm also writes its event.
 
 use holdline_model::alarm::{
     Alarm, AlarmCommand, AlarmEvent, AlarmReview, AlarmStep, AlarmTable, Finding, OperatorNote,
@@ -92,7 +94,7 @@ fn review<S: State>(
     announce(state, table, at)
 }
 
-/// Writes the begin of each alarm that lacks it and is not silenced.
+/// Writes the `Began` event of every active alarm that has none yet and is not silenced.
 fn announce<S: State>(state: &mut S, table: &mut AlarmTable, at: Millis) -> Result<(), S::Error> {
     for mut alarm in std::mem::take(&mut table.active) {
         if !alarm.is_announced && table.silenced_until(&alarm.finding.key).is_none() {
@@ -104,7 +106,7 @@ fn announce<S: State>(state: &mut S, table: &mut AlarmTable, at: Millis) -> Resu
     Ok(())
 }
 
-/// Writes an event, and drops the oldest.
+/// Appends an event, and drops the oldest one if the history is full.
 fn append<S: State>(
     state: &mut S,
     table: &mut AlarmTable,
@@ -124,7 +126,7 @@ fn append<S: State>(
     state.delete_keyed::<AlarmEvent>(&key)
 }
 
-/// The number of the silence with the same matcher.
+/// Returns the ID of the existing silence with the same matcher.
 fn replaced(table: &AlarmTable, silence: &Silence) -> Option<u64> {
     table.silences.iter().find(|(_, it)| it.matcher == silence.matcher).map(|(id, _)| *id)
 }

@@ -1,6 +1,7 @@
-//! `Attempt`: the next target is tried; what the last one said no longer counts. The call counts among
-//! those of the target's trunk from then on, unless that has too many: then nothing is changed, and
-//! the proposer goes on to the target after it.
+//! `Attempt`: moves the call to its next target.
+//!
+//! From then on the call counts towards the concurrent call limits of that target's trunk. If such
+//! a limit is reached, nothing changes, and the proposer tries the following target.
 
 use holdline_limit::LimitState;
 use holdline_model::{Attempt, CallRecord, Rejection, Reply, limits};
@@ -27,7 +28,7 @@ pub(crate) fn apply<S: LimitState>(
     }
     let best = attempt.best.as_ref().map_or(0, |best| best.response.len());
     if best > limits::MAX_MESSAGE_BYTES {
-        return Ok(Err(Rejection::OutOfBounds { what: "size of the answer".to_owned() }));
+        return Ok(Err(Rejection::OutOfBounds { what: "size of the response".to_owned() }));
     }
     let mut next = record.clone();
     next.attempted(attempt);

@@ -1,4 +1,4 @@
-//! `BranchOver`: one of several targets that are tried together has failed.
+//! `BranchOver`: one branch of a parallel fork has failed.
 
 use holdline_model::{BranchOver, CallRecord, Rejection, Reply, limits};
 
@@ -10,7 +10,7 @@ pub(crate) fn apply(record: &mut CallRecord, change: &BranchOver) -> ApplyOutcom
     }
     let best = change.best.as_ref().map_or(0, |best| best.response.len());
     if best > limits::MAX_MESSAGE_BYTES {
-        return Err(Rejection::OutOfBounds { what: "size of the answer".to_owned() });
+        return Err(Rejection::OutOfBounds { what: "size of the response".to_owned() });
     }
     record.branch_over(change);
     Ok(Reply::Done)

@@ -1,4 +1,5 @@
-//! The fence in front of every call command: slot, epoch, call, step, phase.
+//! Validates and dispatches the commands for a call. It checks the slot, epoch, call, step and
+//! phase, in that order.
 
 use holdline_limit::LimitState;
 use holdline_model::{
@@ -94,12 +95,12 @@ fn repeated_or_gap(record: &CallRecord, command: &CallCommand) -> Option<ApplyOu
     }))
 }
 
-/// What the last committed step was answered with.
+/// Returns the reply that the last committed step received.
 fn first_reply(record: &CallRecord) -> Reply {
     record.end.as_ref().map_or(Reply::Done, |end| Reply::Ended(end.cdr))
 }
 
-/// Whether a change can happen in a phase.
+/// Returns whether a change is allowed in a phase.
 const fn possible(phase: Phase, change: &CallChange) -> bool {
     match change {
         CallChange::Admit(_) => false,
@@ -121,7 +122,7 @@ const fn possible(phase: Phase, change: &CallChange) -> bool {
     }
 }
 
-/// Whether the messages that a change brings along are of a size that may be kept.
+/// Checks that the SIP messages in a change are within the size limit.
 fn bounded(change: &CallChange) -> Result<(), Rejection> {
     let (len, what) = match change {
         CallChange::AckSeen(seen) | CallChange::ReinviteAcked(seen) => (seen.ack.len(), "ACK"),

@@ -1,4 +1,4 @@
-//! The call detail record, composed from the call's record when it ends.
+//! Builds the CDR from the record of a call that ends.
 
 use holdline_model::{
     CallRecord, Cause, Cdr, CdrId, Disposition, Epoch, HangupBy, Millis, OwnerSpan,
@@ -7,7 +7,7 @@ use holdline_model::{
 
 use crate::LogPosition;
 
-/// How a call ends.
+/// The details of a call's end that go into its CDR.
 pub(crate) struct CallEnding<'a> {
     pub(crate) at: Millis,
     pub(crate) by: HangupBy,
@@ -52,15 +52,14 @@ pub(crate) fn compose(
     }
 }
 
-/// The owners of the slot from the one that admitted the call to the present one. When the slot
-/// has changed owner more often than its history is long, the oldest are missing here, but
-/// [`takeovers`] still counts them.
+/// Returns the slot's owners since the admission. If the slot's history is too short, the oldest
+/// are missing, but [`takeovers`] still counts them.
 fn owners_since(slot: &SlotRecord, admitted: Epoch) -> Vec<OwnerSpan> {
     slot.history.iter().filter(|span| span.epoch >= admitted).copied().collect()
 }
 
-/// Every change of epoch since the admission is a takeover: a failure, a drain, a hand-back, a
-/// restart.
+/// Counts the epoch changes since the admission. Failures, drains, failbacks and restarts all
+/// count.
 fn takeovers(slot: &SlotRecord, admitted: Epoch) -> u32 {
     u32::try_from(slot.epoch.0.saturating_sub(admitted.0)).unwrap_or(u32::MAX)
 }

@@ -1,8 +1,8 @@
-//! The commands about call detail records: how long they are kept, how far their consumers have
-//! come, which of them go.
+//! `CdrCommand`: sink cursors and purges.
 //!
-//! Invariant: nothing is purged that a consumer's committed cursor has not passed, unless forced.
-//! Invariant: the floor never goes down.
+//! Invariant: a purge removes only CDRs that every sink has processed, unless it is forced.
+//!
+//! Invariant: the floor never decreases.
 
 use holdline_model::{
     CdrCommand, CdrCursor, CdrId, CdrKeeping, CdrSink, PurgeCdrs, Rejection, Reply,
@@ -47,11 +47,11 @@ fn set_cursor(
         (Ok(place), None) => {
             keeping.sinks.remove(place);
         }
-        // It is so already: said again, because its outcome was unknown.
+        // The sink is already gone. This is a retry after an unknown outcome.
         (Err(_), None) => {}
-        // A cursor beyond the log would let records go that nobody has seen.
+        // A cursor beyond the end of the log would allow purging CDRs that the sink has never seen.
         (_, Some(cursor)) if cursor.index >= position.index => {
-            return Err(out_of_bounds("cursor: it lies beyond the log's end and"));
+            return Err(out_of_bounds("a cursor beyond the end of the log"));
         }
         (Ok(place), Some(cursor)) => {
             let Some(known) = keeping.sinks.get_mut(place) else { return Ok(()) };
@@ -76,7 +76,7 @@ fn raise_floor(
     position: LogPosition,
     purge: PurgeCdrs,
 ) -> Result<(), Rejection> {
-    // Proposed again, because its outcome was unknown.
+    // This is a retry after an unknown outcome.
     if purge.before <= keeping.floor {
         return Ok(());
     }
@@ -91,7 +91,7 @@ fn raise_floor(
     if purge.before < purge.floor || purge.before.index > position.index || purge.records > bound {
         return Err(out_of_bounds("purge"));
     }
-    // The cursor names a record that the consumer has: the first it may lack comes after it.
+    // The sink has processed the CDR at its cursor, so that one may be purged too.
     let held = keeping.slowest().filter(|sink| purge.before > successor(sink.cursor));
     if let Some(sink) = held.filter(|_| !purge.forced) {
         return Err(Rejection::CdrHeld { sink: sink.name.clone(), cursor: sink.cursor });
@@ -101,7 +101,7 @@ fn raise_floor(
     Ok(())
 }
 
-/// The first id after one.
+/// Returns the smallest ID above `id`.
 const fn successor(id: CdrId) -> CdrId {
     CdrId { index: id.index, position: id.position.saturating_add(1) }
 }

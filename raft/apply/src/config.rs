@@ -1,7 +1,8 @@
-//! `SetConfig` and `ConfirmConfig`: versions of the configuration that all nodes share.
+//! `SetConfig` and `ConfirmConfig`: versions of the cluster configuration.
 //!
-//! What the text says is not looked at: programs of several versions apply the same entry, and must come to the same
-//! state. Who proposes it has checked it (ADR 9), and names its limits and retention beside it.
+//! Apply does not parse the configuration text, because different releases must reach the same state
+//! from the same entry. The proposer validates the text, and passes the limits and the CDR retention
+//! alongside it.
 //!
 //! Invariant: limits and CDR retention change only with a new version.
 
@@ -49,7 +50,8 @@ pub(crate) fn set<S: LimitState>(
     Ok(Ok(Reply::At(position.index)))
 }
 
-/// Both, or neither. What stays as it is keeps its version, and buckets are not touched.
+/// Applies the limits and the retention atomically. An unchanged part keeps its version, and
+/// unchanged limits keep their buckets.
 fn set_limits_and_retention<S: LimitState>(
     state: &mut S,
     set: &SetConfig,

@@ -1,4 +1,5 @@
-//! `Deck`: stages, pins and drops the rates of rate decks. What their bytes say is not looked at.
+//! `DeckCommand`: stages, pins and drops the rates of rate decks. Apply treats their bytes as
+//! opaque.
 
 use holdline_model::deck::{
     CHUNK_BYTES, DeckCommand, MAX_CHUNKS, MAX_STORED_RATES, RatesChunk, StoredRates,
@@ -62,7 +63,7 @@ fn stage<S: State>(
         let all = state.scan_keyed::<StoredRates>(&[], MAX_STORED_RATES)?;
         let chunks: usize = all.iter().map(|(_, rates)| usize::from(rates.chunks)).sum();
         if all.len() == MAX_STORED_RATES || chunks + usize::from(new.chunks) > MAX_CHUNKS {
-            return out_of_bounds("the room that all rate decks take");
+            return out_of_bounds("the total size of all rate decks");
         }
     }
     let mut rates = StoredRates { touched_at: new.touched_at, ..known.unwrap_or(new) };

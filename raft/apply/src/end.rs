@@ -1,5 +1,5 @@
-//! `End`: an answered call is over. One entry writes the CDR and the tombstone, and says who is owed
-//! a BYE, so that the next owner can send it if this one did not.
+//! `End`: ends an answered call. One entry writes the CDR and the tombstone. The tombstone records
+//! which parties need a BYE, so that a successor can send it.
 
 use holdline_limit::LimitState;
 use holdline_model::{

@@ -1,4 +1,4 @@
-//! `Fail`: a call ends before an answer. One entry writes the CDR and the tombstone.
+//! `Fail`: ends an unanswered call. One entry writes the CDR and the tombstone.
 
 use holdline_limit::LimitState;
 use holdline_model::{CallRecord, Fail, Millis, Rejection, Reply, SlotRecord, limits};
@@ -15,7 +15,7 @@ pub(crate) fn apply<S: LimitState>(
     fail: &Fail,
 ) -> Result<ApplyOutcome, S::Error> {
     if fail.response.len() > limits::MAX_MESSAGE_BYTES {
-        return Ok(Err(Rejection::OutOfBounds { what: "size of the answer".to_owned() }));
+        return Ok(Err(Rejection::OutOfBounds { what: "size of the response".to_owned() }));
     }
     if usize::from(fail.attempt) >= record.targets.len().max(1) {
         return Ok(Err(Rejection::OutOfBounds { what: "index of the target".to_owned() }));

@@ -1,4 +1,5 @@
-//! `FormCluster`: slots are dealt out to the first members in turn. The second time it does nothing.
+//! `FormCluster`: creates the cluster record and assigns the slots to the initial members
+//! round-robin. A second such command changes nothing.
 
 use holdline_model::{
     ClusterRecord, Epoch, FormCluster, NodeId, Rejection, Reply, Roster, SlotId, SlotRecord, State,

@@ -1,4 +1,4 @@
-//! `HoldNode`: a node stays without a vote until an administrator promotes it, or no longer.
+//! `HoldNode`: sets whether a node stays a learner until an administrator promotes it.
 
 use holdline_model::{HoldNode, MemberStanding, Rejection, Reply, RosterEntry, State};
 

@@ -1,6 +1,7 @@
-//! `AccessCommand::Attempt`: an idempotency key is claimed, released, or given its answer.
+//! `AccessCommand::Attempt`: claims or releases an idempotency key, or stores its response.
 //!
-//! Invariant: of the attempts with one key, one holds it at a time. Who has proposed reads whether it is that one.
+//! Invariant: at most one attempt holds a key at a time. The proposer reads the record afterwards
+//! to learn whether it is the holder.
 
 use holdline_model::State;
 use holdline_model::access::{AttemptState, IdempotencyRecord, IdempotencyTurn, Sha256Hash};
@@ -18,9 +19,9 @@ pub(crate) fn apply<S: State>(
     state.put_keyed(key, record)
 }
 
-/// Notes a new attempt, and forgets the oldest.
+/// Adds a new attempt to the expiry queue, and drops the oldest attempt if the queue is full.
 fn take_turn<S: State>(state: &mut S, key: Sha256Hash, attempt: u64) -> Result<(), S::Error> {
-    // The newest comes first.
+    // Inverting the number makes the newest entry sort first.
     let place = |number: u64| (!number).to_be_bytes();
     let newest = state.scan_keyed::<IdempotencyTurn>(&[], 1)?.pop();
     let number = newest.map_or(0, |(_, turn)| turn.number + 1);
@@ -46,7 +47,7 @@ mod tests {
     use super::*;
     use crate::testing::MapState;
 
-    /// Who has the key afterwards.
+    /// Applies an attempt, and returns the attempt that holds the key afterwards with its state.
     fn put(
         map: &mut MapState,
         key: u64,
@@ -61,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn one_attempt_holds_a_key_whatever_comes_late_or_twice() {
+    fn late_and_duplicate_commands_do_not_change_the_holder_of_a_key() {
         let map = &mut MapState::default();
         let answered = AttemptState::Answered { status: 200, headers: Vec::new(), body: None };
         assert_eq!(put(map, 0, 1, 0, Begun), (1, Begun));
@@ -76,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_newest_are_kept() {
+    fn only_the_newest_keys_are_kept() {
         let map = &mut MapState::default();
         for key in 0..IdempotencyRecord::MAX_COUNT + 2 {
             put(map, key, 1, 0, Begun);

@@ -1,15 +1,18 @@
-//! What each command does to the replicated tables: `apply(state, position, command)`.
+//! The replicated state machine: `apply(state, position, command)`.
 //!
-//! This crate is PURE, and deterministic: the outcome depends on nothing but the tables and the
-//! command. Time is what the proposer stamped; there is no clock, no randomness, no hash order, no
-//! float, and no SIP parser (a poisoned entry would crash every replica, for ever).
+//! This crate is pure and deterministic: the outcome depends only on the tables and the command.
+//! Time comes from the proposer's timestamp. There is no clock, randomness, hash iteration order or
+//! floating point. There is no SIP parser either, because an entry that crashed it would crash
+//! every replica on every restart.
 //!
-//! An error of the tables is fatal to the node. Everything else is a [`Reply`], the same on every
-//! replica; a [`Reply::Rejected`] command has changed nothing.
+//! A table error is fatal to the node. Every other outcome is a [`Reply`], which is the same on
+//! every replica. A command that gets [`Reply::Rejected`] has changed nothing.
 //!
-//! Invariant: a call command that names another epoch than its slot's changes nothing.
-//! Invariant: a repeated command (same call, same step) changes nothing and gets its first reply.
-//! Invariant: the command that ends a call writes its CDR, and no other command writes one.
+//! Invariants:
+//!
+//! - A call command whose epoch differs from that of its slot changes nothing.
+//! - A duplicate command (same call, same step) changes nothing and gets the original reply.
+//! - The command that ends a call writes its CDR, and no other command writes one.
 
 #![warn(
     clippy::wildcard_enum_match_arm,
@@ -59,49 +62,49 @@ mod tests;
 use holdline_limit::LimitState;
 use holdline_model::{Command, Epoch, NodeId, Rejection, Reply, SlotId, TransferReason};
 
-/// The place of a command in the log.
+/// The position of a command in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition {
-    /// Index of its entry.
+    /// The index of the log entry.
     pub index: u64,
-    /// Its place within the entry.
+    /// The position of the command within that entry.
     pub position: u32,
 }
 
-/// What a command changed that the node itself has to act on, in log order.
+/// A state change that the local node must react to. Actions are produced in log order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     /// A slot has a new owner, or the same owner in a new epoch.
     SlotMoved {
-        /// Which slot.
+        /// The slot that moved.
         slot: SlotId,
-        /// Who owned it before; `None` when the cluster was formed.
+        /// The previous owner, or `None` when the cluster was formed.
         from: Option<NodeId>,
-        /// Who owns it now.
+        /// The new owner.
         to: NodeId,
-        /// In which epoch.
+        /// The new epoch.
         epoch: Epoch,
-        /// Why.
+        /// The reason for the move.
         reason: TransferReason,
     },
-    /// A node announced itself, or its drain began or ended.
+    /// A node started or was removed, or its drain started or ended.
     NodeChanged(NodeId),
     /// The cluster was formed.
     Formed,
-    /// The limits were replaced; this is their version now.
+    /// The limits were replaced, and now have this version.
     LimitsChanged(u64),
-    /// Slots have other homes.
+    /// The preferred owners of some slots changed.
     HomesChanged,
-    /// The configuration that all nodes share has this version.
+    /// This version of the cluster configuration became active.
     ConfigChanged(u64),
-    /// The rates of a deck are about to come into force.
+    /// The rates of a deck are about to become active.
     RatesPinned,
 }
 
-/// Applies one command; `actions` are appended to.
+/// Applies one command, and appends the resulting actions to `actions`.
 ///
 /// # Errors
-/// Whatever error the tables return: the node must stop, and apply the entry again after a restart.
+/// Any error of the tables. The node must then stop, and apply the entry again after a restart.
 pub fn apply<S: LimitState>(
     state: &mut S,
     position: LogPosition,
@@ -139,5 +142,5 @@ pub fn apply<S: LimitState>(
     Ok(outcome.unwrap_or_else(Reply::Rejected))
 }
 
-/// The outcome of a command: its reply, or why it changed nothing.
+/// The reply to a command, or the reason why it had no effect.
 type ApplyOutcome = Result<Reply, Rejection>;

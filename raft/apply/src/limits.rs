@@ -1,4 +1,4 @@
-//! The commands about limits; what a limit says to a call is in `admit` and `attempt`.
+//! The commands that act on buckets. Calls are checked against the limits in `admit` and `attempt`.
 
 use holdline_limit::LimitState;
 use holdline_model::limit::LeaseTokens;

@@ -1,11 +1,12 @@
-//! Writing the bindings of an address of record, with what hangs on them: the note of when the first
-//! one ends, and the totals.
+//! Writes the bindings of an address of record, and keeps the expiry index and the totals
+//! consistent with them.
 
 use holdline_model::{LocationRecord, Millis, State, limits};
 
-/// Replaces `before` by `after`; a record without bindings is removed.
+/// Replaces `before` with `after`. A record without bindings is removed.
 ///
-/// Invariant: an address with bindings has exactly one note, at the time when its first one ends.
+/// Invariant: an AOR with bindings has exactly one entry in the expiry index, at its earliest
+/// expiry time.
 pub(crate) fn replace<S: State>(
     state: &mut S,
     before: Option<&LocationRecord>,
@@ -28,8 +29,8 @@ pub(crate) fn replace<S: State>(
     }
 }
 
-/// A device whose binding is gone has no former contacts either, and a contact that somebody has now is
-/// nobody's former one.
+/// Drops the previous contacts of devices that have no binding, and those that are a current
+/// contact again.
 fn forget_former(record: &mut LocationRecord) {
     let LocationRecord { bindings, former, .. } = record;
     former.retain(|it| {

@@ -1,5 +1,5 @@
-//! `NodeUp`: a node's process has started. Slots that it still owns get a new epoch, so that nothing
-//! which an earlier run of it had proposed takes effect any more.
+//! `NodeUp`: a node has started. The slots that it still owns move to a new epoch, which fences
+//! proposals from its previous run.
 
 use holdline_limit::LimitState;
 use holdline_model::{NodeRecord, NodeUp, Rejection, Reply, TransferReason};

@@ -1,4 +1,4 @@
-//! `PutUser`: a user is added, or what is known of it is replaced. Its bindings stay.
+//! `PutUser`: adds or replaces a user. Existing bindings are kept.
 
 use holdline_model::{PutUser, Rejection, Reply, State, UserRecord, limits};
 
@@ -14,7 +14,7 @@ pub(crate) fn apply<S: State>(
     if before.clone().map(|user| UserRecord { changed_at, ..user }).as_ref()
         == Some(&command.record)
     {
-        // The same again, because the first time its outcome was not known.
+        // This is a retry after an unknown outcome.
         return Ok(Ok(Reply::At(position.index)));
     }
     if before.is_some() && !command.replace {

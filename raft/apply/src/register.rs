@@ -1,11 +1,12 @@
-//! `Register`: the bindings of an address of record change, all together or not at all (RFC 3261
-//! section 10.3, steps 6 to 8).
+//! `Register`: changes the bindings of an address of record atomically (RFC 3261 section 10.3,
+//! steps 6 to 8).
 //!
-//! Invariant: a REGISTER that names another epoch than its slot's changes nothing.
-//! Invariant: the same request again changes nothing.
+//! The reply contains the log index. The owner may receive the reply before it has applied the
+//! entry itself, and uses the index to wait for its own tables.
 //!
-//! The reply names the entry, so that the owner, who may hear of it before it has applied it itself,
-//! knows when its own tables say so.
+//! Invariant: a REGISTER whose epoch differs from that of its slot changes nothing.
+//!
+//! Invariant: a duplicate request changes nothing.
 
 use holdline_model::{
     Binding, BindingChange, FormerContact, LocationRecord, Register, Rejection, Reply,
@@ -56,7 +57,7 @@ pub(crate) fn apply<S: State>(
     Ok(Ok(Reply::At(position.index)))
 }
 
-/// The record after the changes.
+/// Returns the record with the command's changes applied.
 fn changed(
     before: Option<&LocationRecord>,
     command: &Register,
@@ -68,7 +69,7 @@ fn changed(
         requests: Vec::new(),
         former: Vec::new(),
     });
-    // What has ended, but is not swept yet, neither counts nor keeps its place.
+    // Expired bindings that have not been swept yet must not count towards the limit.
     after.bindings.retain(|binding| binding.until > command.at);
     for change in &command.changes {
         match change {
@@ -95,7 +96,8 @@ fn changed(
     Ok(after)
 }
 
-/// The device comes back under another contact: the dialogs that it has name the one that it had.
+/// Remembers a device's previous contact when it registers a new one, because its dialogs still
+/// refer to the old one.
 fn note_former(record: &mut LocationRecord, binding: &Binding) {
     if binding.instance.is_none() {
         return;
@@ -108,7 +110,8 @@ fn note_former(record: &mut LocationRecord, binding: &Binding) {
     record.former.push(former);
 }
 
-/// The binding goes to the end: they lie in the order in which they were changed.
+/// Adds or replaces a binding. It is moved to the end, which keeps the bindings in order of last
+/// change.
 fn put(
     bindings: &mut Vec<Binding>,
     binding: &Binding,
@@ -119,7 +122,8 @@ fn put(
     Ok(())
 }
 
-/// Section 10.3: a binding that the same Call-ID has made is changed by a higher CSeq only.
+/// Removes the matching bindings. A binding with the same Call-ID requires a higher CSeq (RFC 3261
+/// section 10.3).
 fn remove(
     bindings: &mut Vec<Binding>,
     command: &Register,

@@ -1,5 +1,5 @@
-//! `RemoveBindings`: an administrator ends a user's bindings. The device comes back with its next
-//! REGISTER, unless its user is removed, too.
+//! `RemoveBindings`: removes bindings at an administrator's request. The device can register again
+//! unless its user is removed too.
 
 use holdline_model::{RemoveBindings, Reply, State};
 

@@ -1,5 +1,5 @@
-//! `RemoveNode`: a node is gone for good. Its home slots, and with them its floating addresses, become
-//! its heir's; its number is remembered, so that nobody gets it again.
+//! `RemoveNode`: removes a node permanently. Its successor becomes the preferred owner of its
+//! slots, and so inherits its virtual IPs. The ID stays in the roster and is never reused.
 
 use holdline_model::{
     MemberStanding, NodeId, NodeRecord, Rejection, Removal, RemoveNode, Reply, RosterEntry, State,

@@ -1,5 +1,5 @@
-//! `RemoveUser`: a user goes, and whatever it had registered with it. A REGISTER of that user that is
-//! on its way finds no user when it is applied.
+//! `RemoveUser`: removes a user and their bindings. A REGISTER that is already in flight is
+//! rejected when it is applied.
 
 use holdline_model::{LocationRecord, Rejection, RemoveUser, Reply, State};
 

@@ -1,4 +1,4 @@
-//! `SetDraining`: a mark; the leader moves the slots.
+//! `SetDraining`: sets or clears a node's drain flag. The leader moves the slots afterwards.
 
 use holdline_model::{Rejection, Reply, SetDraining, State};
 

@@ -1,8 +1,8 @@
-//! `SetFormat`: the cluster goes on in a newer format. It is never lowered, since what stands in the tables
-//! may be in the newer one already.
+//! `SetFormat`: upgrades the cluster's format. It is never downgraded, because the tables may
+//! already contain records in the newer format.
 //!
-//! A format that this program does not know is set all the same, so that all nodes have one state; a node
-//! that finds it there must stop, because it cannot do what the format adds.
+//! A format that this binary does not support is stored anyway, so that all replicas have the same
+//! state. A node that finds such a format in its state stops.
 
 use holdline_model::{Reply, SetFormat, State};
 

@@ -1,5 +1,5 @@
-//! `SetHomes`: slots find other homes, so that a new member gets its share. Owners follow later, by
-//! `TransferSlots`; calls stay where they are meanwhile.
+//! `SetHomes`: changes the preferred owners of slots, for example to give a new member its share.
+//! Ownership follows later through `TransferSlots`, so no call moves yet.
 
 use holdline_model::{Rejection, Reply, SetHomes, State, limits};
 

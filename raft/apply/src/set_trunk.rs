@@ -1,4 +1,5 @@
-//! `SetTrunk`: which trunks are not to be called. The nodes look at it when they choose trunks.
+//! `SetTrunk`: enables or disables a trunk. Nodes check the list of disabled trunks when they route
+//! a call.
 
 use holdline_model::{DisabledTrunk, Rejection, Reply, SetTrunk, State, limits};
 
@@ -25,7 +26,7 @@ pub(crate) fn apply<S: State>(
             let trunk = set.trunk.clone();
             disabled.trunks.insert(place, DisabledTrunk { trunk, since: set.at });
         }
-        // It is so already.
+        // The trunk is already in the requested state.
         (Ok(_), false) | (Err(_), true) => return Ok(Ok(Reply::At(position.index))),
     }
     state.put_disabled_trunks(&disabled)?;

@@ -1,4 +1,4 @@
-//! `Sweep`: tombstones that are old enough go.
+//! `Sweep`: removes expired tombstones.
 
 use holdline_model::{Phase, Reply, State, Sweep, limits};
 

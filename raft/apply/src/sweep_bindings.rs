@@ -1,5 +1,5 @@
-//! `SweepBindings`: bindings that have ended go. Who is called does not hang on it: whoever reads the
-//! bindings looks at their ends.
+//! `SweepBindings`: removes expired bindings. Routing does not depend on this, because readers
+//! check the expiry time themselves.
 
 use holdline_model::{Reply, State, SweepBindings, limits};
 

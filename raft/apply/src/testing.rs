@@ -1,4 +1,4 @@
-//! The replicated tables as maps, for tests of whoever applies commands.
+//! An in-memory implementation of the replicated tables, for tests that apply commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -11,40 +11,40 @@ use holdline_model::{
     RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
 
-/// All tables of a group.
+/// All tables of a Raft group, as maps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MapState {
-    /// The cluster's record.
+    /// The cluster record.
     pub cluster: Option<ClusterRecord>,
-    /// Trunks that are disabled.
+    /// The disabled trunks.
     pub disabled: DisabledTrunks,
-    /// By number.
+    /// The nodes, by ID.
     pub nodes: BTreeMap<NodeId, NodeRecord>,
-    /// By number.
+    /// The slots, by ID.
     pub slots: BTreeMap<SlotId, SlotRecord>,
-    /// By id.
+    /// The calls, by ID.
     pub calls: BTreeMap<CallId, CallRecord>,
-    /// In the order of the log.
+    /// The CDRs, in log order.
     pub cdrs: Vec<Cdr>,
-    /// How records are kept.
+    /// The retention state of CDRs.
     pub keeping: CdrKeeping,
-    /// The format.
+    /// The cluster's format.
     pub format: Format,
-    /// The configuration that all nodes share, by version.
+    /// The cluster configuration, by version.
     pub configs: BTreeMap<u64, Arc<ConfigVersion>>,
-    /// Keyed records, encoded.
+    /// The encoded [`Keyed`] records.
     pub keyed: BTreeMap<(Keyspace, Vec<u8>), Vec<u8>>,
-    /// When tombstones are swept.
+    /// The expiry index of tombstones.
     pub expiry: BTreeSet<(Millis, CallId)>,
-    /// By address of record.
+    /// The users, by address of record.
     pub users: BTreeMap<Aor, UserRecord>,
-    /// By address of record.
+    /// The bindings, by address of record.
     pub locations: BTreeMap<Aor, LocationRecord>,
-    /// When bindings end.
+    /// The expiry index of bindings.
     pub binding_ends: BTreeSet<(Millis, Aor)>,
-    /// Users and bindings.
+    /// The numbers of users and bindings.
     pub totals: RegistrarTotals,
-    /// The limits, and what they have counted.
+    /// The limits and their buckets.
     pub limits: LimitTable,
 }
 

@@ -1,5 +1,5 @@
-//! `TransferSlots`: slots get new owners, each in a new epoch. A move whose slot is no longer in the
-//! epoch that the leader saw does nothing, so the command may be repeated or come late.
+//! `TransferSlots`: moves slots to new owners, each in a new epoch. A move is skipped if its slot
+//! is no longer in the epoch that the leader saw, so a duplicate or late command is harmless.
 
 use holdline_limit::LimitState;
 use holdline_model::{
@@ -37,13 +37,13 @@ pub(crate) fn apply<S: LimitState>(
         moved += 1;
     }
     if mutant::is("bucket-refilled-on-takeover") {
-        // The mutant alone; nothing is said of what it fills.
+        // Only the mutant gets here, and it ignores the result.
         let _filled = state.limits(|table| table.reset(None))?;
     }
     Ok(Ok(Reply::Count(moved)))
 }
 
-/// Gives the slot to `to` in the next epoch and remembers it.
+/// Assigns the slot to `to` in the next epoch, and records that in the slot's history.
 pub(crate) fn hand_over(
     slot: &mut SlotRecord,
     to: NodeId,

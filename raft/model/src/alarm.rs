@@ -1,6 +1,7 @@
-//! Alarms: those that last, their history, silences, and how far each receiver is notified. Since format 7.
+//! Alarms: the active alarms, their history, silences, and the delivery cursor of each receiver.
 //!
-//! A kind is a word and not a variant, so a new one needs no new format.
+//! An alarm's kind is a string rather than an enum, so adding a kind does not change the storage
+//! format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,53 +9,53 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Keyed, Keyspace, Millis, Name};
 
-/// A change of the alarms.
+/// A change to the alarms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlarmCommand {
-    /// The leader begins and ends alarms.
+    /// The leader raises and clears alarms.
     Review(AlarmReview),
-    /// Somebody sees to an alarm. The first one counts.
+    /// An operator acknowledges an alarm. Only the first acknowledgement is recorded.
     Acknowledge {
-        /// Which alarm.
+        /// The ID of the alarm.
         id: u64,
-        /// Who.
+        /// The operator and their comment.
         note: OperatorNote,
     },
     /// Adds a silence, or replaces the one with the same matcher.
     Silence(Silence),
     /// Ends a silence early.
     Unsilence {
-        /// Which silence.
+        /// The ID of the silence.
         id: u64,
         /// The proposer's time.
         at: Millis,
     },
-    /// A receiver is owed nothing up to an event.
+    /// Advances a receiver's delivery cursor.
     Delivered {
-        /// Which receiver.
+        /// The name of the receiver.
         receiver: Name,
-        /// The number of that event.
+        /// The sequence number of the last event that needs no further delivery.
         up_to: u64,
     },
 }
 
-/// What the leader has decided: a compare-and-set.
+/// The alarms that the leader raises and clears, applied as a compare-and-set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmReview {
-    /// The [`AlarmTable::revision`] that it went by.
+    /// The [`AlarmTable::revision`] that the decision is based on.
     pub revision: u64,
-    /// The proposer's time; silences that are over by it are removed.
+    /// The proposer's time. Silences that have expired by then are removed.
     pub at: Millis,
-    /// Alarms that begin.
+    /// The alarms to raise.
     pub begin: Vec<Finding>,
-    /// Alarms that end.
+    /// The alarms to clear.
     pub end: Vec<AlarmKey>,
-    /// All receivers of the configuration.
+    /// The names of all configured receivers.
     pub receivers: BTreeSet<Name>,
 }
 
 impl AlarmReview {
-    /// Whether it is worth an entry.
+    /// Returns whether applying the review would change the table.
     #[must_use]
     pub fn changes(&self, table: &AlarmTable) -> bool {
         !self.begin.is_empty()
@@ -64,53 +65,54 @@ impl AlarmReview {
     }
 }
 
-/// All but the history, under the empty key.
+/// All alarm state except the history. It is stored under the empty key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmTable {
-    /// Counts the reviews.
+    /// The number of reviews applied.
     pub revision: u64,
-    /// The number of the newest alarm.
+    /// The ID of the newest alarm.
     pub last_alarm: u64,
-    /// The number of the newest silence.
+    /// The ID of the newest silence.
     pub last_silence: u64,
-    /// The number of the newest event.
+    /// The sequence number of the newest event.
     pub last_event: u64,
-    /// The alarms that last, the oldest first; no two have one key.
+    /// The active alarms, oldest first. Their keys are unique.
     pub active: Vec<Alarm>,
-    /// By their numbers.
+    /// The silences, by ID.
     pub silences: BTreeMap<u64, Silence>,
-    /// By their names in the configuration.
+    /// The delivery cursors, by receiver name.
     pub receivers: BTreeMap<Name, ReceiverCursor>,
 }
 
 impl AlarmTable {
-    /// Alarms at a time; more wait for room.
+    /// The maximum number of active alarms. Further alarms are not raised until one is cleared.
     pub const MAX_ACTIVE: usize = 1_000;
-    /// The same of one kind, so that a storm of one hides no other.
+    /// The maximum number of active alarms of one kind, so that a storm of one kind cannot hide the
+    /// others.
     pub const MAX_OF_KIND: usize = 50;
-    /// Silences at a time; more are refused.
+    /// The maximum number of silences. Further silences are rejected.
     pub const MAX_SILENCES: usize = 100;
-    /// Receivers; more are refused.
+    /// The maximum number of receivers. A review with more is rejected.
     pub const MAX_RECEIVERS: usize = 8;
-    /// Events that are kept: the newest.
+    /// The number of events in the history. The oldest are dropped first.
     pub const MAX_EVENTS: u64 = 4_096;
-    /// The longest subject, cause, next step or comment.
+    /// The maximum size of a subject, cause, next step or comment.
     pub const MAX_TEXT_BYTES: usize = 500;
 
-    /// The alarm that lasts with this key.
+    /// Returns the active alarm with this key.
     #[must_use]
     pub fn find(&self, key: &AlarmKey) -> Option<&Alarm> {
         self.active.iter().find(|alarm| alarm.finding.key == *key)
     }
 
-    /// Whether one more of a kind may begin.
+    /// Returns whether another alarm of this kind can be raised.
     #[must_use]
     pub fn has_room(&self, kind: &str) -> bool {
         let of_kind = self.active.iter().filter(|alarm| alarm.finding.key.kind == kind);
         self.active.len() < Self::MAX_ACTIVE && of_kind.count() < Self::MAX_OF_KIND
     }
 
-    /// When the last silence that covers a key ends.
+    /// Returns the end of the longest silence that matches the key.
     #[must_use]
     pub fn silenced_until(&self, key: &AlarmKey) -> Option<Millis> {
         self.silences.values().filter(|it| it.matcher.matches(key)).map(|it| it.until).max()
@@ -121,56 +123,57 @@ impl Keyed for AlarmTable {
     const KEYSPACE: Keyspace = Keyspace::Alarms;
 }
 
-/// An alarm.
+/// An active or cleared alarm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
-    /// Its number, from 1.
+    /// The ID. Numbering starts at 1.
     pub id: u64,
-    /// What was found when it began.
+    /// The problem as it was when the alarm was raised.
     pub finding: Finding,
-    /// When.
+    /// The time at which the alarm was raised.
     pub began_at: Millis,
-    /// `None` while it lasts.
+    /// The time at which the alarm was cleared, or `None` while it is active.
     pub ended_at: Option<Millis>,
-    /// Who sees to it.
+    /// The acknowledgement, if there is one.
     pub acknowledged: Option<OperatorNote>,
-    /// Its begin is an event. Until then it was silenced, and receivers hear nothing of it.
+    /// Whether an [`AlarmStep::Began`] event has been written. An alarm raised during a silence has
+    /// none, and is not sent to receivers, until the silence ends.
     pub is_announced: bool,
 }
 
-/// Something that is wrong.
+/// A detected problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// What, and with what.
+    /// The kind of problem and the affected resource.
     pub key: AlarmKey,
-    /// How bad it is.
+    /// The severity.
     pub severity: Severity,
-    /// What is the case.
+    /// A description of the problem.
     pub cause: String,
-    /// What to do about it.
+    /// The recommended action.
     pub next_step: String,
 }
 
-/// What tells the alarms that last from each other.
+/// Identifies an alarm among the active alarms.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AlarmKey {
-    /// Such as `trunk_down`.
+    /// The kind, for example `trunk_down`.
     pub kind: String,
-    /// Such as the name of a trunk.
+    /// The affected resource, for example the name of a trunk.
     pub subject: String,
 }
 
-/// How bad something is.
+/// The severity of an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
-    /// Somebody should look today.
+    /// Needs attention within the day.
     Warning,
-    /// Calls fail, or will with the next failure.
+    /// Calls are failing, or one more failure will make them fail.
     Critical,
 }
 
 impl Severity {
-    /// The word used in the API and in labels.
+    /// Returns the name used in the API and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -180,39 +183,39 @@ impl Severity {
     }
 }
 
-/// Who did something, when, and why.
+/// The author, time and reason of an operator's action.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorNote {
-    /// The name of a token.
+    /// The name of the operator's API token.
     pub by: Name,
-    /// When.
+    /// The time of the action.
     pub at: Millis,
-    /// May be empty.
+    /// The operator's comment, which may be empty.
     pub comment: String,
 }
 
-/// Alarms that are not announced for a time.
+/// Suppresses notifications of matching alarms for a period.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
-    /// Which.
+    /// The alarms to silence.
     pub matcher: AlarmMatcher,
-    /// The first review from then on ends it.
+    /// The expiry time. The first review at or after it removes the silence.
     pub until: Millis,
-    /// Who wants it.
+    /// The operator who created the silence.
     pub note: OperatorNote,
 }
 
-/// A set of keys.
+/// Selects alarms by kind and subject.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmMatcher {
-    /// `None`: any.
+    /// The kind to match, or `None` for any kind.
     pub kind: Option<String>,
-    /// `None`: any.
+    /// The subject to match, or `None` for any subject.
     pub subject: Option<String>,
 }
 
 impl AlarmMatcher {
-    /// Whether a key is in it.
+    /// Returns whether the key matches.
     #[must_use]
     pub fn matches(&self, key: &AlarmKey) -> bool {
         self.kind.as_ref().is_none_or(|kind| *kind == key.kind)
@@ -220,16 +223,17 @@ impl AlarmMatcher {
     }
 }
 
-/// A step in the life of an alarm, under its number in big-endian bytes: the history, and the outbox.
+/// A state change of an alarm, stored under its big-endian sequence number. The events serve as
+/// both the history and the notification outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlarmEvent {
-    /// Its number, from 1, without gaps.
+    /// The sequence number. Numbering starts at 1 and has no gaps.
     pub seq: u64,
-    /// When.
+    /// The time of the change.
     pub at: Millis,
-    /// What happened.
+    /// The kind of change.
     pub step: AlarmStep,
-    /// As it was afterwards.
+    /// The alarm after the change.
     pub alarm: Alarm,
 }
 
@@ -237,32 +241,33 @@ impl Keyed for AlarmEvent {
     const KEYSPACE: Keyspace = Keyspace::AlarmEvents;
 }
 
-/// What happens to an alarm.
+/// The kind of an [`AlarmEvent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlarmStep {
-    /// It began, or has outlasted the silence in which it began.
+    /// The alarm was raised, or the silence during which it was raised has ended.
     Began,
-    /// Somebody sees to it.
+    /// An operator acknowledged the alarm.
     Acknowledged,
-    /// It ended.
+    /// The alarm was cleared.
     Ended,
 }
 
-/// How far a receiver is notified.
+/// The delivery progress of one receiver.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiverCursor {
-    /// It is owed nothing up to this event.
+    /// The sequence number of the last event that needs no further delivery.
     pub delivered: u64,
-    /// Events that left the history while they waited for it.
+    /// The number of events dropped from the history before they were delivered.
     pub dropped: u64,
-    /// The newest event when it was added.
+    /// The sequence number of the newest event when the receiver was added.
     pub added_after: u64,
-    /// The alarms that lasted then: of earlier events it is owed only theirs.
+    /// The alarms that were active when the receiver was added. Of the earlier events, only theirs
+    /// are delivered.
     pub inherited: BTreeSet<u64>,
 }
 
 impl ReceiverCursor {
-    /// Whether it has yet to hear of an event.
+    /// Returns whether the event still has to be delivered to this receiver.
     #[must_use]
     pub fn is_owed(&self, event: &AlarmEvent) -> bool {
         event.seq > self.delivered

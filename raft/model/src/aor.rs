@@ -1,4 +1,4 @@
-//! An address of record: `user@domain`, the name under which a user registers and is called.
+//! The address of record (AOR): `user@domain`, under which a user registers and is called.
 
 use std::fmt;
 
@@ -7,25 +7,28 @@ use serde::{Deserialize, Serialize};
 use crate::Name;
 use crate::limits::MAX_AOR_BYTES;
 
-/// An address of record in its one canonical form, so that it can be a key: the domain in lower case,
-/// escapes in the user only where the character needs one, and then in upper case (RFC 3261 section
-/// 19.1.4). Cloning costs a counter.
+/// An address of record in canonical form, suitable as a key. Cloning is cheap.
+///
+/// The domain is lower case. The user part is escaped only where necessary, with upper-case hex
+/// digits (RFC 3261 section 19.1.4).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Aor(Name);
 
-/// The text is not an address of record.
+/// The text is not a valid address of record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "an address of record is user@domain, at most {MAX_AOR_BYTES} bytes, without spaces, quotes or angle brackets"
+    "invalid address of record: expected user@domain, at most {MAX_AOR_BYTES} bytes, without \
+     spaces, quotes or angle brackets"
 )]
 pub struct InvalidAor;
 
 impl Aor {
-    /// Makes one of the user part and the host of a SIP URI.
+    /// Builds an address of record from the user and host parts of a SIP URI.
     ///
     /// # Errors
-    /// [`InvalidAor`] if a part is empty, too long, or has characters that neither may have.
+    /// [`InvalidAor`] if a part is empty or contains a forbidden character, or if the result is too
+    /// long.
     pub fn new(user: &str, domain: &str) -> Result<Self, InvalidAor> {
         let domain_ok = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte);
         if domain.is_empty() || !domain.bytes().all(domain_ok) {
@@ -40,19 +43,19 @@ impl Aor {
         Ok(Self(text.into()))
     }
 
-    /// The whole: `user@domain`.
+    /// Returns `user@domain`.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The user part.
+    /// Returns the user part.
     #[must_use]
     pub fn user(&self) -> &str {
         self.0.split_once('@').map_or("", |(user, _)| user)
     }
 
-    /// The domain.
+    /// Returns the domain.
     #[must_use]
     pub fn domain(&self) -> &str {
         self.0.split_once('@').map_or("", |(_, domain)| domain)
@@ -68,7 +71,7 @@ impl std::str::FromStr for Aor {
     }
 }
 
-/// Undoes needless escapes; `None` if a character may not be in a user part at all.
+/// Removes unnecessary escapes. Returns `None` if the user part is empty or malformed.
 fn canonical_user(user: &str) -> Option<String> {
     let mut text = String::with_capacity(user.len() + 32);
     let mut bytes = user.bytes();
@@ -88,7 +91,7 @@ fn canonical_user(user: &str) -> Option<String> {
     (!text.is_empty()).then_some(text)
 }
 
-/// `unreserved` and `user-unreserved` of RFC 3261 section 25.1.
+/// Returns whether the byte is `unreserved` or `user-unreserved` (RFC 3261 section 25.1).
 const fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric()
         || matches!(
@@ -119,7 +122,7 @@ impl fmt::Display for Aor {
     }
 }
 
-/// An address of record is personal data: what is printed for developers does not show it.
+/// Hides the address, which is personal data.
 impl fmt::Debug for Aor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Aor(..)")
@@ -131,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_addresses_have_one_form() {
+    fn equivalent_addresses_have_the_same_canonical_form() {
         let aor = Aor::new("%61lice%40work", "Example.COM").expect("an address");
         assert_eq!(aor.as_str(), "alice%40work@example.com");
         assert_eq!((aor.user(), aor.domain()), ("alice%40work", "example.com"));
@@ -140,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_a_key_is_refused() {
+    fn malformed_addresses_are_rejected() {
         let long = "x".repeat(300);
         for (user, domain) in [
             ("", "h"),
@@ -157,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_not_shown_to_logs() {
+    fn debug_output_hides_the_address() {
         assert_eq!(format!("{:?}", Aor::new("alice", "h").expect("an address")), "Aor(..)");
     }
 }

@@ -1,15 +1,14 @@
-//! Who is at the other end of a connection between nodes, as its certificate says.
+//! The identity of a peer node, taken from its TLS certificate.
 
 use crate::NodeId;
 
-/// The node that the certificate of a connection names. The server for other nodes hands it to its
-/// services with each request; without certificates there is none.
+/// The node named by the certificate of a connection. The RPC server attaches it to each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Certified(pub NodeId);
 
 impl Certified {
-    /// Who really speaks, if it is not `from`, by the certificate that was shown (`None`: connections have
-    /// none).
+    /// Returns the node named by the certificate if it differs from `from`, the claimed sender.
+    /// Returns `None` if they match or if there is no certificate.
     #[must_use]
     pub fn other_than(shown: Option<Self>, from: NodeId) -> Option<NodeId> {
         shown.map(|shown| shown.0).filter(|node| *node != from)
@@ -21,10 +20,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_permits_its_own_node_only() {
+    fn a_certificate_authenticates_only_its_own_node() {
         assert_eq!(Certified::other_than(Some(Certified(NodeId(2))), NodeId(2)), None);
         assert_eq!(Certified::other_than(Some(Certified(NodeId(2))), NodeId(1)), Some(NodeId(2)));
         let none = Certified::other_than(None, NodeId(1));
-        assert_eq!(none, None, "without certificates the token decides");
+        assert_eq!(none, None, "without a certificate there is nothing to contradict");
     }
 }

@@ -1,9 +1,11 @@
-//! The rates of rate decks, as bytes in chunks. Since format 6.
+//! The replicated contents of rate decks, stored as chunks of opaque bytes.
 //!
-//! Rates are staged chunk by chunk, and mean nothing until a version of the configuration names their id.
+//! Rates are staged chunk by chunk, and have no effect until a configuration version refers to
+//! their ID.
 //!
-//! Invariant: rates that the configuration names are stored whole. Its proposer pins them for that version first,
-//! and a drop takes effect only at the version by which it was decided.
+//! Invariant: rates that the configuration refers to are stored completely. The proposer of a
+//! version first pins them for that version, and a drop takes effect only at the version for which
+//! it was decided.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -15,80 +17,82 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ConfigVersion, Keyed, Keyspace, Millis, Name};
 
-/// Names rates by a hash of their bytes.
+/// Identifies a set of rates by a hash of its bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RatesId(pub [u8; 16]);
 
-/// A text is no [`RatesId`].
+/// The text is not a valid [`RatesId`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no id of rates")]
+#[error("{0:?} is not a valid rates ID: expected 32 hexadecimal digits")]
 pub struct InvalidRatesId(pub String);
 
-/// What is known of stored rates; under their id.
+/// The metadata of a set of rates, stored under its ID.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredRates {
-    /// Which.
+    /// The ID of the rates.
     pub id: RatesId,
     /// The deck for which they were first staged.
     pub deck: Name,
-    /// How many chunks they have.
+    /// The total number of chunks.
     pub chunks: u16,
-    /// How many of them are here.
+    /// The number of chunks stored so far.
     pub staged: u16,
-    /// The last version of the configuration that was to put them in force; 0: none.
+    /// The latest configuration version for which they were pinned, or 0 if never.
     pub pinned_for: u64,
-    /// When a chunk last came, or they were pinned.
+    /// The time at which they were last staged or pinned.
     pub touched_at: Millis,
 }
 
-/// At most [`CHUNK_BYTES`] of rates; under [`RatesId::chunk_key`].
+/// Up to [`CHUNK_BYTES`] of a set of rates, stored under [`RatesId::chunk_key`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RatesChunk(pub Bytes);
 
-/// Changes stored rates. Each may be repeated.
+/// A change to the stored rates. Every variant is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeckCommand {
     /// Adds the next chunk.
     Stage {
-        /// Of which rates.
+        /// The ID of the rates.
         id: RatesId,
-        /// For which deck.
+        /// The name of the deck.
         deck: Name,
-        /// How many chunks they have.
+        /// The total number of chunks.
         chunks: u16,
-        /// Which this is, from 0.
+        /// The index of this chunk, starting at 0.
         index: u16,
-        /// Its bytes.
+        /// The contents of the chunk.
         chunk: RatesChunk,
         /// The proposer's time.
         at: Millis,
     },
-    /// Keeps whole rates until the configuration has this version. Nodes load them meanwhile.
+    /// Protects completely staged rates from being dropped until the configuration reaches
+    /// `version`. Nodes preload them in the meantime.
     Pin {
-        /// Which.
+        /// The ID of the rates.
         id: RatesId,
-        /// The version that is to name them.
+        /// The configuration version that will refer to them.
         version: u64,
         /// The proposer's time.
         at: Millis,
     },
-    /// Removes rates, if they and the configuration are still as the proposer saw them.
+    /// Removes rates, unless they or the configuration have changed since the proposer read them.
     Drop {
-        /// Which.
+        /// The metadata that the proposer saw.
         seen: StoredRates,
-        /// Of the configuration.
+        /// The configuration version that the proposer saw.
         version: u64,
     },
 }
 
 impl RatesId {
-    /// The key of one of their chunks.
+    /// Returns the storage key of one chunk.
     #[must_use]
     pub fn chunk_key(self, index: u16) -> Vec<u8> {
         [&self.0[..], &index.to_be_bytes()].concat()
     }
 
-    /// Those that stand in quotes in a text. That needs no program that understands the text.
+    /// Returns the IDs that appear as quoted strings in a configuration text. The text is not
+    /// parsed, so this also works on a configuration written by a newer release.
     pub fn named_in(text: &str) -> impl Iterator<Item = Self> {
         let quoted = text.split(['"', '\'']).filter(|part| part.len() == 32);
         quoted.filter_map(|part| part.parse().ok())
@@ -96,21 +100,22 @@ impl RatesId {
 }
 
 impl StoredRates {
-    /// Whether all chunks are here.
+    /// Returns whether all chunks are stored.
     #[must_use]
     pub const fn is_whole(&self) -> bool {
         self.staged == self.chunks
     }
 
-    /// Drops what is not in force, not among the last of its deck for a rollback, and not being staged. `configs`:
-    /// the versions that are kept, the oldest first.
+    /// Returns the commands that drop rates which are not active, not kept for a rollback, and not
+    /// being staged. `configs` are the stored configuration versions, oldest first.
     #[must_use]
     pub fn garbage(all: &[Self], configs: &[Arc<ConfigVersion>], now: Millis) -> Vec<DeckCommand> {
         let version = configs.last().map_or(0, |config| config.version);
         let named_by_last = |count| -> BTreeSet<_> {
             configs.iter().rev().take(count).flat_map(|it| RatesId::named_in(&it.text)).collect()
         };
-        // The last confirmed version comes back by itself if those after it are not.
+        // The last confirmed version is restored automatically unless the later ones are confirmed,
+        // so its rates are still needed.
         let needed = named_by_last(
             1 + configs.iter().rev().take_while(|it| it.confirm_by.is_some()).count(),
         );
@@ -157,17 +162,18 @@ impl FromStr for RatesId {
     }
 }
 
-/// Of one chunk: small, since the commands of calls wait behind it.
+/// The maximum size of a chunk. It is small because commands for calls queue behind it.
 pub const CHUNK_BYTES: usize = 32 << 10;
 
-/// Of all stored rates together: 1 GiB.
+/// The maximum number of chunks of all stored rates together (1 GiB).
 pub const MAX_CHUNKS: usize = 32 << 10;
 
-/// Stored rates, whole or not.
+/// The maximum number of stored sets of rates, complete or not.
 pub const MAX_STORED_RATES: usize = 1_024;
 
-/// Of each deck, for rollbacks; those in force among them.
+/// The number of sets of rates kept per deck for rollbacks, including the active one.
 pub const KEPT_RATES: usize = 3;
 
-/// Rates that no version names go when nobody has touched them for so long.
+/// Rates that no configuration version refers to are dropped after this many milliseconds without a
+/// change.
 pub const ABANDONED_MS: u64 = 10 * 60_000;

@@ -1,11 +1,12 @@
-//! One hop of a message: how it travels, and its two ends.
+//! Transports and flows (RFC 5626 section 3): how and between which addresses a SIP message
+//! travels.
 
 use std::fmt;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// The transport of a leg (RFC 3261 section 18, RFC 7118).
+/// A SIP transport (RFC 3261 section 18, RFC 7118).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -24,10 +25,10 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// All of them, in the order of their numbers.
+    /// All transports, in declaration order.
     pub const ALL: [Self; 5] = [Self::Udp, Self::Tcp, Self::Tls, Self::Ws, Self::Wss];
 
-    /// Its name in a Via.
+    /// Returns the name used in a Via header field.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -39,7 +40,7 @@ impl Transport {
         }
     }
 
-    /// Its name in the `transport` parameter of a URI and in configuration, in lower case.
+    /// Returns the lower-case name used in the `transport` URI parameter and in the configuration.
     #[must_use]
     pub const fn param(self) -> &'static str {
         match self {
@@ -51,14 +52,14 @@ impl Transport {
         }
     }
 
-    /// Reads either name, whatever its case; `None` for a transport that we do not have.
+    /// Parses a transport name, ignoring case. Returns `None` for an unsupported transport.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|transport| transport.param().eq_ignore_ascii_case(name))
     }
 
-    /// Whether it delivers what was sent or breaks: then nothing is retransmitted (RFC 3261 section
-    /// 17), and messages travel over connections.
+    /// Returns whether the transport is connection-oriented, in which case transactions do not
+    /// retransmit (RFC 3261 section 17).
     #[must_use]
     pub const fn is_reliable(self) -> bool {
         match self {
@@ -67,7 +68,7 @@ impl Transport {
         }
     }
 
-    /// Whether it is encrypted.
+    /// Returns whether the transport is encrypted.
     #[must_use]
     pub const fn is_secure(self) -> bool {
         match self {
@@ -76,7 +77,7 @@ impl Transport {
         }
     }
 
-    /// The port where none is named (RFC 3261 section 18.2.1, RFC 7118 section 5.2).
+    /// Returns the default port (RFC 3261 section 18.2.1, RFC 7118 section 5.2).
     #[must_use]
     pub const fn default_port(self) -> u16 {
         match self {
@@ -94,29 +95,29 @@ impl fmt::Display for Transport {
     }
 }
 
-/// Between which two addresses a message travels, and how.
+/// A transport with its local and remote address.
 ///
-/// Over a connection that the peer opened, `peer` is the end that it was opened from, which answers
-/// but takes no connections. What is sent when that connection is gone says itself where it goes:
-/// an answer by its Via, a request by its Route or Request-URI.
+/// For a connection opened by the peer, `peer` is its source address, which does not accept new
+/// connections. Once that connection is closed, a response is routed by its Via, and a request by
+/// its Route or Request-URI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Hop {
-    /// How.
+    /// The transport protocol.
     pub transport: Transport,
-    /// The address of ours: of the listener, also for connections that we open.
+    /// The address of our listener, even for connections that we open.
     pub local: SocketAddr,
     /// The peer's address.
     pub peer: SocketAddr,
 }
 
 impl Hop {
-    /// A hop over UDP.
+    /// Returns a UDP flow.
     #[must_use]
     pub const fn udp(local: SocketAddr, peer: SocketAddr) -> Self {
         Self { transport: Transport::Udp, local, peer }
     }
 
-    /// The same with another peer's address.
+    /// Returns the same flow with a different peer address.
     #[must_use]
     pub const fn to(self, peer: SocketAddr) -> Self {
         Self { peer, ..self }
@@ -134,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_transports_are_read_in_any_case() {
+    fn transport_names_are_parsed_in_any_case() {
         for transport in Transport::ALL {
             assert_eq!(Transport::parse(transport.as_str()), Some(transport));
             assert_eq!(Transport::parse(transport.param()), Some(transport));

@@ -1,5 +1,5 @@
-//! Identifiers of nodes, slots, calls and records. Small, `Copy`, ordered, with a text form that
-//! operators see in logs, in the API and in SIP tokens.
+//! Identifiers of nodes, slots, calls and CDRs. Their text forms appear in logs, in the API, and in
+//! our SIP tags, branches and Call-IDs.
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,31 +32,33 @@ macro_rules! number_id {
 }
 
 number_id!(
-    /// A member of the cluster. Never reused.
+    /// The ID of a cluster member. It is never reused.
     NodeId(u64)
 );
 number_id!(
-    /// A Raft group. Part of every key and every RPC, so that calls can be spread over several.
+    /// The ID of a Raft group. It is part of every storage key and RPC, so that calls can be spread
+    /// over several groups.
     GroupId(u16)
 );
 number_id!(
-    /// The unit of ownership: every call belongs to one slot for its whole life.
+    /// The ID of a slot, the unit of ownership. A call belongs to one slot for its whole life.
     SlotId(u16)
 );
 number_id!(
-    /// Counts the owners of one slot. A command that names an older epoch takes no effect.
+    /// A counter that increases whenever a slot changes owner or its owner restarts. It fences
+    /// commands from earlier owners.
     Epoch(u64)
 );
 number_id!(
-    /// Counts the committed changes of one call; makes every command idempotent.
+    /// The number of committed changes of one call. It makes the call's commands idempotent.
     Step(u32)
 );
 number_id!(
-    /// One run of a node's process, drawn at random when it starts.
+    /// The ID of one run of a node's process, chosen at random on startup.
     Incarnation(u64)
 );
 number_id!(
-    /// Tells one cluster's data and messages from another's.
+    /// Distinguishes the data and messages of one cluster from those of another.
     ClusterId(u64)
 );
 
@@ -67,7 +69,7 @@ impl From<u64> for NodeId {
 }
 
 impl Epoch {
-    /// The epoch of the next owner.
+    /// Returns the following epoch.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
@@ -75,30 +77,31 @@ impl Epoch {
 }
 
 impl Step {
-    /// The step of the next change.
+    /// Returns the following step.
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 }
 
-/// A call: its slot, and a number drawn at random by the node that admitted it.
+/// The ID of a call: its slot, and a random number chosen by the node that admitted it. This is not
+/// the SIP Call-ID.
 ///
-/// The text form is 20 lower-case hexadecimal digits: 4 for the slot, 16 for the number. It is
-/// what the API shows and what our tags, branches and Call-IDs carry (see [`crate::CallToken`]).
+/// The text form is 20 lower-case hexadecimal digits: 4 for the slot and 16 for the number. The API
+/// shows it, and our tags, branches and Call-IDs contain it (see [`crate::CallToken`]).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallId {
     /// The slot the call belongs to.
     pub slot: SlotId,
-    /// Tells the calls of one slot apart.
+    /// A random number that is unique within the slot.
     pub nonce: u64,
 }
 
 impl CallId {
-    /// Length of the text form in bytes.
+    /// The length of the text form in bytes.
     pub const TEXT_LEN: usize = 20;
 
-    /// The text form.
+    /// Returns the text form.
     fn digits(self) -> [u8; Self::TEXT_LEN] {
         const SLOT_LEN: usize = 4;
         std::array::from_fn(|at| {
@@ -110,7 +113,7 @@ impl CallId {
         })
     }
 
-    /// Reads the text form; `None` if it is anything else.
+    /// Parses the text form. Returns `None` if the text is malformed.
     #[must_use]
     pub fn from_ascii(text: &[u8]) -> Option<Self> {
         if text.len() != Self::TEXT_LEN {
@@ -133,7 +136,8 @@ impl CallId {
 
 impl fmt::Display for CallId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Every message that we send has it several times: it is worth more than `{:016x}`.
+        // Every message that we send contains the ID several times, so this avoids the slower
+        // `{:016x}`.
         f.write_str(std::str::from_utf8(&self.digits()).unwrap_or_default())
     }
 }
@@ -144,7 +148,7 @@ impl fmt::Debug for CallId {
     }
 }
 
-/// The last digits of a number, in lower-case hexadecimal.
+/// Returns the last `N` lower-case hexadecimal digits of a number.
 pub(crate) fn hex<const N: usize>(number: u64) -> [u8; N] {
     std::array::from_fn(|at| hex_digit(number, N - 1 - at))
 }
@@ -156,9 +160,9 @@ const fn hex_digit(number: u64, from_end: usize) -> u8 {
     }
 }
 
-/// The text is not a call id.
+/// The text is not a valid [`CallId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a call id is 20 hexadecimal digits, lower case")]
+#[error("invalid call ID: expected 20 lower-case hexadecimal digits")]
 pub struct InvalidCallId;
 
 impl FromStr for CallId {
@@ -169,14 +173,15 @@ impl FromStr for CallId {
     }
 }
 
-/// A call detail record: its place in the log. Text form `index.position`.
+/// The ID of a CDR: the position in the Raft log of the command that ended the call. The text form
+/// is `index.position`.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct CdrId {
-    /// Index of the log entry that ended the call.
+    /// The index of the log entry.
     pub index: u64,
-    /// Place of the ending command within that entry.
+    /// The position of the command within that entry.
     pub position: u32,
 }
 
@@ -186,9 +191,9 @@ impl fmt::Display for CdrId {
     }
 }
 
-/// The text is not a CDR id.
+/// The text is not a valid [`CdrId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a CDR id is two numbers with a dot between them, such as 4711.0")]
+#[error("invalid CDR ID: expected two numbers separated by a dot, such as 4711.0")]
 pub struct InvalidCdrId;
 
 impl FromStr for CdrId {
@@ -208,21 +213,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn call_id_text_form_is_reversible() {
+    fn call_id_round_trips_through_text() {
         let call = CallId { slot: SlotId(63), nonce: 0x0123_4567_89ab_cdef };
         assert_eq!(call.to_string(), "003f0123456789abcdef");
         assert_eq!("003f0123456789abcdef".parse(), Ok(call));
     }
 
     #[test]
-    fn call_id_refuses_other_text() {
+    fn malformed_call_ids_are_rejected() {
         for text in ["", "003f0123456789abcde", "003F0123456789abcdef", "003f0123456789abcdeg"] {
             assert_eq!(text.parse::<CallId>(), Err(InvalidCallId), "{text}");
         }
     }
 
     #[test]
-    fn cdr_id_text_form_is_reversible() {
+    fn cdr_id_round_trips_through_text() {
         let id = CdrId { index: 4711, position: 3 };
         assert_eq!(id.to_string().parse(), Ok(id));
         assert_eq!("4711".parse::<CdrId>(), Err(InvalidCdrId));

@@ -1,41 +1,42 @@
-//! Keyed state of the cluster: records of one type under ordered keys of bytes.
+//! Generic replicated tables: records of one type under ordered byte keys.
 //!
-//! A new table is a variant of [`Keyspace`] and an implementation of [`Keyed`]. Storage, snapshots and
-//! backups need not know it. Since format 6. Not for the state of calls.
+//! To add a table, add a variant to [`Keyspace`] and implement [`Keyed`]. Storage, snapshots and
+//! backups need no change. Call state does not belong here.
 //!
-//! Encryption at rest seals the records and not their keys: a key holds no personal data and no secret.
+//! Encryption at rest covers the records but not their keys, so a key must not contain personal
+//! data or secrets.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// A record that is kept under a key; see [`crate::State::keyed`].
+/// A record that is stored under a key. See [`crate::State::keyed`].
 pub trait Keyed: Serialize + DeserializeOwned {
-    /// Where. No two types share one.
+    /// The keyspace of this type. No two types may share one.
     const KEYSPACE: Keyspace;
 }
 
-/// The keys of one type of record. The numbers are part of the persisted format.
+/// The key range of one record type. The numbers are part of the storage format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Keyspace {
-    /// [`crate::access::ApiToken`], by its digest.
+    /// [`crate::access::ApiToken`], by digest.
     Tokens = 0,
     /// [`crate::access::AuditLog`], under the empty key.
     AuditLog = 1,
-    /// [`crate::access::AuditEntry`], by kind and number.
+    /// [`crate::access::AuditEntry`], by kind and sequence number.
     AuditEntries = 2,
-    /// Rate decks.
+    /// [`crate::deck::StoredRates`], by ID.
     Decks = 3,
-    /// Their prefixes.
+    /// [`crate::deck::RatesChunk`], by ID and index.
     DeckChunks = 4,
-    /// What became of requests with an Idempotency-Key.
+    /// [`crate::access::IdempotencyRecord`], by the hash of the key.
     IdempotencyKeys = 5,
-    /// When that is forgotten.
+    /// [`crate::access::IdempotencyTurn`], newest first.
     IdempotencyExpiry = 6,
     /// [`crate::alarm::AlarmTable`], under the empty key.
     Alarms = 7,
-    /// [`crate::alarm::AlarmEvent`], by number.
+    /// [`crate::alarm::AlarmEvent`], by sequence number.
     AlarmEvents = 8,
 }
 
-/// Records with their keys, as a scan finds them.
+/// The result of a scan: records with their keys.
 pub type KeyedRecords<R> = Vec<(Vec<u8>, R)>;

@@ -1,12 +1,12 @@
-//! The words of the replicated state: ids, time, commands, persisted records and limits.
+//! The types of the replicated state: IDs, time, commands, records and bounds.
 //!
-//! This crate is PURE: no clock, no randomness, no IO. Everything here either travels in a Raft
-//! entry ([`Command`]), lies in a replicated table ([`CallRecord`], [`SlotRecord`], [`NodeRecord`],
-//! [`ClusterRecord`], [`Cdr`]) or names a bound ([`limits`]). It does not say how any of it is
-//! encoded (that is `storage/codec`) nor what a command does to the tables (that is `raft/apply`).
+//! This crate is pure: it uses no clock, randomness or I/O. Its types are either carried in a Raft
+//! entry ([`Command`]), stored in a replicated table ([`CallRecord`], [`SlotRecord`],
+//! [`NodeRecord`], [`ClusterRecord`], [`Cdr`]), or bounds on those ([`limits`]). `storage/codec`
+//! encodes them, and `raft/apply` implements the commands.
 //!
-//! Invariant: the order of fields and of enum variants is the persisted format. New variants go to
-//! the end; a changed field is a new format version with an upgrade file in `storage`.
+//! The order of fields and enum variants is part of the storage format. See [`Format`] for how that
+//! format may change.
 
 pub mod access;
 pub mod alarm;

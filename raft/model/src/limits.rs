@@ -1,128 +1,130 @@
-//! Bounds that are part of the replicated format: every node must agree on them.
+//! Bounds on the replicated state. Every node must use the same values, so they are part of the
+//! storage format.
 
-/// Slots of a new cluster, unless it is formed with another number.
+/// The default number of slots of a new cluster.
 pub const DEFAULT_SLOTS: u16 = 64;
 
-/// Most slots a cluster can have.
+/// The maximum number of slots.
 pub const MAX_SLOTS: u16 = 4096;
 
-/// How long a finished call keeps its last answer, in milliseconds (64 × T1, RFC 3261 timer H/J).
+/// How long the tombstone of a finished call is kept to answer retransmissions, in milliseconds (64
+/// × T1, RFC 3261 Timers H and J).
 pub const TOMBSTONE_MS: u64 = 32_000;
 
-/// Tombstones that one [`crate::Sweep`] removes at most.
+/// The maximum number of tombstones that one [`crate::Sweep`] removes.
 pub const SWEEP_LIMIT: usize = 4096;
 
-/// Past owners that a slot remembers; CDRs name the owners of a call from this list.
+/// The number of owners in a slot's history, from which CDRs take the owners of a call.
 pub const SLOT_HISTORY: usize = 32;
 
-/// Targets that one call may try in turn.
+/// The maximum number of targets of one call.
 pub const MAX_TARGETS: usize = 16;
 
-/// Redirections that may lead to a target, one after the other.
+/// The maximum number of consecutive redirects.
 pub const MAX_REDIRECTS: u8 = 5;
 
-/// Listeners of a call's home that peers reach elsewhere.
+/// The maximum number of listeners with an advertised address in one call record.
 pub const MAX_ADVERTISED: usize = 32;
 
-/// Header fields that a target may add to its INVITE, at most.
+/// The maximum number of header fields added, removed or replaced for one target.
 pub const MAX_TARGET_FIELDS: usize = 128;
 
-/// Largest SIP message that may become part of an entry, in bytes.
+/// The maximum size of a SIP message in a log entry, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 65_535;
 
-/// Reliable provisional answers that one call may have.
+/// The maximum number of reliable provisional responses in one call.
 pub const MAX_RELIABLE: usize = 16;
 
-/// How far the CSeq numbers of requests that went through may run ahead of what is committed: a new
-/// owner's own requests begin above.
+/// How far the CSeq numbers of relayed requests may get ahead of the committed record. A successor
+/// numbers its own requests above this margin.
 pub const CSEQ_AHEAD: u32 = 1_000;
 
-/// Commands that one Raft entry carries at most.
+/// The maximum number of commands in one Raft entry.
 pub const MAX_BATCH_COMMANDS: usize = 1024;
 
-/// Encoded commands that one Raft entry carries at most, in bytes.
+/// The maximum total size of the encoded commands in one Raft entry.
 pub const MAX_BATCH_BYTES: usize = 4 << 20;
 
-/// Longest address of record, in bytes.
+/// The maximum size of an address of record.
 pub const MAX_AOR_BYTES: usize = 255;
 
-/// Bindings that one address of record can have, whatever is configured.
+/// The maximum number of bindings per address of record, regardless of configuration.
 pub const MAX_BINDINGS_PER_AOR: usize = 32;
 
-/// Longest contact, key, instance-id, Path value or Call-ID of a binding, in bytes.
+/// The maximum size of a binding's contact, key, instance ID, Path value or Call-ID.
 pub const MAX_BINDING_TEXT_BYTES: usize = 1024;
 
-/// Path values that one binding can have.
+/// The maximum number of Path values in a binding.
 pub const MAX_PATH_VALUES: usize = 8;
 
-/// Former contacts that an address of record remembers.
+/// The maximum number of previous contacts kept per address of record.
 pub const MAX_FORMER_CONTACTS: usize = 16;
 
-/// Requests that an address of record remembers, to answer them as before when they come again.
+/// The number of recent REGISTER requests remembered per address of record, to detect duplicates.
 pub const MAX_REMEMBERED_REQUESTS: usize = 8;
 
-/// Users that a cluster can have.
+/// The maximum number of users in a cluster.
 pub const MAX_USERS: u64 = 1_000_000;
 
-/// Bindings that a cluster can have, whatever is configured.
+/// The maximum number of bindings in a cluster, regardless of configuration.
 pub const MAX_BINDINGS: u64 = 2_000_000;
-/// Classes of limits at most.
+/// The maximum number of rate limit classes.
 pub const MAX_LIMIT_CLASSES: usize = 1_024;
 
-/// Sets of buckets made on demand, at most.
+/// The maximum number of per-key limits.
 pub const MAX_PER_KEY_LIMITS: usize = 64;
 
-/// Caps on calls that are up, at most.
+/// The maximum number of concurrent call limits.
 pub const MAX_CONCURRENT_LIMITS: usize = 256;
 
-/// Items that the lists of one match have together, at most.
+/// The maximum total number of items in the lists of one [`crate::limit::Match`].
 pub const MAX_LIMIT_MATCHES: usize = 256;
 
-/// Bytes of a name or number that the limits look at; what is longer is told apart by these.
+/// The number of leading bytes of a name or number that limits compare.
 pub const MAX_LIMIT_TEXT: usize = 64;
 
-/// Buckets made on demand that exist at the same time, at most. Values that come when there are as
-/// many share one bucket per set: that limits them more, never less.
+/// The maximum number of per-key buckets. Further keys share one bucket per limit, which limits
+/// them more strictly, never less.
 pub const MAX_LIMIT_BUCKETS: usize = 4_000_000;
 
-/// Refusals that are remembered, at most; each for [`TOMBSTONE_MS`].
+/// The maximum number of remembered rejections. Each is kept for [`TOMBSTONE_MS`].
 pub const MAX_LIMIT_REJECTIONS: usize = 65_536;
 
-/// Time that one entry may let pass for the buckets, in milliseconds: a clock that is further ahead
-/// is taken for one that was set.
+/// The most that one entry may advance the clock of the buckets, in milliseconds. A larger jump is
+/// treated as a stepped clock.
 pub const LIMIT_STEP_MS: u64 = 5_000;
 
-/// How often the leader lets time pass for buckets that nobody takes from, in milliseconds.
+/// The interval at which the leader advances the clock of idle buckets, in milliseconds.
 pub const LIMIT_TICK_MS: u64 = 1_000;
 
-/// Trunks that can be disabled at the same time.
+/// The maximum number of disabled trunks.
 pub const MAX_DISABLED_TRUNKS: usize = 1024;
 
-/// The longest name of a trunk, in bytes.
+/// The maximum size of a name, such as that of a trunk.
 pub const MAX_NAME_BYTES: usize = 64;
 
-/// The longest configuration that all nodes share, in bytes.
+/// The maximum size of the cluster configuration.
 pub const MAX_CONFIG_BYTES: usize = 384 << 10;
 
-/// The longest author or comment of such a configuration, in bytes.
+/// The maximum size of a configuration version's author or comment.
 pub const MAX_CONFIG_NOTE_BYTES: usize = 1024;
 
-/// Versions of it that are kept.
+/// The number of configuration versions kept.
 pub const MAX_CONFIG_VERSIONS: u64 = 64;
 
-/// Nodes that the cluster remembers to have joined, to be expected or to have been removed.
+/// The maximum number of joined, expected and removed nodes in the roster.
 pub const MAX_ROSTER: usize = 256;
 
-/// Members that a cluster can have, those without a vote included.
+/// The maximum number of cluster members, including learners.
 pub const MAX_MEMBERS: usize = 15;
-/// How long call detail records are kept unless it is said otherwise, in milliseconds: 90 days.
+/// The default CDR retention in milliseconds: 90 days.
 pub const DEFAULT_CDR_KEEP_MS: u64 = 90 * 24 * 3_600 * 1_000;
 
-/// The shortest time that call detail records can be kept, in milliseconds: one minute.
+/// The minimum CDR retention in milliseconds: one minute.
 pub const MIN_CDR_KEEP_MS: u64 = 60_000;
 
-/// Consumers of call detail records whose cursor is kept, at most.
+/// The maximum number of CDR sinks.
 pub const MAX_CDR_SINKS: usize = 64;
 
-/// Call detail records that one entry purges at most.
+/// The maximum number of CDRs that one command purges.
 pub const PURGE_LIMIT: usize = 16_384;

@@ -1,10 +1,10 @@
-//! Known bugs, to prove the harness by: it must find each of them (`jepsen mutants`).
+//! Deliberate bugs (mutants) that the jepsen checkers must detect. `jepsen mutants` runs them.
 //!
-//! They exist only in the feature `mutants`, which only the binary `holdline-mutant` has; there the
-//! variable `HOLDLINE_MUTANT` names the one that is in force. Without the feature [`is`] is a
-//! constant, and nothing of them is compiled.
+//! They exist only with the feature `mutants`, which only the binary `holdline-mutant` enables.
+//! There, the environment variable `HOLDLINE_MUTANT` selects the active one. Without the feature,
+//! [`is`] is constant and the bugs are compiled out.
 
-/// Whether this known bug is in force.
+/// Returns whether the named mutant is active.
 #[cfg(feature = "mutants")]
 #[must_use]
 pub fn is(name: &str) -> bool {
@@ -12,7 +12,7 @@ pub fn is(name: &str) -> bool {
     NAME.get_or_init(|| std::env::var("HOLDLINE_MUTANT").ok()).as_deref() == Some(name)
 }
 
-/// The node that this process is, for bugs that make nodes differ.
+/// Returns the ID of this node, for mutants that make replicas diverge.
 #[cfg(feature = "mutants")]
 #[must_use]
 pub fn node() -> Option<u64> {
@@ -20,14 +20,14 @@ pub fn node() -> Option<u64> {
     *NODE.get_or_init(|| std::env::var("HOLDLINE_MUTANT_NODE").ok()?.parse().ok())
 }
 
-/// Never: there are no known bugs without the feature.
+/// Returns `false`: there are no mutants without the feature.
 #[cfg(not(feature = "mutants"))]
 #[must_use]
 pub const fn is(_name: &str) -> bool {
     false
 }
 
-/// Nobody asks without the feature.
+/// Returns `None`: there are no mutants without the feature.
 #[cfg(not(feature = "mutants"))]
 #[must_use]
 pub const fn node() -> Option<u64> {

@@ -1,4 +1,4 @@
-//! A short shared text, such as the name of a trunk or of a tenant. Cloning costs a counter.
+//! A short reference-counted string, such as the name of a trunk or tenant.
 
 use std::fmt;
 use std::ops::Deref;
@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// The name of a trunk, a tenant or a PoP.
+/// The name of a trunk, tenant, PoP or similar resource. Cloning is cheap.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Name(Arc<str>);
 
 impl Name {
-    /// The text.
+    /// Returns the name as a string slice.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

@@ -1,9 +1,10 @@
-//! What our tokens are sealed with, so that nobody can make one, or one out of another (see [`crate::CallToken`]).
+//! The keys that sign call identifiers, so that a peer can neither forge one nor derive one from
+//! another (see [`crate::CallToken`]).
 //!
-//! The cluster has one key, drawn at random once and replicated, so every node has it, whatever becomes of other
-//! keys and certificates. Of that each call has a seal of its own, which is in its record: what its tokens are
-//! is a function of the record, as before. The algorithm is SipHash-2-4, made for short texts: a token costs less
-//! than copying it.
+//! The cluster has one random key. It is replicated, and is independent of the cluster key and of
+//! certificates. Each call has its own key, derived from it and stored in the call's record, so the
+//! identifiers remain a pure function of the record. The MAC is SipHash-2-4, which is fast on short
+//! inputs.
 
 use std::fmt;
 
@@ -16,18 +17,18 @@ use crate::{CallId, CallToken, TokenKind};
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenKey([u8; 16]);
 
-/// The key of one call's tokens.
+/// The key that signs the identifiers of one call.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seal([u8; 16]);
 
 impl TokenKey {
-    /// The key of these bytes, which nobody else knows.
+    /// Wraps secret random bytes.
     #[must_use]
     pub const fn new(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// The seal of a call.
+    /// Derives the key of a call.
     #[must_use]
     pub fn seal(&self, call: CallId) -> Seal {
         let mut text = [0; 10];
@@ -53,20 +54,20 @@ impl Seal {
         sip::SipHasher24::new_with_key(&self.0).hash(text)
     }
 
-    /// Whether a token was made with this.
+    /// Returns whether the identifier was signed with this key.
     pub(crate) fn is_of(&self, token: &CallToken<'_>) -> bool {
         token.mac == Some(self.mac(token.name))
     }
 }
 
-/// Shows nothing.
+/// Hides the key.
 impl fmt::Debug for TokenKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TokenKey(..)")
     }
 }
 
-/// Shows nothing.
+/// Hides the key.
 impl fmt::Debug for Seal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Seal(..)")

@@ -1,5 +1,5 @@
-//! The replicated tables as `apply` sees them. Storage implements this trait over an engine; tests
-//! implement it over maps. Reads see the writes made before them in the same batch.
+//! The interface through which `apply` reads and writes the replicated tables. Storage implements
+//! it on an engine, and tests implement it on maps. Reads see earlier writes of the same batch.
 
 use std::sync::Arc;
 
@@ -11,38 +11,38 @@ use crate::{
 
 /// The tables of one Raft group.
 ///
-/// Every error is fatal to the node: it says that the disk or the stored bytes are bad, never that
-/// a command is (that is a [`crate::Rejection`]).
+/// Every error is fatal to the node, because it means that the disk or the stored data is bad. An
+/// invalid command yields a [`crate::Rejection`] instead.
 pub trait State {
-    /// Why a table could not be read or written.
+    /// A failure to read or write a table.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// What the cluster was formed with; `None` before it was formed.
+    /// Returns the cluster record, or `None` before the cluster is formed.
     fn cluster(&self) -> Result<Option<ClusterRecord>, Self::Error>;
-    /// Writes what the cluster was formed with.
+    /// Writes the cluster record.
     fn put_cluster(&mut self, record: &ClusterRecord) -> Result<(), Self::Error>;
 
-    /// The format; [`Format::OLDEST`] if none was set.
+    /// Returns the cluster's format, which is [`Format::OLDEST`] until the first upgrade.
     fn format(&self) -> Result<Format, Self::Error>;
-    /// Writes the format.
+    /// Writes the cluster's format.
     fn put_format(&mut self, format: Format) -> Result<(), Self::Error>;
 
 
-    /// The trunks that are not to be called.
+    /// Returns the disabled trunks.
     fn disabled_trunks(&self) -> Result<DisabledTrunks, Self::Error>;
-    /// Writes which trunks are not to be called.
+    /// Writes the disabled trunks.
     fn put_disabled_trunks(&mut self, record: &DisabledTrunks) -> Result<(), Self::Error>;
 
-    /// The newest version of the configuration that all nodes share; `None` if there is none.
+    /// Returns the newest version of the cluster configuration, if there is one.
     fn config(&self) -> Result<Option<Arc<ConfigVersion>>, Self::Error>;
-    /// Writes a version.
+    /// Writes a configuration version.
     fn put_config(&mut self, record: &ConfigVersion) -> Result<(), Self::Error>;
-    /// Removes an old version.
+    /// Removes a configuration version.
     fn delete_config(&mut self, version: u64) -> Result<(), Self::Error>;
 
-    /// The record of this type under a key.
+    /// Returns the record of this type under a key.
     fn keyed<R: Keyed>(&self, key: &[u8]) -> Result<Option<R>, Self::Error>;
-    /// The first `limit` records of this type with the key `from` or a later one.
+    /// Returns up to `limit` records of this type, in key order, starting at the key `from`.
     fn scan_keyed<R: Keyed>(
         &self,
         from: &[u8],
@@ -50,76 +50,77 @@ pub trait State {
     ) -> Result<KeyedRecords<R>, Self::Error>;
     /// Writes a record under a key.
     fn put_keyed<R: Keyed>(&mut self, key: &[u8], record: &R) -> Result<(), Self::Error>;
-    /// Removes the record of this type under a key; there need not be one.
+    /// Removes the record of this type under a key, if there is one.
     fn delete_keyed<R: Keyed>(&mut self, key: &[u8]) -> Result<(), Self::Error>;
 
-    /// One node.
+    /// Returns a node.
     fn node(&self, node: NodeId) -> Result<Option<NodeRecord>, Self::Error>;
-    /// All nodes, by id.
+    /// Returns all nodes, ordered by ID.
     fn nodes(&self) -> Result<Vec<NodeRecord>, Self::Error>;
-    /// Writes one node.
+    /// Writes a node.
     fn put_node(&mut self, record: &NodeRecord) -> Result<(), Self::Error>;
 
-    /// One slot.
+    /// Returns a slot.
     fn slot(&self, slot: SlotId) -> Result<Option<SlotRecord>, Self::Error>;
-    /// All slots, by id.
+    /// Returns all slots, ordered by ID.
     fn slots(&self) -> Result<Vec<SlotRecord>, Self::Error>;
-    /// Writes one slot.
+    /// Writes a slot.
     fn put_slot(&mut self, record: &SlotRecord) -> Result<(), Self::Error>;
 
-    /// One call, up or finished and not yet swept.
+    /// Returns an active call or a tombstone.
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Self::Error>;
-    /// How far one call has come; `None` if there is no such call.
+    /// Returns the phase of a call, or `None` if the call does not exist.
     fn phase(&self, call: CallId) -> Result<Option<Phase>, Self::Error> {
         Ok(self.call(call)?.map(|record| record.phase))
     }
-    /// Writes one call.
+    /// Writes a call.
     fn put_call(&mut self, record: CallRecord) -> Result<(), Self::Error>;
-    /// Removes one call.
+    /// Removes a call.
     fn delete_call(&mut self, call: CallId) -> Result<(), Self::Error>;
 
-    /// Adds a call detail record.
+    /// Adds a CDR.
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), Self::Error>;
-    /// How call detail records are kept.
+    /// Returns the retention state of CDRs.
     fn cdr_keeping(&self) -> Result<CdrKeeping, Self::Error>;
-    /// Writes how they are kept.
+    /// Writes the retention state of CDRs.
     fn put_cdr_keeping(&mut self, record: &CdrKeeping) -> Result<(), Self::Error>;
-    /// Removes the call detail records before this one.
+    /// Removes all CDRs before this ID.
     fn purge_cdrs(&mut self, before: CdrId) -> Result<(), Self::Error>;
 
-    /// Notes that `call` is to be swept at `at`.
+    /// Adds an entry to the expiry index: the tombstone of `call` expires at `at`.
     fn put_expiry(&mut self, at: Millis, call: CallId) -> Result<(), Self::Error>;
-    /// Removes such a note.
+    /// Removes an entry from the expiry index.
     fn delete_expiry(&mut self, at: Millis, call: CallId) -> Result<(), Self::Error>;
-    /// The first `limit` notes with a time of `up_to` or before, in order of time.
+    /// Returns up to `limit` tombstones that expire at or before `up_to`, earliest first.
     fn expired(&self, up_to: Millis, limit: usize) -> Result<Vec<(Millis, CallId)>, Self::Error>;
 
-    /// One user.
+    /// Returns a user.
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Self::Error>;
-    /// Writes one user.
+    /// Writes a user.
     fn put_user(&mut self, record: UserRecord) -> Result<(), Self::Error>;
-    /// Removes one user.
+    /// Removes a user.
     fn delete_user(&mut self, aor: &Aor) -> Result<(), Self::Error>;
 
-    /// The bindings of one address of record.
+    /// Returns the bindings of an address of record.
     fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Self::Error>;
-    /// Writes the bindings of one address of record.
+    /// Writes the bindings of an address of record.
     fn put_location(&mut self, record: LocationRecord) -> Result<(), Self::Error>;
-    /// Removes the bindings of one address of record.
+    /// Removes the bindings of an address of record.
     fn delete_location(&mut self, aor: &Aor) -> Result<(), Self::Error>;
-    /// Notes that a binding of `aor` ends at `at`.
+    /// Adds an entry to the binding expiry index: a binding of `aor` expires at `at`.
     fn put_binding_end(&mut self, at: Millis, aor: &Aor) -> Result<(), Self::Error>;
-    /// Removes such a note.
+    /// Removes an entry from the binding expiry index.
     fn delete_binding_end(&mut self, at: Millis, aor: &Aor) -> Result<(), Self::Error>;
-    /// The first `limit` such notes with a time of `up_to` or before, in order of time.
+    /// Returns up to `limit` entries of the binding expiry index at or before `up_to`, earliest
+    /// first.
     fn ended_bindings(
         &self,
         up_to: Millis,
         limit: usize,
     ) -> Result<Vec<(Millis, Aor)>, Self::Error>;
 
-    /// How many users and bindings there are.
+    /// Returns the numbers of users and bindings.
     fn registrar_totals(&self) -> Result<RegistrarTotals, Self::Error>;
-    /// Writes how many there are.
+    /// Writes the numbers of users and bindings.
     fn put_registrar_totals(&mut self, totals: RegistrarTotals) -> Result<(), Self::Error>;
 }

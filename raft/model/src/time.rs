@@ -1,5 +1,5 @@
-//! The one notion of time in replicated state: milliseconds since the Unix epoch, stamped by the
-//! node that proposes. Pure code gets it as an argument; only the node's clock makes one.
+//! Time in the replicated state: milliseconds since the Unix epoch, stamped by the proposing node.
+//! Pure code receives the time as an argument and never reads a clock.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// Milliseconds from `earlier` to `self`; 0 if `earlier` is later.
+    /// Returns the milliseconds from `earlier` to `self`, or 0 if `earlier` is later.
     #[must_use]
     pub const fn since(self, earlier: Self) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// The time `ms` milliseconds later.
+    /// Returns the time `ms` milliseconds later.
     #[must_use]
     pub const fn plus_ms(self, ms: u64) -> Self {
         Self(self.0.saturating_add(ms))
@@ -29,7 +29,7 @@ impl Millis {
 }
 
 impl From<Duration> for Millis {
-    /// Whole milliseconds; as many as fit.
+    /// Truncates to whole milliseconds, and saturates on overflow.
     fn from(duration: Duration) -> Self {
         Self(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
     }

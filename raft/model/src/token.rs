@@ -1,24 +1,27 @@
-//! How our tags, branches and Call-IDs carry the call, and so the slot, so that every node can tell
-//! from a message alone whose it is (design, section 2).
+//! Call identifiers: the tags, branches and Call-IDs that we generate. Each contains the call's ID,
+//! and therefore its slot, so any node can find the owner from the message alone.
 //!
-//! | where | name |
+//! An identifier consists of `hl` (`z9hG4bKhl` in a branch), the text form of a [`CallId`], `-`, a
+//! 16-digit MAC, and a name:
+//!
+//! | identifier | name |
 //! |---|---|
-//! | tag towards the caller | `a`; in a dialog that a callee made, also a number that tells it from others |
+//! | tag towards the caller | `a`, followed by a number if the dialog belongs to a particular callee |
 //! | tag towards the callee | `b` |
 //! | Call-ID of the callee's leg | `c` |
-//! | branch | `.` suffix |
+//! | branch | `.` and a suffix |
 //!
-//! A token is `hl`, in a branch `z9hG4bKhl`, then the text form of a [`CallId`], `-` and 16 digits, and its name.
-//! The digits are a MAC of the name, made with the call's [`Seal`]: who has seen one token, or knows the call's id,
-//! knows no other. Calls that were admitted before the cluster had a [`TokenKey`] have tokens without it.
+//! The MAC covers the name and uses the call's [`Seal`], so knowing the call's ID or one identifier
+//! does not reveal any other.
 //!
-//! Two tokens are no secrets: the tag of an answer that keeps no state, `hl` 20 zeros `s`; and the Call-ID by which
-//! a dialog is handed over in a `Refer-To`, `hl` call `ra` or `rb`, beside which its proof stands (`node/call`).
+//! Two identifiers are public and have no MAC. The tag of a stateless response is `hl`, 20 zeros
+//! and `s`. The Call-ID that stands for a dialog in a `Refer-To` is `hl`, the call's ID and `ra` or
+//! `rb`; the tags next to it authenticate it (see `node/call`).
 
 use crate::ids::hex;
 use crate::{CallId, Seal, Side, SlotId};
 
-/// What kind of token carried the call.
+/// The kind of a call identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
     /// Our tag in the dialog with the caller.
@@ -27,30 +30,30 @@ pub enum TokenKind {
     CalleeTag,
     /// The Call-ID of the dialog with the callee.
     CalleeCallId,
-    /// The name of this side's dialog, for somebody else.
+    /// The Call-ID that stands for this side's dialog in a `Refer-To`.
     HandedOver(Side),
-    /// A branch of a request of ours.
+    /// The branch of a request that we sent.
     Branch,
-    /// The tag of a stateless answer: there is no call.
+    /// The tag of a stateless response, which belongs to no call.
     Stateless,
 }
 
-/// What looks like a token of ours, taken apart. Whether it is one, the call's [`CallTokens`] tell.
+/// A parsed call identifier. It is not authenticated until [`CallTokens::has`] has checked it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallToken<'a> {
-    /// The call it names; meaningless when `kind` is [`TokenKind::Stateless`].
+    /// The call that it refers to. Meaningless when `kind` is [`TokenKind::Stateless`].
     pub call: CallId,
-    /// What it was.
+    /// The kind of identifier.
     pub kind: TokenKind,
     pub(crate) mac: Option<u64>,
-    /// What the MAC is of.
+    /// The bytes that the MAC covers.
     pub(crate) name: &'a [u8],
 }
 
-/// Makes the tokens of one call, and knows them again.
+/// Generates and verifies the identifiers of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallTokens {
-    /// Which call.
+    /// The ID of the call.
     pub call: CallId,
     /// The call's signing key.
     pub seal: Seal,
@@ -62,7 +65,7 @@ const NO_CALL: CallId = CallId { slot: SlotId(0), nonce: 0 };
 const MAC_LEN: usize = 16;
 
 impl<'a> CallToken<'a> {
-    /// Reads a tag or a Call-ID of ours; `None` if it is somebody else's.
+    /// Parses a tag or Call-ID. Returns `None` if it does not have our syntax.
     #[must_use]
     pub fn from_tag(text: &'a [u8]) -> Option<Self> {
         let (call, mac, name) = parts(text.strip_prefix(MARK.as_bytes())?)?;
@@ -78,26 +81,26 @@ impl<'a> CallToken<'a> {
         Some(Self { call, kind, mac, name })
     }
 
-    /// Reads a branch of ours; `None` if it is somebody else's.
+    /// Parses a branch. Returns `None` if it does not have our syntax.
     #[must_use]
     pub fn from_branch(text: &'a [u8]) -> Option<Self> {
         let (call, mac, name) = parts(text.strip_prefix(BRANCH_MARK.as_bytes())?)?;
         name.starts_with(b".").then_some(Self { call, kind: TokenKind::Branch, mac, name })
     }
 
-    /// Whether it says that it is sealed.
+    /// Returns whether the identifier has a MAC, valid or not.
     #[must_use]
     pub const fn is_sealed(&self) -> bool {
         self.mac.is_some()
     }
 
-    /// The tag of an answer that keeps no state.
+    /// Returns the tag for stateless responses.
     #[must_use]
     pub fn stateless_tag() -> String {
         [MARK, NO_CALL.to_string().as_str(), "s"].concat()
     }
 
-    /// The Call-ID in the name of a side's dialog, for somebody else.
+    /// Returns the Call-ID that stands for one side's dialog in a `Refer-To`.
     #[must_use]
     pub fn handed_over(call: CallId, side: Side) -> String {
         let name = match side {
@@ -108,50 +111,52 @@ impl<'a> CallToken<'a> {
     }
 }
 
-/// What follows a mark: the call, the MAC if there is one, and the name.
+/// Splits the text after the prefix into the call's ID, the optional MAC, and the name.
 fn parts(text: &[u8]) -> Option<(CallId, Option<u64>, &[u8])> {
     let (call, rest) = text.split_at_checked(CallId::TEXT_LEN)?;
     let call = CallId::from_ascii(call)?;
     let Some(rest) = rest.strip_prefix(b"-") else { return Some((call, None, rest)) };
     let (digits, name) = rest.split_at_checked(MAC_LEN)?;
-    // Radix 16 takes a sign and capitals, too, and one MAC is to have one text.
+    // `from_str_radix` also accepts a sign and upper case, but a MAC must have exactly one
+    // spelling.
     let is_text = digits.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let digits = std::str::from_utf8(digits).ok().filter(|_| is_text)?;
     Some((call, Some(u64::from_str_radix(digits, 16).ok()?), name))
 }
 
 impl CallTokens {
-    /// Our tag in the dialog with the caller.
+    /// Returns our tag in the dialog with the caller.
     #[must_use]
     pub fn caller_tag(&self) -> String {
         self.make(MARK, "a")
     }
 
-    /// Our tag in the dialog with the caller that a callee makes; `number` tells it from those of others.
+    /// Returns our tag towards the caller for the dialog of one particular callee, identified by
+    /// `number`.
     #[must_use]
     pub fn dialog_tag(&self, number: u64) -> String {
         self.make(MARK, &format!("a{number}"))
     }
 
-    /// Our tag in the dialog with the callee.
+    /// Returns our tag in the dialog with the callee.
     #[must_use]
     pub fn callee_tag(&self) -> String {
         self.make(MARK, "b")
     }
 
-    /// The Call-ID of the dialog with the callee.
+    /// Returns the Call-ID of the dialog with the callee.
     #[must_use]
     pub fn callee_call_id(&self) -> String {
         self.make(MARK, "c")
     }
 
-    /// A branch; `suffix` tells the requests of one call apart and is a SIP token.
+    /// Returns a branch. `suffix` must be a SIP token that is unique among the call's requests.
     #[must_use]
     pub fn branch(&self, suffix: &str) -> String {
         self.make(BRANCH_MARK, &[".", suffix].concat())
     }
 
-    /// Whether a token is one of this call's.
+    /// Returns whether the identifier belongs to this call and has a valid MAC.
     #[must_use]
     pub fn has(&self, token: &CallToken<'_>) -> bool {
         token.call == self.call && self.seal.is_of(token)
@@ -178,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_tell_call_and_side() {
+    fn tags_identify_the_call_and_the_side() {
         let tokens = sealed();
         for (text, kind) in [
             (tokens.caller_tag(), TokenKind::CallerTag),
@@ -200,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn branches_tell_the_call_and_have_their_suffix_behind_the_first_dot() {
+    fn branches_identify_the_call_and_end_with_their_suffix() {
         let tokens = sealed();
         let branch = tokens.branch("y0.00ff");
         let token = CallToken::from_branch(branch.as_bytes()).unwrap();
@@ -210,13 +215,13 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_token_is_pinned() {
+    fn identifiers_have_the_documented_syntax() {
         assert_eq!(sealed().caller_tag(), "hl0007000000000000feed-6dd4d195d66f3c35a");
         assert_eq!(sealed().branch("i0"), "z9hG4bKhl0007000000000000feed-855bde10f8d3a5af.i0");
     }
 
     #[test]
-    fn no_token_can_be_made_of_another() {
+    fn an_identifier_cannot_be_derived_from_another() {
         let tokens = sealed();
         let tag = tokens.caller_tag();
         let (stem, mac) = tag.trim_end_matches('a').split_once('-').unwrap();
@@ -236,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_tokens_are_not_ours() {
+    fn foreign_and_malformed_identifiers_are_not_parsed() {
         for text in [
             "",
             "hl",

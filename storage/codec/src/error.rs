@@ -1,37 +1,37 @@
-//! Why bytes could not be read, or a value not be written.
+//! Encoding and decoding errors.
 
-/// A failure of the codec.
+/// A value could not be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// There is not even a version.
-    #[error("there are no bytes to decode")]
+    /// The input is empty.
+    #[error("cannot decode empty input")]
     Empty,
-    /// Written by another version of the software.
-    #[error("format version {found} is unknown; this version reads {known}")]
+    /// The value was written in a version that this binary does not support.
+    #[error("cannot decode a value of format {found}: this binary supports format {known}")]
     UnknownVersion {
-        /// The version in front of the value.
+        /// The version byte of the value.
         found: u8,
-        /// The version that can be read.
+        /// The version that this binary expected.
         known: u8,
     },
-    /// Larger than such a value may be.
-    #[error("{bytes} bytes are more than the limit of {limit}")]
+    /// The encoding exceeds its size limit.
+    #[error("the encoded value has {bytes} bytes, which exceeds the limit of {limit}")]
     TooLarge {
-        /// The size.
+        /// The size in bytes.
         bytes: usize,
-        /// The limit.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// Not an encoding of the type asked for.
-    #[error("the bytes are malformed")]
+    /// The input is not an encoding of the requested type.
+    #[error("the encoded value is malformed")]
     Malformed(#[source] bincode::error::DecodeError),
-    /// There is more than the value.
-    #[error("{bytes} bytes follow the value")]
+    /// The input continues after the value.
+    #[error("{bytes} unexpected bytes follow the encoded value")]
     Trailing {
-        /// How many.
+        /// The number of extra bytes.
         bytes: usize,
     },
-    /// The type has no encoding.
+    /// The type cannot be encoded with bincode.
     #[error("the value cannot be encoded")]
     Unencodable(#[source] bincode::error::EncodeError),
 }

@@ -23,25 +23,25 @@ use serde::de::DeserializeOwned;
 
 pub use error::CodecError;
 
-/// The format in front of every value that can be said in the oldest one, which is nearly all of them. A
-/// type that has changed since names its own when it is encoded ([`encode_as`]).
+/// The version byte of every type that has only one layout.
 pub const FORMAT_VERSION: u8 = Format::OLDEST.0;
 
-/// Largest encoded command, in bytes.
+/// The maximum size of an encoded command.
 pub const MAX_COMMAND_BYTES: usize = 512 << 10;
 
-/// Largest encoded record, in bytes. A record is made of what a handful of commands brought: a
-/// command that could be decoded never leads to a record that cannot be encoded.
+/// The maximum size of an encoded record. A record holds the contents of only a few commands, so a
+/// valid command never produces a record that is too large to encode.
 pub const MAX_RECORD_BYTES: usize = 4 << 20;
 
-/// Largest encoded message between nodes or log entry, in bytes.
+/// The maximum size of an encoded log entry or message between nodes.
 pub const MAX_MESSAGE_BYTES: usize = 32 << 20;
 
-/// A decoder may claim this many bytes of memory per byte of its input's size class: a small
-/// number takes one byte when encoded and counts as eight when decoded.
+/// The bytes of memory that a decoder may allocate per byte of the input's size class. It is well
+/// above 1 because a small integer takes one byte when encoded and eight when decoded.
 pub const AMPLIFICATION: usize = 16;
 
-/// Inputs are classed by size, because the decoder's limit is a constant of its type.
+/// The size classes of inputs. Classes are needed because bincode's allocation limit is a
+/// compile-time constant.
 pub const SIZE_CLASSES: [usize; 4] = [SMALL, MEDIUM, MAX_RECORD_BYTES, MAX_MESSAGE_BYTES];
 
 const SMALL: usize = 4 << 10;
@@ -50,15 +50,15 @@ const MEDIUM: usize = 64 << 10;
 /// Encodes a command.
 ///
 /// # Errors
-/// As [`encode`], beyond [`MAX_COMMAND_BYTES`].
+/// As [`encode`], with the limit [`MAX_COMMAND_BYTES`].
 pub fn encode_command(command: &Command) -> Result<Vec<u8>, CodecError> {
     encode_within(command, MAX_COMMAND_BYTES)
 }
 
-/// Decodes a command, whole: bytes left over are an error.
+/// Decodes a command.
 ///
 /// # Errors
-/// As [`decode`].
+/// As [`decode`], with the limit [`MAX_COMMAND_BYTES`].
 pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
     decode_within(bytes, MAX_COMMAND_BYTES)
 }
@@ -66,13 +66,13 @@ pub fn decode_command(bytes: &[u8]) -> Result<Command, CodecError> {
 /// Encodes a record.
 ///
 /// # Errors
-/// [`CodecError::TooLarge`] beyond [`MAX_RECORD_BYTES`]; [`CodecError::Unencodable`] for a type
-/// that has no encoding.
+/// [`CodecError::TooLarge`] above [`MAX_RECORD_BYTES`], or [`CodecError::Unencodable`] if bincode
+/// does not support the type.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
     encode_within(value, MAX_RECORD_BYTES)
 }
 
-/// Encodes a record in a format of its own.
+/// Encodes one version of a record that has several.
 ///
 /// # Errors
 /// As [`encode`].
@@ -80,7 +80,7 @@ pub fn encode_as<T: Serialize + ?Sized>(format: Format, value: &T) -> Result<Vec
     encode_in(format.0, value, MAX_RECORD_BYTES)
 }
 
-/// Decodes a record that was encoded in this format, whole: bytes left over are an error.
+/// Decodes one version of a record that has several.
 ///
 /// # Errors
 /// As [`decode`].
@@ -106,26 +106,26 @@ pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError>
     Ok(value)
 }
 
-/// Encodes a message between nodes, or a log entry.
+/// Encodes a log entry or a message between nodes.
 ///
 /// # Errors
-/// As [`encode`], beyond [`MAX_MESSAGE_BYTES`].
+/// As [`encode`], with the limit [`MAX_MESSAGE_BYTES`].
 pub fn encode_message<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
     encode_within(value, MAX_MESSAGE_BYTES)
 }
 
-/// Decodes a record, whole: bytes left over are an error.
+/// Decodes a record. Trailing bytes are an error.
 ///
 /// # Errors
-/// Every variant of [`CodecError`] except `Unencodable`.
+/// Any [`CodecError`] except `Unencodable`.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     decode_within(bytes, MAX_RECORD_BYTES)
 }
 
-/// Decodes a message between nodes, or a log entry, whole: bytes left over are an error.
+/// Decodes a log entry or a message between nodes.
 ///
 /// # Errors
-/// As [`decode`].
+/// As [`decode`], with the limit [`MAX_MESSAGE_BYTES`].
 pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     decode_within(bytes, MAX_MESSAGE_BYTES)
 }
@@ -140,7 +140,7 @@ fn encode_in<T: Serialize + ?Sized>(
     limit: usize,
 ) -> Result<Vec<u8>, CodecError> {
     scratch::encode(|out| {
-        // The version is a byte of the same encoding, so that the value is written only once.
+        // Encoding the version and the value as one tuple avoids copying the value behind a prefix.
         bincode::serde::encode_into_writer((format, value), &mut *out, base())
             .map_err(CodecError::Unencodable)?;
         if out.len() > limit {
@@ -163,7 +163,7 @@ fn decode_in<T: DeserializeOwned>(format: u8, bytes: &[u8], limit: usize) -> Res
     }
 }
 
-/// What follows the version.
+/// Checks the size and the version byte, and returns the bytes after it.
 fn payload(format: u8, bytes: &[u8], limit: usize) -> Result<&[u8], CodecError> {
     if bytes.len() > limit {
         return Err(CodecError::TooLarge { bytes: bytes.len(), limit });
@@ -195,7 +195,8 @@ fn with_limit<T: DeserializeOwned, const LIMIT: usize>(
         .map_err(CodecError::Malformed)
 }
 
-/// Little endian, numbers of variable length. Part of the format.
+/// Returns the bincode settings, which are part of the format: little endian, variable-length
+/// integers.
 const fn base() -> config::Configuration {
     config::standard()
 }

@@ -1,5 +1,5 @@
-//! Where values are encoded: one buffer per thread, kept, so that an encoding is one allocation of
-//! the right size instead of a buffer that grows step by step.
+//! A reusable encoding buffer per thread. With it, each encoding needs one allocation of the exact
+//! size instead of a buffer that grows repeatedly.
 
 use std::cell::Cell;
 
@@ -8,21 +8,22 @@ use bincode::error::EncodeError;
 
 use crate::CodecError;
 
-/// A buffer that has grown beyond this is not kept.
+/// A buffer that grows beyond this size is not reused.
 const KEPT_BYTES: usize = 256 << 10;
 
 thread_local! {
     static SCRATCH: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Bytes of an encoding in the making.
+/// The buffer of an encoding in progress.
 pub(super) struct Scratch(Vec<u8>);
 
-/// Copies what `write` writes.
+/// Runs `write` on this thread's buffer and returns a copy of the result.
 pub(super) fn encode(
     write: impl FnOnce(&mut Scratch) -> Result<(), CodecError>,
 ) -> Result<Vec<u8>, CodecError> {
-    // Taken, not borrowed: an encoding within an encoding would begin with an empty buffer.
+    // Take the buffer instead of borrowing it, so that a nested encoding gets an empty one and does
+    // not panic.
     let mut scratch = Scratch(SCRATCH.take());
     scratch.0.clear();
     let written = write(&mut scratch);
@@ -56,7 +57,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_left_of_the_value_before() {
+    fn the_buffer_is_cleared_between_values() {
         assert_eq!(encoded(b"a long one"), b"a long one");
         assert_eq!(encoded(b"short"), b"short");
         let failed = encode(|out| {
@@ -68,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn an_encoding_within_an_encoding_has_a_buffer_of_its_own() {
+    fn a_nested_encoding_has_its_own_buffer() {
         let outer = encode(|out| {
             out.write(b"outer").map_err(CodecError::Unencodable)?;
             assert_eq!(encoded(b"inner"), b"inner");
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_very_large_buffer_is_not_kept() {
+    fn a_very_large_buffer_is_not_reused() {
         encoded(&vec![7; KEPT_BYTES + 1]);
         let kept = SCRATCH.take();
         assert!(kept.capacity() <= KEPT_BYTES);

@@ -64,7 +64,7 @@ async fn sinks_come_go_forward_and_are_removed() {
     assert_eq!(moved.json()["cursor"], "4701.0");
     let back = ask(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4700.0").await;
     assert_eq!(back.status, 409);
-    assert!(back.problem().detail.contains("does not go back"), "{}", back.body);
+    assert!(back.problem().detail.contains("cannot move back"), "{}", back.body);
     assert_eq!(ask(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=x").await.status, 400);
     assert_eq!(ask(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
     let long = format!("/v1/cdrs/sinks/{}?cursor=1.0", "x".repeat(65));

@@ -96,7 +96,7 @@ async fn an_invalid_concurrent_call_limit_is_rejected_and_changes_nothing() {
         ("a", "{}", 422, "\"calls\" is missing"),
         ("a", "{\"calls\": -1}", 422, "invalid value"),
         ("a", "{\"calls\": 1, \"byy\": \"tenant\"}", 422, "unknown key \"byy\""),
-        ("all", "{\"calls\": 1}", 422, "\"all\" is given twice"),
+        ("all", "{\"calls\": 1}", 422, "two limits are named \"all\""),
         ("a", "{\"calls\": 1, \"status\": 486}", 422, "486"),
         ("a?version=7", "{\"calls\": 1}", 409, "version 7"),
         ("a?wersion=7", "{\"calls\": 1}", 400, "query string"),

@@ -33,7 +33,7 @@ impl Cluster {
             .unwrap();
     }
 
-    /// The requests of a chain, which must be whole.
+    /// Verifies a hash chain, and returns its request IDs.
     fn chain(&self, kind: AuditKind) -> Vec<u64> {
         let chain = self.state.keyed::<AuditLog>(&[]).unwrap().unwrap().chains[kind as usize];
         let mut entries = self.state.scan_keyed::<AuditEntry>(&[], usize::MAX).unwrap();
@@ -45,7 +45,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_name_has_one_token_and_a_renewal_brings_no_withdrawn_one_back() {
+fn token_names_are_unique_and_a_revoked_token_cannot_be_renewed() {
     let mut cluster = Cluster::new();
     let exists = Err(Rejection::Token(TokenFault::Exists("ann".into())));
     let gone = Err(Rejection::Token(TokenFault::Gone));
@@ -61,7 +61,7 @@ fn a_name_has_one_token_and_a_renewal_brings_no_withdrawn_one_back() {
 }
 
 #[test]
-fn what_a_spool_sends_again_is_appended_once() {
+fn events_that_are_sent_twice_are_appended_once() {
     let mut cluster = Cluster::new();
     for requests in [&[7, 3][..], &[7, 3], &[7, 3, 9], &[4]] {
         cluster.audit(AuditKind::Read, requests, 1);
@@ -70,7 +70,7 @@ fn what_a_spool_sends_again_is_appended_once() {
 }
 
 #[test]
-fn a_flood_of_one_kind_evicts_no_other_and_age_purges_all() {
+fn a_flood_of_one_kind_evicts_no_other_kind_and_age_purges_all() {
     let mut cluster = Cluster::new();
     let retention = AuditRetention::MIN;
     let too_short = AuditRetention { keep_ms: 1, ..retention };
@@ -86,7 +86,7 @@ fn a_flood_of_one_kind_evicts_no_other_and_age_purges_all() {
 }
 
 #[test]
-fn a_configuration_that_the_cluster_sets_by_itself_leaves_an_entry() {
+fn a_configuration_that_the_cluster_creates_is_audited() {
     let mut cluster = Cluster::new();
     for (number, author) in [(1, "ann"), (2, ApiToken::CLUSTER)] {
         let mut version = config::version(number);

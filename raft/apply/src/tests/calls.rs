@@ -1,4 +1,4 @@
-//! What each change does to a call.
+//! The effect of each change on a call.
 
 use bytes::Bytes;
 use holdline_model::{
@@ -63,7 +63,7 @@ pub(super) fn fail(status: u16, disposition: Disposition) -> CallChange {
 }
 
 #[test]
-fn an_answered_call_is_billed_from_answer_to_end_by_the_ending_entry() {
+fn the_entry_that_ends_a_call_bills_it_from_answer_to_end() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.call(1, 1, 2_000, admit()), Reply::Done);
     assert_eq!(cluster.call(1, 2, 5_000, answer()), Reply::Done);
@@ -88,13 +88,13 @@ fn an_answered_call_is_billed_from_answer_to_end_by_the_ending_entry() {
     assert_eq!(cdr.callee_call_id, "hl00000000000000000abc-13bbcfff670ab914c");
     assert_eq!(cdr.takeovers, 0);
     assert_eq!(cdr.owners.len(), 1);
-    assert_eq!(cluster.actions, [], "no task is woken for a call");
+    assert_eq!(cluster.actions, [], "commands for calls produce no actions");
 
     let record = &cluster.state.calls[&CALL];
     assert_eq!(record.phase, Phase::Finished);
-    let end = record.end.as_ref().expect("it ended");
+    let end = record.end.as_ref().expect("the call has ended");
     assert!(end.bye_callee && !end.bye_caller);
-    assert_eq!(record.answer.as_ref().expect("it was answered").caller.remote_cseq, 2);
+    assert_eq!(record.answer.as_ref().expect("the call was answered").caller.remote_cseq, 2);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn a_failed_call_is_billed_with_no_duration() {
 }
 
 #[test]
-fn the_next_target_forgets_what_the_last_one_said() {
+fn the_next_attempt_discards_earlier_provisional_responses() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     let ringing =
@@ -180,7 +180,7 @@ fn log_order_decides_between_cancel_and_answer() {
 }
 
 #[test]
-fn the_ack_lets_go_of_what_would_repeat_the_answer() {
+fn the_ack_discards_the_invite_and_the_2xx() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     cluster.call(1, 2, 3_000, answer());
@@ -188,14 +188,14 @@ fn the_ack_lets_go_of_what_would_repeat_the_answer() {
     let ack = Bytes::from_static(b"ACK with SDP");
     cluster.call(1, 3, 3_100, CallChange::AckSeen(AckSeen { ack: ack.clone() }));
     let record = &cluster.state.calls[&CALL];
-    let answer = record.answer.as_ref().expect("it was answered");
+    let answer = record.answer.as_ref().expect("the call was answered");
     assert_eq!((record.invite.len(), answer.response.len(), &answer.ack), (0, 0, &ack));
 }
 
-/// RFC 3261 section 15: the callee may hang up before the caller's ACK came; the caller still gets its
-/// answer, and its BYE only then. A caller that hangs up itself needs neither.
+/// The callee may hang up before the caller's ACK arrives. The caller must then still get the 2xx
+/// before its BYE (RFC 3261 section 15). A caller that hangs up itself needs neither.
 #[test]
-fn a_call_that_ends_before_its_ack_keeps_the_answer_that_the_caller_is_owed() {
+fn a_call_that_ends_before_its_ack_keeps_the_2xx_for_the_caller() {
     for (by, kept) in [(HangupBy::Callee, true), (HangupBy::Timer, true), (HangupBy::Caller, false)]
     {
         let mut cluster = Cluster::new();
@@ -209,7 +209,7 @@ fn a_call_that_ends_before_its_ack_keeps_the_answer_that_the_caller_is_owed() {
 }
 
 #[test]
-fn a_late_offers_ack_outlives_the_call() {
+fn the_ack_of_a_late_offer_is_kept_in_the_tombstone() {
     let mut cluster = Cluster::new();
     let ack = Bytes::from_static(b"ACK ...");
     cluster.call(1, 1, 2_000, admit());
@@ -223,7 +223,7 @@ fn a_late_offers_ack_outlives_the_call() {
 }
 
 #[test]
-fn tombstones_stay_for_32_seconds() {
+fn tombstones_are_kept_for_32_seconds() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     cluster.call(1, 2, 3_000, fail(486, Disposition::Busy));
@@ -239,11 +239,11 @@ fn tombstones_stay_for_32_seconds() {
 fn a_call_keeps_the_signing_key_of_its_admission() {
     let mut cluster = Cluster::new();
     let key = TokenKey::new([2; 16]);
-    let CallChange::Admit(mut admit) = admit() else { panic!("it is an admission") };
+    let CallChange::Admit(mut admit) = admit() else { panic!("not an admission") };
     admit.seal = key.seal(CALL);
     assert_eq!(cluster.call(1, 1, 2_000, CallChange::Admit(admit)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
-    assert_eq!(record.admission.seal, key.seal(CALL), "whatever key the cluster has");
+    assert_eq!(record.admission.seal, key.seal(CALL), "the cluster's key must not replace it");
     let call_id = record.tokens().callee_call_id();
     cluster.call(1, 2, 2_100, answer());
     cluster.call(1, 3, 2_200, end(HangupBy::Caller));

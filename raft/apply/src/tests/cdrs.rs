@@ -1,4 +1,4 @@
-//! How call detail records are kept: retention, cursors, purges.
+//! CDR retention, sink cursors and purges.
 
 use holdline_model::{
     CallChange, Cause, CdrCommand, CdrCursor, CdrId, Command, Disposition, Fail, HangupBy, Millis,
@@ -7,7 +7,7 @@ use holdline_model::{
 
 use super::{Cluster, admit, call_command};
 
-/// A cluster with `calls` finished calls, one entry each.
+/// Returns a cluster with `calls` finished calls, each ended by its own log entry.
 fn with_cdrs(calls: u64) -> Cluster {
     let mut cluster = Cluster::new();
     for nonce in 0..calls {
@@ -67,7 +67,7 @@ fn records_are_kept_for_90_days_unless_it_is_said_otherwise() {
 }
 
 #[test]
-fn a_purge_takes_what_lies_before_and_happens_once() {
+fn a_purge_removes_earlier_cdrs_and_is_idempotent() {
     let mut cluster = with_cdrs(4);
     let all = ids(&cluster);
     assert!(took_effect(&purge(&mut cluster, all[2], false)));
@@ -83,14 +83,14 @@ fn a_purge_takes_what_lies_before_and_happens_once() {
         at: Millis(9_000),
     };
     assert!(took_effect(&cluster.run(&Command::Cdr(CdrCommand::Purge(again)))));
-    assert_eq!(cluster.state.keeping, keeping, "said again it changes nothing");
+    assert_eq!(cluster.state.keeping, keeping, "a retry changes nothing");
     let other = PurgeCdrs { before: all[3], ..again };
     let refused = cluster.run(&Command::Cdr(CdrCommand::Purge(other)));
     assert_eq!(refused, Reply::Rejected(Rejection::CdrsPurged { floor: all[2] }));
 }
 
 #[test]
-fn a_purge_that_was_decided_by_another_retention_does_nothing() {
+fn a_purge_based_on_an_outdated_retention_is_rejected() {
     let mut cluster = with_cdrs(2);
     let all = ids(&cluster);
     let old = PurgeCdrs {
@@ -110,13 +110,13 @@ fn a_purge_that_was_decided_by_another_retention_does_nothing() {
 }
 
 #[test]
-fn what_a_sink_has_not_passed_stays_unless_forced() {
+fn only_a_forced_purge_removes_cdrs_that_a_sink_has_not_processed() {
     let mut cluster = with_cdrs(4);
     let all = ids(&cluster);
     assert!(took_effect(&cursor(&mut cluster, "billing", Some(all[1]))));
     assert!(took_effect(&cursor(&mut cluster, "audit", Some(all[0]))));
     let held = purge(&mut cluster, all[1], false);
-    assert!(!took_effect(&held), "audit may lack what follows its cursor: {held:?}");
+    assert!(!took_effect(&held), "the audit sink has not processed all of these: {held:?}");
     cursor(&mut cluster, "audit", Some(all[3]));
     let held = purge(&mut cluster, all[3], false);
     let expected = Rejection::CdrHeld { sink: "billing".into(), cursor: all[1] };
@@ -130,7 +130,7 @@ fn what_a_sink_has_not_passed_stays_unless_forced() {
 }
 
 #[test]
-fn a_cursor_goes_forward_until_its_sink_is_removed() {
+fn a_cursor_only_moves_forward_until_its_sink_is_removed() {
     let mut cluster = with_cdrs(2);
     let all = ids(&cluster);
     cursor(&mut cluster, "billing", Some(all[1]));
@@ -138,7 +138,7 @@ fn a_cursor_goes_forward_until_its_sink_is_removed() {
     let (committed, named) = (all[1], all[0]);
     let expected = Rejection::CursorGoesBack { sink: "billing".into(), committed, named };
     assert_eq!(back, Reply::Rejected(expected));
-    assert!(took_effect(&cursor(&mut cluster, "billing", Some(all[1]))), "said again");
+    assert!(took_effect(&cursor(&mut cluster, "billing", Some(all[1]))), "a retry");
     assert!(took_effect(&cursor(&mut cluster, "billing", None)));
     assert_eq!(cluster.state.keeping.sinks, []);
     let beyond = cursor(&mut cluster, "billing", Some(CdrId { index: 1_000, position: 0 }));

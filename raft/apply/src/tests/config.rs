@@ -31,7 +31,7 @@ pub(super) fn command(config: ConfigVersion) -> SetConfig {
 }
 
 #[test]
-fn text_limits_and_retention_change_together_or_not_at_all() {
+fn text_limits_and_retention_change_atomically() {
     let mut cluster = Cluster::new();
     let limits = |status| LimitConfig { status, ..LimitConfig::default() };
     let mut after = |command: Command| {
@@ -52,7 +52,7 @@ fn text_limits_and_retention_change_together_or_not_at_all() {
 }
 
 #[test]
-fn what_was_confirmed_at_the_last_moment_is_not_taken_back() {
+fn a_version_confirmed_at_the_last_moment_is_not_rolled_back() {
     let mut cluster = Cluster::new();
     set(&mut cluster, version(1));
     let back = |number| {
@@ -64,7 +64,7 @@ fn what_was_confirmed_at_the_last_moment_is_not_taken_back() {
 }
 
 #[test]
-fn of_two_changes_of_one_version_the_first_counts() {
+fn the_first_of_two_conflicting_changes_wins() {
     let mut cluster = Cluster::new();
     assert!(matches!(set(&mut cluster, version(1)), Reply::At(_)));
     let late = set(&mut cluster, ConfigVersion { text: "late".to_owned(), ..version(1) });
@@ -75,7 +75,7 @@ fn of_two_changes_of_one_version_the_first_counts() {
 }
 
 #[test]
-fn the_newest_version_is_confirmed_and_no_other() {
+fn only_the_newest_version_can_be_confirmed() {
     let mut cluster = Cluster::new();
     let confirm = |cluster: &mut Cluster, version| {
         cluster.run(&Command::ConfirmConfig(ConfirmConfig { version, at: Millis(20) }))
@@ -91,7 +91,7 @@ fn the_newest_version_is_confirmed_and_no_other() {
 }
 
 #[test]
-fn neither_texts_nor_their_number_grow_without_bound() {
+fn the_size_and_number_of_versions_are_bounded() {
     let mut cluster = Cluster::new();
     let out_of_bounds =
         |reply: &Reply| matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. }));

@@ -35,7 +35,7 @@ impl Cluster {
         StoredRates::garbage(&all, &configs, Millis(now))
     }
 
-    /// Whose chunks are left.
+    /// Drops all garbage, and returns the rates ID of each remaining chunk.
     fn collect(&mut self, now: u64) -> Vec<u8> {
         for drop in self.garbage(now) {
             self.deck(drop);
@@ -45,7 +45,7 @@ impl Cluster {
 }
 
 #[test]
-fn chunks_come_in_order_and_only_whole_rates_are_pinned() {
+fn chunks_are_staged_in_order_and_only_complete_rates_are_pinned() {
     let (mut cluster, unknown) = (Cluster::new(), Reply::Rejected(Rejection::UnknownRates(id(1))));
     assert_eq!(cluster.stage(1, 1, 2), unknown);
     cluster.stage(1, 0, 2);
@@ -62,7 +62,7 @@ fn chunks_come_in_order_and_only_whole_rates_are_pinned() {
 }
 
 #[test]
-fn abandoned_stagings_and_old_rates_are_collected() {
+fn abandoned_and_old_rates_are_dropped() {
     let mut cluster = Cluster::new();
     for rates in 1..=5 {
         cluster.stage(rates, 0, 1);
@@ -78,7 +78,7 @@ fn abandoned_stagings_and_old_rates_are_collected() {
 }
 
 #[test]
-fn a_drop_that_races_with_a_switch_never_takes_rates_in_force() {
+fn a_drop_that_races_with_an_activation_never_removes_active_rates() {
     for (decided, applied) in [(0, 0), (0, 1), (0, 2), (1, 1), (1, 2), (2, 2)] {
         let (mut cluster, mut drops, mut is_pinned) = (Cluster::new(), Vec::new(), false);
         cluster.stage(1, 0, 1);

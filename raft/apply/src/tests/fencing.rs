@@ -1,4 +1,4 @@
-//! Epochs fence, steps make idempotent.
+//! Fencing by epoch, and idempotence by step.
 
 use holdline_model::{
     CallId, Command, Epoch, HangupBy, Millis, NodeId, Phase, Rejection, Reply, SlotId, SlotMove,
@@ -40,7 +40,7 @@ fn a_deposed_owner_changes_nothing() {
 }
 
 #[test]
-fn an_admission_in_an_old_epoch_is_refused() {
+fn an_admission_in_an_old_epoch_is_rejected() {
     let mut cluster = Cluster::new();
     take_over(&mut cluster, 1, 2);
     assert!(matches!(
@@ -51,7 +51,7 @@ fn an_admission_in_an_old_epoch_is_refused() {
 }
 
 #[test]
-fn a_repeated_step_gets_its_first_reply_and_changes_nothing() {
+fn a_duplicate_step_gets_the_original_reply_and_changes_nothing() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     assert_eq!(cluster.call(1, 1, 2_500, admit()), Reply::Done);
@@ -63,7 +63,7 @@ fn a_repeated_step_gets_its_first_reply_and_changes_nothing() {
 }
 
 #[test]
-fn a_step_that_does_not_follow_is_refused() {
+fn an_out_of_order_step_is_rejected() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     let gap = Rejection::StepGap { call: CALL, committed: Step(1), named: Step(3) };
@@ -71,7 +71,7 @@ fn a_step_that_does_not_follow_is_refused() {
 }
 
 #[test]
-fn unknown_calls_and_slots_are_refused() {
+fn unknown_calls_and_slots_are_rejected() {
     let mut cluster = Cluster::new();
     let unknown = cluster.call(1, 2, 3_000, answer());
     assert_eq!(unknown, Reply::Rejected(Rejection::UnknownCall { call: CALL }));

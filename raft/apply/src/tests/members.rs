@@ -1,4 +1,4 @@
-//! Numbers of nodes, homes of slots, and who is gone.
+//! Node IDs, preferred owners and the removal of nodes.
 
 use holdline_model::{
     AdmitNode, Command, HoldNode, MemberStanding, Millis, Name, NodeId, NodeRole, Rejection,
@@ -42,29 +42,29 @@ fn empty(cluster: &mut Cluster, node: u64, to: u64) {
 }
 
 #[test]
-fn numbers_are_given_above_the_highest_and_once_per_attempt() {
+fn ids_are_assigned_above_the_highest_and_once_per_address() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
-    assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)), "it tries again");
+    assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)), "a retry");
     assert_eq!(cluster.run(&admit(None, 2)), Reply::Node(NodeId(5)), "another machine");
-    assert_eq!(cluster.run(&admit(Some(9), 3)), Reply::Node(NodeId(9)), "a number it wants");
+    assert_eq!(cluster.run(&admit(Some(9), 3)), Reply::Node(NodeId(9)), "a requested ID");
     let used = Reply::Rejected(Rejection::NodeUsed { node: NodeId(6), highest: NodeId(9) });
-    assert_eq!(cluster.run(&admit(Some(6), 4)), used, "below one that was used");
+    assert_eq!(cluster.run(&admit(Some(6), 4)), used, "below the highest ID");
     assert_eq!(cluster.run(&admit(None, 5)), Reply::Node(NodeId(10)));
 }
 
 #[test]
-fn an_expected_node_gets_its_number_and_an_address_in_use_gives_none() {
+fn an_expected_node_gets_its_reserved_id_and_a_used_address_is_rejected() {
     let mut cluster = Cluster::new();
     let Command::AdmitNode(node) = admit(None, 1) else { panic!("not an AdmitNode") };
     let expect = Command::AdmitNode(Box::new(AdmitNode { expected: true, ..*node }));
     assert_eq!(cluster.run(&expect), Reply::Node(NodeId(4)));
     let roster = |cluster: &Cluster| cluster.state.cluster.clone().unwrap().roster;
     assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().standing, MemberStanding::Expected);
-    assert_eq!(cluster.run(&admit(None, 2)), Reply::Node(NodeId(5)), "somebody else");
+    assert_eq!(cluster.run(&admit(None, 2)), Reply::Node(NodeId(5)), "another node");
     assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
     assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().standing, MemberStanding::Admitted);
-    // All nodes of these tests announce themselves there.
+    // All nodes of the test cluster have this RPC address.
     let rpc = "127.0.0.1:7060".parse().unwrap();
     let mut taken = admit(None, 3);
     if let Command::AdmitNode(admit) = &mut taken {
@@ -75,7 +75,7 @@ fn an_expected_node_gets_its_number_and_an_address_in_use_gives_none() {
 }
 
 #[test]
-fn a_removed_node_leaves_its_homes_to_its_heir_and_never_comes_back() {
+fn a_removed_node_leaves_its_slots_to_its_successor_and_cannot_return() {
     let mut cluster = Cluster::new();
     let owns = Reply::Rejected(Rejection::StillOwner { node: NodeId(3), slots: 2 });
     assert_eq!(cluster.run(&remove(3, Some(1))), owns);
@@ -88,7 +88,7 @@ fn a_removed_node_leaves_its_homes_to_its_heir_and_never_comes_back() {
     assert_eq!(cluster.actions, [Action::NodeChanged(NodeId(3))]);
     assert_eq!(homes(&cluster), [1, 2, 1, 1, 2, 1]);
     let after: Vec<_> = cluster.state.slots.values().map(|slot| slot.origin).collect();
-    assert_eq!(after, origins, "where calls belong does not change");
+    assert_eq!(after, origins, "the mapping of calls to slots must not change");
     let removed = cluster.state.nodes[&NodeId(3)].removed;
     assert_eq!(removed, Some(Removal { at: Millis(3_000), heir: Some(NodeId(1)) }));
     let gone = Reply::Rejected(Rejection::NodeRemoved { node: NodeId(3) });
@@ -96,20 +96,20 @@ fn a_removed_node_leaves_its_homes_to_its_heir_and_never_comes_back() {
     let step = SlotMove { slot: SlotId(0), expected: holdline_model::Epoch(1), to: NodeId(3) };
     let (moves, reason, at) = (vec![step], TransferReason::Failure, Millis(4_000));
     let back = Command::TransferSlots(TransferSlots { moves, reason, at });
-    assert_eq!(cluster.run(&back), gone, "nor does it get slots");
+    assert_eq!(cluster.run(&back), gone, "a removed node gets no slots");
     assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
     assert_eq!(
         cluster.run(&remove(8, None)),
         Reply::Rejected(Rejection::UnknownNode { node: NodeId(8) })
     );
-    // A heir that is itself gone is none.
+    // A removed node cannot be a successor.
     let unknown = Reply::Rejected(Rejection::UnknownNode { node: NodeId(3) });
     empty(&mut cluster, 2, 1);
     assert_eq!(cluster.run(&remove(2, Some(3))), unknown);
 }
 
 #[test]
-fn homes_change_only_from_what_was_expected() {
+fn a_preferred_owner_changes_only_from_the_expected_one() {
     let mut cluster = Cluster::new();
     let set = |homes| Command::SetHomes(SetHomes { homes, at: Millis(2_000) });
     let before = cluster.state.slots.clone();
@@ -122,13 +122,13 @@ fn homes_change_only_from_what_was_expected() {
     let owners = |slots: &std::collections::BTreeMap<SlotId, holdline_model::SlotRecord>| {
         slots.values().map(|slot| (slot.owner, slot.epoch)).collect::<Vec<_>>()
     };
-    assert_eq!(owners(&cluster.state.slots), owners(&before), "owners stay");
+    assert_eq!(owners(&cluster.state.slots), owners(&before), "the owners must not change");
     let unknown = Reply::Rejected(Rejection::UnknownNode { node: NodeId(9) });
     assert_eq!(cluster.run(&set(vec![home(3, 1, 9)])), unknown);
 }
 
 #[test]
-fn a_node_is_held_until_it_is_not() {
+fn manual_promotion_can_be_set_and_cleared() {
     let mut cluster = Cluster::new();
     let hold =
         |node, held| Command::HoldNode(HoldNode { node: NodeId(node), held, at: Millis(2_000) });
@@ -144,7 +144,7 @@ fn a_node_is_held_until_it_is_not() {
     let drain = SetDraining { node: NodeId(2), draining: true, at: Millis(2_600) };
     cluster.run(&Command::SetDraining(drain));
     cluster.run(&remove(2, Some(1)));
-    assert!(!cluster.state.nodes[&NodeId(2)].draining, "what is gone is not drained");
+    assert!(!cluster.state.nodes[&NodeId(2)].draining, "removal ends the drain");
     let gone = Reply::Rejected(Rejection::NodeRemoved { node: NodeId(2) });
     assert_eq!(cluster.run(&hold(2, true)), gone);
 }

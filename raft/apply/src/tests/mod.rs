@@ -1,4 +1,4 @@
-//! Input → exact output, on tables that are maps.
+//! Tests of `apply` on in-memory tables.
 
 mod access;
 mod calls;

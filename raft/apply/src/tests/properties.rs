@@ -1,5 +1,5 @@
-//! Whatever is proposed, in whatever order and however often: one CDR per call, and the same tables
-//! on every replica.
+//! Property test: for any sequence of commands, each call has at most one CDR, and all replicas
+//! have the same tables.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +76,7 @@ proptest! {
             let reply = one.run(command);
             prop_assert_eq!(&reply, &other.run(command));
             let now = one.state.slots[&SlotId(0)].epoch;
-            prop_assert!(now >= epoch, "epochs never go back");
+            prop_assert!(now >= epoch, "epochs never decrease");
             epoch = now;
         }
         prop_assert_eq!(&one.state, &other.state);

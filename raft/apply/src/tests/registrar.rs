@@ -69,7 +69,7 @@ fn with_users() -> Cluster {
     cluster
 }
 
-/// `Done` stands for whichever entry it is.
+/// Applies a REGISTER. Checks the log index in the reply, and returns `Done` in its place.
 fn run(cluster: &mut Cluster, register: Register) -> Reply {
     let reply = cluster.run(&Command::Register(Box::new(register)));
     if let Reply::At(index) = reply {
@@ -85,7 +85,7 @@ fn contacts(cluster: &Cluster, name: &str) -> Vec<String> {
     bindings.into_iter().map(|binding| binding.contact).collect()
 }
 
-/// What must hold after any command: totals and notes agree with the records.
+/// Checks that the totals and the expiry index agree with the records.
 fn check(cluster: &Cluster) {
     let state = &cluster.state;
     let bindings: usize = state.locations.values().map(|record| record.bindings.len()).sum();
@@ -102,10 +102,10 @@ fn check(cluster: &Cluster) {
 }
 
 #[test]
-fn a_user_is_added_once_and_replaced_on_demand() {
+fn a_user_is_replaced_only_on_request() {
     let mut cluster = with_users();
     let put = |record, replace| Command::PutUser(Box::new(PutUser { record, replace }));
-    assert!(matches!(cluster.run(&put(user("alice"), false)), Reply::At(_)), "the same again");
+    assert!(matches!(cluster.run(&put(user("alice"), false)), Reply::At(_)), "a retry");
     let other = UserRecord { tenant: Name::from("other"), ..user("alice") };
     let exists = Reply::Rejected(Rejection::UserExists);
     assert_eq!(cluster.run(&put(other.clone(), false)), exists);
@@ -115,13 +115,13 @@ fn a_user_is_added_once_and_replaced_on_demand() {
 }
 
 #[test]
-fn a_register_makes_changes_and_removes_bindings() {
+fn a_register_adds_changes_and_removes_bindings() {
     let mut cluster = with_users();
     assert_eq!(run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000)])), Reply::Done);
     assert_eq!(run(&mut cluster, register(2, 2, vec![put("sip:b", 2, 8_000)])), Reply::Done);
     assert_eq!(contacts(&cluster, "alice"), ["sip:a", "sip:b"]);
     assert_eq!(run(&mut cluster, register(3, 3, vec![put("sip:a", 3, 9_500)])), Reply::Done);
-    assert_eq!(contacts(&cluster, "alice"), ["sip:b", "sip:a"], "in the order of change");
+    assert_eq!(contacts(&cluster, "alice"), ["sip:b", "sip:a"], "ordered by last change");
     check(&cluster);
     let remove = BindingChange::Remove { key: "sip:b".to_owned() };
     assert_eq!(run(&mut cluster, register(4, 4, vec![remove])), Reply::Done);
@@ -132,7 +132,7 @@ fn a_register_makes_changes_and_removes_bindings() {
 }
 
 #[test]
-fn the_same_request_again_changes_nothing() {
+fn a_duplicate_register_changes_nothing() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000)]));
     run(&mut cluster, register(2, 2, vec![put("sip:b", 2, 9_000)]));
@@ -142,7 +142,7 @@ fn the_same_request_again_changes_nothing() {
 }
 
 #[test]
-fn an_older_cseq_of_the_same_call_id_changes_nothing_at_all() {
+fn a_lower_cseq_with_the_same_call_id_changes_nothing() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 5, vec![put("sip:a", 5, 9_000)]));
     let before = cluster.state.clone();
@@ -160,11 +160,11 @@ fn an_older_cseq_of_the_same_call_id_changes_nothing_at_all() {
         call_id: "another".to_owned(),
         ..register(3, 1, vec![BindingChange::RemoveAll])
     };
-    assert_eq!(run(&mut cluster, other), Reply::Done, "another Call-ID has its own numbers");
+    assert_eq!(run(&mut cluster, other), Reply::Done, "each Call-ID has its own CSeq space");
 }
 
 #[test]
-fn a_deposed_owner_registers_nobody() {
+fn a_register_with_a_stale_epoch_or_unknown_slot_or_user_is_rejected() {
     let mut cluster = with_users();
     let before = cluster.state.clone();
     let stale = Register { epoch: Epoch(0), ..register(1, 1, vec![put("sip:a", 1, 9_000)]) };
@@ -183,7 +183,7 @@ fn a_deposed_owner_registers_nobody() {
 }
 
 #[test]
-fn one_binding_too_many_replaces_the_oldest_or_is_refused() {
+fn a_binding_above_the_limit_replaces_the_oldest_or_is_rejected() {
     let mut cluster = with_users();
     for (request, contact) in [(1, "sip:a"), (2, "sip:b"), (3, "sip:c")] {
         let cseq = u32::try_from(request).expect("small");
@@ -198,12 +198,12 @@ fn one_binding_too_many_replaces_the_oldest_or_is_refused() {
     let record = UserRecord { max_bindings: Some(1), ..user("alice") };
     cluster.run(&Command::PutUser(Box::new(PutUser { record, replace: true })));
     assert_eq!(run(&mut cluster, register(5, 5, vec![put("sip:d", 5, 9_000)])), Reply::Done);
-    assert_eq!(contacts(&cluster, "alice"), ["sip:d"], "the user's own limit counts");
+    assert_eq!(contacts(&cluster, "alice"), ["sip:d"], "the user's own limit applies");
     check(&cluster);
 }
 
 #[test]
-fn the_total_is_bounded_and_refreshes_pass() {
+fn the_total_is_bounded_but_refreshes_succeed() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000), put("sip:b", 1, 9_000)]));
     let bobs = Register { aor: aor("bob"), ..register(2, 2, vec![put("sip:x", 2, 9_000)]) };
@@ -217,7 +217,7 @@ fn the_total_is_bounded_and_refreshes_pass() {
 }
 
 #[test]
-fn oversized_bindings_are_refused() {
+fn oversized_bindings_are_rejected() {
     let mut cluster = with_users();
     let long = "x".repeat(limits::MAX_BINDING_TEXT_BYTES + 1);
     let what = "size of a binding".to_owned();
@@ -228,7 +228,7 @@ fn oversized_bindings_are_refused() {
 }
 
 #[test]
-fn ended_bindings_are_swept_and_do_not_count_before() {
+fn expired_bindings_are_swept_and_do_not_count_towards_the_limit() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 3_000), put("sip:b", 1, 5_000)]));
     let sweep = |up_to| Command::SweepBindings(SweepBindings { up_to: Millis(up_to) });
@@ -238,14 +238,14 @@ fn ended_bindings_are_swept_and_do_not_count_before() {
     check(&cluster);
     let late = Register { at: Millis(5_000), ..register(2, 2, vec![put("sip:c", 2, 9_000)]) };
     assert_eq!(run(&mut cluster, late), Reply::Done);
-    assert_eq!(contacts(&cluster, "alice"), ["sip:c"], "what has ended makes room");
+    assert_eq!(contacts(&cluster, "alice"), ["sip:c"], "an expired binding frees its place");
     check(&cluster);
     assert_eq!(cluster.run(&sweep(9_000)), Reply::Count(1));
     assert!(cluster.state.locations.is_empty() && cluster.state.binding_ends.is_empty());
 }
 
 #[test]
-fn a_removed_user_takes_its_bindings_along() {
+fn removing_a_user_removes_their_bindings() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000)]));
     let remove = Command::RemoveUser(RemoveUser { aor: aor("alice") });
@@ -256,7 +256,7 @@ fn a_removed_user_takes_its_bindings_along() {
 }
 
 #[test]
-fn an_administrator_ends_one_binding_or_all() {
+fn an_administrator_removes_one_binding_or_all() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 1, vec![put("sip:a", 1, 9_000), put("sip:b", 1, 9_000)]));
     let remove = |key: Option<&str>| {
@@ -271,7 +271,7 @@ fn an_administrator_ends_one_binding_or_all() {
     check(&cluster);
 }
 
-/// A device with an instance-id that registers under another contact.
+/// Returns a registration of the same device, by instance ID, under this contact.
 fn moved(contact: &str, cseq: u32) -> BindingChange {
     let binding = binding(contact, "reg", cseq, 62_000);
     let instance = Some("urn:uuid:1".to_owned());
@@ -294,7 +294,7 @@ fn the_previous_contacts_of_a_device_are_kept() {
     assert_eq!(run(&mut cluster, register(5, 5, vec![moved("sip:a@4", 5)])), Reply::Done);
     assert_eq!(former(&cluster), ["sip:a@2", "sip:a@3"]);
     assert_eq!(run(&mut cluster, register(6, 6, vec![moved("sip:a@2", 6)])), Reply::Done);
-    assert_eq!(former(&cluster), ["sip:a@3", "sip:a@4"], "it has that one again");
+    assert_eq!(former(&cluster), ["sip:a@3", "sip:a@4"], "a current contact is not a previous one");
     for turn in 0..40 {
         let (cseq, contact) = (7 + turn, format!("sip:a@more{turn}"));
         let change = vec![moved(&contact, cseq)];
@@ -303,14 +303,14 @@ fn the_previous_contacts_of_a_device_are_kept() {
     assert_eq!(former(&cluster).len(), limits::MAX_FORMER_CONTACTS);
     let plain = vec![put("sip:b@1", 60, 62_000), BindingChange::Remove { key: "one".to_owned() }];
     assert_eq!(run(&mut cluster, register(60, 60, plain)), Reply::Done);
-    assert!(former(&cluster).is_empty(), "the device is gone");
+    assert!(former(&cluster).is_empty(), "the device has no binding");
     let plain = vec![put("sip:b@2", 61, 62_000)];
     assert_eq!(run(&mut cluster, register(61, 61, plain)), Reply::Done);
-    assert!(former(&cluster).is_empty(), "without an instance-id nobody comes back");
+    assert!(former(&cluster).is_empty(), "contacts without an instance ID are not tracked");
 }
 
 #[test]
-fn a_format_is_never_lowered() {
+fn the_format_is_never_downgraded() {
     let mut cluster = with_users();
     for (format, expected) in [(3, 3), (2, 3), (3, 3), (9, 9)] {
         let set = SetFormat { format: Format(format), at: Millis(2_000) };

@@ -1,4 +1,4 @@
-//! What changes of the session do to a call.
+//! The effect of in-dialog changes on a call.
 
 use bytes::Bytes;
 use holdline_model::{
@@ -28,7 +28,7 @@ pub(super) fn reinvited(cseq: u32, status: u16) -> CallChange {
     }))
 }
 
-/// A call that is answered: two steps.
+/// Returns a cluster with an answered call at step 2.
 fn answered() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
@@ -37,7 +37,7 @@ fn answered() -> Cluster {
 }
 
 #[test]
-fn a_change_moves_the_targets_and_counts_the_numbers_on() {
+fn a_reinvite_updates_the_remote_target_and_the_cseq_numbers() {
     let mut cluster = answered();
     assert_eq!(cluster.call(1, 3, 4_000, reinvited(9, 200)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
@@ -46,12 +46,12 @@ fn a_change_moves_the_targets_and_counts_the_numbers_on() {
     assert_eq!((dialogs.caller.remote_cseq, dialogs.callee.local_cseq), (9, 9));
     assert_eq!(dialogs.session_by, Some(Millis(90_000)));
     let reinvite = record.session.as_ref().and_then(|state| state.reinvite.as_ref());
-    let reinvite = reinvite.expect("it is kept until its ACK");
+    let reinvite = reinvite.expect("the re-INVITE is kept until its ACK");
     assert_eq!((reinvite.status, reinvite.answered_at.0, reinvite.acked), (200, 4_000, false));
 }
 
 #[test]
-fn its_ack_lets_go_of_what_would_repeat_it_and_a_late_offers_stays() {
+fn the_ack_of_a_reinvite_discards_its_messages_but_keeps_a_late_offer_answer() {
     let mut cluster = answered();
     cluster.call(1, 3, 4_000, reinvited(9, 200));
     let ack = Bytes::from_static(b"ACK with SDP");
@@ -62,7 +62,7 @@ fn its_ack_lets_go_of_what_would_repeat_it_and_a_late_offers_stays() {
 }
 
 #[test]
-fn the_next_change_keeps_the_last_one_for_a_lost_ack() {
+fn the_previous_reinvite_is_kept_in_case_its_ack_was_lost() {
     let mut cluster = answered();
     cluster.call(1, 3, 4_000, reinvited(9, 200));
     let pending = Reinviting {
@@ -79,7 +79,7 @@ fn the_next_change_keeps_the_last_one_for_a_lost_ack() {
 }
 
 #[test]
-fn an_update_before_the_answer_keeps_the_callers_target() {
+fn an_update_before_the_answer_stores_the_callers_target() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     let change = Updated {
@@ -95,7 +95,7 @@ fn an_update_before_the_answer_keeps_the_callers_target() {
 }
 
 #[test]
-fn reliable_answers_are_numbered_and_remember_their_acknowledgement() {
+fn reliable_provisional_responses_are_numbered_and_record_their_prack() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     let early = |text: &'static [u8]| {
@@ -115,7 +115,7 @@ fn reliable_answers_are_numbered_and_remember_their_acknowledgement() {
 }
 
 #[test]
-fn an_end_says_which_numbers_our_byes_have() {
+fn ending_a_call_sets_the_cseq_numbers_of_our_byes() {
     let mut cluster = answered();
     cluster.call(1, 3, 4_000, CallChange::Counted(Counted { from: Side::Callee, cseq: 5 }));
     cluster.call(1, 4, 5_000, end(HangupBy::Admin));
@@ -124,7 +124,7 @@ fn an_end_says_which_numbers_our_byes_have() {
 }
 
 #[test]
-fn nothing_changes_before_the_answer_or_after_the_end() {
+fn a_reinvite_is_rejected_before_the_answer_and_after_the_end() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
     let early = cluster.call(1, 2, 2_100, reinvited(9, 200));

@@ -1,4 +1,4 @@
-//! Who owns what, and since when.
+//! Slot ownership.
 
 use holdline_model::{
     ClusterId, Command, Epoch, FormCluster, Millis, NodeId, Rejection, Reply, SetDraining, SlotId,
@@ -17,7 +17,7 @@ fn to(slot: u16, expected: u64, node: u64) -> SlotMove {
 }
 
 #[test]
-fn forming_deals_the_slots_out_in_turn() {
+fn forming_assigns_the_slots_round_robin() {
     let cluster = Cluster::new();
     let owners: Vec<_> = cluster
         .state
@@ -29,7 +29,7 @@ fn forming_deals_the_slots_out_in_turn() {
 }
 
 #[test]
-fn forming_happens_once() {
+fn a_cluster_is_formed_only_once() {
     let mut cluster = Cluster::new();
     let before = cluster.state.clone();
     let mut form = FormCluster {
@@ -47,7 +47,7 @@ fn forming_happens_once() {
 }
 
 #[test]
-fn a_late_or_repeated_move_does_nothing() {
+fn a_late_or_duplicate_move_changes_nothing() {
     let mut cluster = Cluster::new();
     let moves = vec![to(0, 1, 2), to(3, 1, 2)];
     let command = transfer(moves, TransferReason::Failure);
@@ -67,31 +67,31 @@ fn a_late_or_repeated_move_does_nothing() {
 }
 
 #[test]
-fn slots_do_not_move_to_nodes_that_never_came_up() {
+fn slots_do_not_move_to_unknown_nodes() {
     let mut cluster = Cluster::new();
     let command = transfer(vec![to(0, 1, 2), to(3, 1, 9)], TransferReason::Failure);
     let unknown = Rejection::UnknownNode { node: NodeId(9) };
     assert_eq!(cluster.run(&command), Reply::Rejected(unknown));
-    assert_eq!(cluster.state.slots[&SlotId(0)].epoch, Epoch(1), "all or nothing");
+    assert_eq!(cluster.state.slots[&SlotId(0)].epoch, Epoch(1), "the command is atomic");
 }
 
 #[test]
-fn a_restart_raises_the_epochs_of_slots_still_owned() {
+fn a_restart_advances_the_epochs_of_slots_still_owned() {
     let mut cluster = Cluster::new();
     cluster.run(&transfer(vec![to(3, 1, 2)], TransferReason::Failure));
     cluster.actions.clear();
     assert_eq!(cluster.run(&node_up(NodeId(1), 2)), Reply::Done);
     assert_eq!(cluster.state.slots[&SlotId(0)].epoch, Epoch(2));
     assert_eq!(cluster.state.slots[&SlotId(0)].owner, NodeId(1));
-    assert_eq!(cluster.state.slots[&SlotId(3)].owner, NodeId(2), "taken over before: left alone");
+    assert_eq!(cluster.state.slots[&SlotId(3)].owner, NodeId(2), "a slot that was taken over is unchanged");
     assert_eq!(cluster.actions.len(), 2, "node changed, one slot in a new epoch");
     cluster.actions.clear();
     cluster.run(&node_up(NodeId(1), 2));
-    assert!(cluster.actions.is_empty(), "the same run may say it again");
+    assert!(cluster.actions.is_empty(), "a second announcement has no effect");
 }
 
 #[test]
-fn draining_is_a_mark_that_a_restart_clears() {
+fn a_restart_ends_a_drain() {
     let mut cluster = Cluster::new();
     let drain = SetDraining { node: NodeId(2), draining: true, at: Millis(5_000) };
     assert!(matches!(cluster.run(&Command::SetDraining(drain)), Reply::At(_)));

@@ -12,21 +12,21 @@ fn disabled(cluster: &Cluster) -> Vec<DisabledTrunk> {
 }
 
 #[test]
-fn a_trunk_is_disabled_once_and_enabled_again() {
+fn disabling_and_enabling_a_trunk_are_idempotent() {
     let mut cluster = Cluster::new();
     let before = cluster.index;
     assert_eq!(set(&mut cluster, "b", false, 10), Reply::At(before + 1));
     assert_eq!(set(&mut cluster, "a", false, 20), Reply::At(before + 2));
     assert_eq!(set(&mut cluster, "b", false, 30), Reply::At(before + 3));
     let of = |trunk: &str, since| DisabledTrunk { trunk: Name::from(trunk), since: Millis(since) };
-    assert_eq!(disabled(&cluster), [of("a", 20), of("b", 10)], "by name, since the first time");
+    assert_eq!(disabled(&cluster), [of("a", 20), of("b", 10)], "sorted by name, with the original time");
     set(&mut cluster, "b", true, 40);
     set(&mut cluster, "b", true, 50);
     assert_eq!(disabled(&cluster), [of("a", 20)]);
 }
 
 #[test]
-fn neither_names_nor_their_number_grow_without_bound() {
+fn the_names_and_number_of_disabled_trunks_are_bounded() {
     let mut cluster = Cluster::new();
     let out_of_bounds =
         |reply: &Reply| matches!(reply, Reply::Rejected(Rejection::OutOfBounds { .. }));
@@ -36,7 +36,7 @@ fn neither_names_nor_their_number_grow_without_bound() {
         assert!(matches!(set(&mut cluster, &n.to_string(), false, 10), Reply::At(_)));
     }
     assert!(out_of_bounds(&set(&mut cluster, "one more", false, 10)));
-    assert!(matches!(set(&mut cluster, "7", false, 10), Reply::At(_)), "it is disabled already");
+    assert!(matches!(set(&mut cluster, "7", false, 10), Reply::At(_)), "already disabled");
     set(&mut cluster, "7", true, 10);
     assert!(matches!(set(&mut cluster, "one more", false, 10), Reply::At(_)));
 }

@@ -1,6 +1,7 @@
-//! The audit log: entries with one numbering, in three hash chains.
+//! The audit log: one sequence of entries, linked into three hash chains.
 //!
-//! Each kind has its chain and its room, so that neither a reader nor a stranger pushes changes out.
+//! Each kind of entry has its own chain and its own size limit, so that a flood of reads or of
+//! rejected requests cannot evict the record of a change.
 
 use std::collections::BTreeMap;
 
@@ -10,21 +11,22 @@ use sha2::{Digest as _, Sha256};
 use super::Sha256Hash;
 use crate::{Keyed, Keyspace, Millis, NodeId};
 
-/// What there is once of the audit log.
+/// The audit log's metadata. There is one such record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditLog {
-    /// The number of the newest entry; they count from 1.
+    /// The sequence number of the newest entry. Numbering starts at 1.
     pub last: u64,
-    /// In the order of [`AuditKind::ALL`].
+    /// One chain per kind, in the order of [`AuditKind::ALL`].
     pub chains: [AuditChain; 3],
-    /// What is kept.
+    /// The age and size limits of each chain.
     pub retention: AuditRetention,
-    /// The [`AuditEvent::id`] that came last from each node's spool: up to there it is a repetition.
+    /// The [`AuditEvent::id`] of the last event appended from each node's spool, used to skip
+    /// events that are sent twice.
     pub spooled: BTreeMap<NodeId, (u64, Option<u16>)>,
 }
 
 impl AuditLog {
-    /// Events that one command appends at most.
+    /// The maximum number of events in one command.
     pub const MAX_APPEND: usize = 24;
 }
 
@@ -32,39 +34,41 @@ impl Keyed for AuditLog {
     const KEYSPACE: Keyspace = Keyspace::AuditLog;
 }
 
-/// Both ends of the chain of one kind.
+/// The ends and the size of the hash chain of one kind of entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditChain {
-    /// The number of the last entry that was purged; 0 if none was.
+    /// The sequence number of the last purged entry, or 0 if none was purged.
     pub purged: u64,
-    /// Its hash, which the oldest entry names as the previous one.
+    /// The hash of the last purged entry. The oldest remaining entry links to it.
     pub anchor: Sha256Hash,
     /// The hash of the newest entry.
     pub head: Sha256Hash,
-    /// Entries that are kept.
+    /// The number of entries in the chain.
     pub entries: u64,
-    /// Their [`AuditEvent::bytes`].
+    /// The sum of their [`AuditEvent::bytes`].
     pub bytes: u64,
-    /// Entries that were purged before their time, for lack of room.
+    /// The number of entries purged early because the chain reached its size limit.
     pub evicted: u64,
 }
 
-/// How long entries are kept, and how many.
+/// The age and size limits of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRetention {
-    /// Older ones are purged.
+    /// Entries older than this many milliseconds are purged.
     pub keep_ms: u64,
-    /// Of each kind; beyond it the oldest are purged. This bounds what a snapshot holds of them.
+    /// The size limit of each chain. Above it the oldest entries are purged, which also bounds the
+    /// size of snapshots.
     pub max_bytes: u64,
 }
 
 impl AuditRetention {
-    /// The least that can be set: nobody wipes today's traces by it.
+    /// The lowest allowed limits. They prevent an administrator from erasing the last day's
+    /// entries.
     pub const MIN: Self = Self { keep_ms: DAY_MS, max_bytes: 1 << 20 };
-    /// The most.
+    /// The highest allowed limits.
     pub const MAX: Self = Self { keep_ms: 36_500 * DAY_MS, max_bytes: 1 << 30 };
 
-    /// Whether it lies between the two.
+    /// Returns whether both limits are between [`Self::MIN`] and [`Self::MAX`].
     #[must_use]
     pub fn is_within_bounds(self) -> bool {
         (Self::MIN.keep_ms..=Self::MAX.keep_ms).contains(&self.keep_ms)
@@ -78,21 +82,21 @@ impl Default for AuditRetention {
     }
 }
 
-/// An event at its place in the log.
+/// An event with its position in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
-    /// Its number.
+    /// The sequence number.
     pub seq: u64,
-    /// What happened.
+    /// The recorded event.
     pub event: AuditEvent,
-    /// The hash of the entry of its kind before it; zeros for the first.
+    /// The hash of the previous entry of the same kind, or zeros for the first entry.
     pub previous: Sha256Hash,
-    /// What [`AuditEvent::hash`] said when it was appended.
+    /// The result of [`AuditEvent::hash`] when the entry was appended.
     pub hash: Sha256Hash,
 }
 
 impl AuditEntry {
-    /// The key of an entry.
+    /// Returns the storage key of an entry.
     #[must_use]
     pub fn key(kind: AuditKind, seq: u64) -> Vec<u8> {
         [&[kind as u8], &seq.to_be_bytes()[..]].concat()
@@ -103,50 +107,54 @@ impl Keyed for AuditEntry {
     const KEYSPACE: Keyspace = Keyspace::AuditEntries;
 }
 
-/// Who did what, from where, when, with which result. A text that does not apply is empty.
+/// An audited request: who sent it, from where, when, and with what result. String fields that do
+/// not apply are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEvent {
-    /// Its chain.
+    /// The chain that the event belongs to.
     pub kind: AuditKind,
-    /// When.
+    /// The time of the request.
     pub at: Millis,
-    /// Which node was asked; `None`: the cluster did it by itself.
+    /// The node that served the request, or `None` for an action of the cluster itself.
     pub node: Option<NodeId>,
-    /// A random number, which the intent and the result of a change share.
+    /// A random request ID, shared by the intent and the result of a change.
     pub request: u64,
-    /// The token's name.
+    /// The name of the API token.
     pub actor: String,
-    /// The token's tenant.
+    /// The tenant of the API token.
     pub tenant: String,
     /// The client's IP address.
     pub source: String,
-    /// Method, path and query.
+    /// The HTTP method, path and query.
     pub action: String,
-    /// The HTTP status; `None`: this is the intent, written before the change is made.
+    /// The HTTP status. `None` marks the intent, which is logged before the change is made.
     pub status: Option<u16>,
-    /// For how many requests it stands.
+    /// The number of identical requests that this event represents.
     pub count: u64,
-    /// The difference, a line each; or why it was refused.
+    /// The changes made, one per line, or the reason for the rejection.
     pub details: Vec<String>,
 }
 
 impl AuditEvent {
-    /// The largest one, in [`Self::bytes`].
+    /// The maximum size of an event, as measured by [`Self::bytes`].
     pub const MAX_BYTES: u64 = 16 << 10;
 
-    /// What tells it from the others of its node.
+    /// Returns a key that is unique among the events of one node.
     #[must_use]
     pub const fn id(&self) -> (u64, Option<u16>) {
         (self.request, self.status)
     }
 
-    /// The room that its entry takes, about.
+    /// Returns the approximate stored size in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         128 + self.texts().map(|text| text.len() as u64 + 1).sum::<u64>()
     }
 
-    /// The hash of its entry. `docs/access.md` tells others how to compute it.
+    /// Returns the hash of the entry that holds this event.
+    ///
+    /// External verifiers recompute it: SHA-256 over the previous hash, six big-endian 64-bit
+    /// numbers, and each string preceded by its length.
     #[must_use]
     pub fn hash(&self, seq: u64, previous: &Sha256Hash) -> Sha256Hash {
         let mut hash = Sha256::new_with_prefix(previous);
@@ -168,16 +176,16 @@ impl AuditEvent {
     }
 }
 
-/// What an entry is about.
+/// The kind of an audit entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AuditKind {
-    /// Somebody who may has asked for a change.
+    /// An authorized client requested a change.
     #[default]
     Change,
     /// Personal data was read.
     Read,
-    /// Somebody had no valid token, or not the role.
+    /// A request had no valid token, or its token lacked the required role.
     Refusal,
 }
 
@@ -185,7 +193,7 @@ impl AuditKind {
     /// All kinds.
     pub const ALL: [Self; 3] = [Self::Change, Self::Read, Self::Refusal];
 
-    /// Its name.
+    /// Returns the name used in the API and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,50 +1,52 @@
-//! Idempotency keys of the admin API (draft-ietf-httpapi-idempotency-key-header): what became of a request.
+//! Idempotency keys of the admin API (draft-ietf-httpapi-idempotency-key-header) and the stored
+//! outcomes of their requests.
 
 use serde::{Deserialize, Serialize};
 
 use super::Sha256Hash;
 use crate::{Keyed, Keyspace, Millis};
 
-/// The attempt that holds a key, under the hash of the key and its token's name.
+/// The attempt that holds an idempotency key. It is stored under a hash of the key and the API
+/// token's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyRecord {
-    /// A random number, which tells this attempt from repetitions of its request.
+    /// A random number that distinguishes this attempt from retries of the same request.
     pub attempt: u64,
     /// The hash of the request.
     pub fingerprint: Sha256Hash,
-    /// When it began.
+    /// The time at which the attempt started.
     pub at: Millis,
-    /// How far it is.
+    /// The progress of the attempt.
     pub state: AttemptState,
 }
 
-/// How far an attempt is. It leaves `Begun` once.
+/// The progress of an attempt. It leaves `Begun` at most once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttemptState {
-    /// It is under way, or its node died meanwhile.
+    /// The request is in progress, or its node died while serving it.
     Begun,
-    /// It did nothing: the next attempt may have the key.
+    /// The request had no effect, so the next attempt may take the key.
     Released,
-    /// It is over.
+    /// The request is complete.
     Answered {
         /// The HTTP status.
         status: u16,
-        /// The answer's header fields.
+        /// The headers of the response.
         headers: Vec<(String, String)>,
-        /// `None`: it held a secret, or was too long.
+        /// The body of the response, or `None` if it contained a secret or was too long.
         body: Option<String>,
     },
 }
 
 impl IdempotencyRecord {
-    /// For how long a key counts.
+    /// How long a key remains reserved, in milliseconds.
     pub const KEEP_MS: u64 = 24 * 3_600_000;
-    /// How many are kept at most: the newest.
+    /// The maximum number of keys. The oldest are dropped first.
     pub const MAX_COUNT: u64 = 10_000;
-    /// The longest body that is kept.
+    /// The maximum size of a stored response body.
     pub const MAX_BODY_BYTES: usize = 4_096;
 
-    /// Whether it keeps other attempts from beginning.
+    /// Returns whether this record blocks other attempts with the same key.
     #[must_use]
     pub fn holds(&self, now: Millis) -> bool {
         self.state != AttemptState::Released && now.since(self.at) < Self::KEEP_MS
@@ -55,14 +57,14 @@ impl Keyed for IdempotencyRecord {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyKeys;
 }
 
-/// An attempt's place in the order in which they are forgotten.
+/// An entry of the queue that expires attempts, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdempotencyTurn {
-    /// Counts the attempts.
+    /// The sequence number of the attempt.
     pub number: u64,
-    /// Under which its record is.
+    /// The storage key of the attempt's [`IdempotencyRecord`].
     pub key: Sha256Hash,
-    /// Which attempt.
+    /// The attempt's [`IdempotencyRecord::attempt`].
     pub attempt: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Access to the admin API: who may (tokens and roles), and who did (the audit log). Since format 6.
+//! Access control for the admin API: tokens, roles, idempotency keys and the audit log.
 
 mod audit;
 mod idempotency;
@@ -15,48 +15,48 @@ use crate::{Millis, Name, NodeId};
 /// A SHA-256 hash.
 pub type Sha256Hash = [u8; 32];
 
-/// A change of the tokens or of the audit log.
+/// A change to the API tokens, the audit log or the idempotency keys.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AccessCommand {
-    /// Makes a token, or renews one.
+    /// Creates or renews a token.
     PutToken {
-        /// As it is to be.
+        /// The new token.
         token: ApiToken,
-        /// The digest of the token that is renewed, which must still be there.
+        /// The digest of the token being renewed, which must still exist.
         replaces: Option<Sha256Hash>,
     },
-    /// Withdraws the token with this digest.
+    /// Revokes the token with this digest.
     RevokeToken(Sha256Hash),
-    /// Appends to the audit log, and removes from it what its retention does not keep.
+    /// Appends events to the audit log and purges the entries that exceed its retention.
     Audit {
-        /// Whose spool they come from.
+        /// The node whose spool the events come from.
         node: NodeId,
-        /// The oldest of that spool; at most [`AuditLog::MAX_APPEND`].
+        /// The oldest events of that spool, at most [`AuditLog::MAX_APPEND`].
         events: Vec<AuditEvent>,
         /// The proposer's time.
         at: Millis,
     },
     /// Sets the retention of the audit log.
     RetainAudit(AuditRetention),
-    /// Claims an idempotency key if it is free, or says what became of the attempt that holds it.
+    /// Claims a free idempotency key, or records the outcome of the attempt that holds it.
     Attempt {
-        /// The hash of the key and of whose it is.
+        /// A hash of the idempotency key and the API token's name.
         key: Sha256Hash,
-        /// The attempt.
+        /// The attempt and its state.
         record: IdempotencyRecord,
     },
 }
 
-/// Why a token was not changed.
+/// The reason why a change to an API token was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum TokenFault {
-    /// Another has its name or its certificate.
-    #[error("there is a token \"{0}\" with that name or certificate")]
+    /// The named token has the same name or certificate.
+    #[error("token \"{0}\" already has that name or certificate")]
     Exists(Name),
-    /// It is not there any more.
-    #[error("the token was withdrawn or replaced meanwhile")]
+    /// The token no longer exists.
+    #[error("the token has been revoked or replaced")]
     Gone,
-    /// There is no room for it.
-    #[error("the cluster may have {} tokens, and has", ApiToken::MAX_COUNT)]
+    /// The cluster has the maximum number of tokens.
+    #[error("the limit of {} tokens has been reached: revoke unused tokens", ApiToken::MAX_COUNT)]
     TooMany,
 }

@@ -1,41 +1,41 @@
-//! A token of the admin API (RFC 6750) as it is stored: without its secret.
+//! The stored form of an admin API token (RFC 6750). The secret itself is never stored.
 
 use serde::{Deserialize, Serialize};
 
 use super::Sha256Hash;
 use crate::{Keyed, Keyspace, Millis, Name};
 
-/// A name with a role, and how its holder is known.
+/// A named credential with a role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {
-    /// What the audit log calls its holder. No two have the same.
+    /// The unique name, which appears as the actor in the audit log.
     pub name: Name,
-    /// What it may do.
+    /// The role that determines the token's permissions.
     pub role: AccessRole,
-    /// For which tenant; `None`: for all.
+    /// The tenant that the token is restricted to, or `None` for all tenants.
     pub tenant: Option<Name>,
-    /// Of its secret, which is 256 random bits, or of its certificate.
+    /// The SHA-256 hash of the secret (256 random bits) or of the client certificate.
     pub digest: Sha256Hash,
-    /// Its holder shows a client certificate, and no secret.
+    /// Whether the client authenticates with a certificate instead of a secret.
     pub is_certificate: bool,
-    /// When it was made.
+    /// The time of creation.
     pub created_at: Millis,
-    /// By which token.
+    /// The name of the token that created this one.
     pub created_by: Name,
-    /// From when on it is refused.
+    /// The time from which the token is rejected.
     pub expires_at: Option<Millis>,
 }
 
 impl ApiToken {
-    /// Tokens that a cluster can have, expired ones included.
+    /// The maximum number of tokens in a cluster, including expired ones.
     pub const MAX_COUNT: usize = 4096;
 
-    /// What the token in a node's file is called; no other is.
+    /// The reserved name of the token in a node's configuration file.
     pub const ROOT: &str = "root";
-    /// The author of what the cluster does by itself; no token is called so.
+    /// The reserved name under which the cluster's own actions are logged.
     pub const CLUSTER: &str = "holdline";
 
-    /// Whether its time is over.
+    /// Returns whether the token has expired.
     #[must_use]
     pub fn has_expired(&self, now: Millis) -> bool {
         self.expires_at.is_some_and(|at| at <= now)
@@ -46,17 +46,17 @@ impl Keyed for ApiToken {
     const KEYSPACE: Keyspace = Keyspace::Tokens;
 }
 
-/// What a token may do.
+/// The permissions of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessRole {
-    /// Reads how things stand, and no personal data.
+    /// May read status, but no personal data.
     Viewer,
-    /// Runs the switch from day to day.
+    /// May perform day-to-day operations.
     Operator,
-    /// Reads call detail records.
+    /// May read CDRs.
     Billing,
-    /// Everything.
+    /// May do everything.
     Admin,
 }
 
@@ -64,7 +64,7 @@ impl AccessRole {
     /// All roles.
     pub const ALL: [Self; 4] = [Self::Viewer, Self::Operator, Self::Billing, Self::Admin];
 
-    /// Its name.
+    /// Returns the name used in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

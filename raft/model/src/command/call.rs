@@ -1,4 +1,5 @@
-//! Commands of one call. Only the owner of its slot proposes them, one at a time per call.
+//! Commands that change one call. Only the owner of the call's slot proposes them, one at a time
+//! per call.
 
 use std::sync::Arc;
 
@@ -15,98 +16,101 @@ use crate::{
     Seal, Step, TrunkAttempts, Updated,
 };
 
-/// A change of one call, fenced by its slot's epoch and made idempotent by its step.
+/// A change to one call. The slot's epoch fences it, and the step makes it idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallCommand {
-    /// Which call.
+    /// The call to change.
     pub call: CallId,
-    /// The epoch in which the proposer owns the call's slot; apply refuses an older one.
+    /// The epoch in which the proposer owns the call's slot. Apply rejects any other epoch.
     pub epoch: Epoch,
-    /// One more than the last committed step; 1 for an admission.
+    /// The last committed step plus one. An admission is step 1.
     pub step: Step,
     /// The proposer's time.
     pub at: Millis,
-    /// What changes.
+    /// The change to apply.
     pub change: CallChange,
     /// All attempts so far, if they differ from those in the record. Always `None` in an admission.
     pub attempts: Option<TrunkAttempts>,
 }
 
-/// What changes in a call.
+/// A change to a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CallChange {
-    /// The INVITE is admitted. Committed before `100 Trying` and before the outgoing INVITE.
+    /// Admits an INVITE. Committed before `100 Trying` and the outgoing INVITE are sent.
     Admit(Box<Admit>),
-    /// The next target, or the next round of them, is tried. Committed before its INVITE.
+    /// Moves on to the next target or round of targets. Committed before the INVITE is sent.
     Attempt(Box<Attempt>),
-    /// A provisional answer came. Committed before it is relayed if it carries SDP.
+    /// Records a provisional response. If it carries SDP, it is committed before it is relayed.
     Early(Early),
-    /// The call is given up. Committed before the 200 to the CANCEL and before the outgoing CANCEL.
+    /// Cancels the call. Committed before the 200 to the CANCEL and the outgoing CANCEL are sent.
     Cancel(Cancel),
-    /// The callee answered. Committed before the 2xx is relayed and before the callee is ACKed.
+    /// Records the callee's 2xx. Committed before the 2xx is relayed or acknowledged.
     Answer(Box<CalleeAnswer>),
-    /// The caller's ACK came. Committed before the callee's ACK if it carries SDP.
+    /// Records the caller's ACK. If it carries SDP, it is committed before the ACK to the callee is
+    /// sent.
     AckSeen(AckSeen),
-    /// The call failed before an answer. Committed before the failure is relayed; writes the CDR.
+    /// Ends an unanswered call and writes its CDR. Committed before the failure is relayed.
     Fail(Box<Fail>),
-    /// An answered call is over. Committed before the 200 to the BYE and before the other leg's
-    /// BYE; writes the CDR.
+    /// Ends an answered call and writes its CDR. Committed before the 200 to the BYE and the BYE on
+    /// the other leg are sent.
     End(End),
-    /// An INVITE within the dialogs takes long. Committed before a provisional answer to it.
+    /// Records a slow re-INVITE. Committed before a provisional response to it is sent.
     Reinviting(Box<Reinviting>),
-    /// An INVITE within the dialogs has its final answer. Committed before that is relayed, and
-    /// before it is ACKed.
+    /// Records the final response to a re-INVITE. Committed before the response is relayed or
+    /// acknowledged.
     Reinvited(Box<Reinvited>),
-    /// The ACK of that answer came. Committed before the other side's ACK if it carries SDP.
+    /// Records the ACK of a re-INVITE. If it carries SDP, it is committed before it is relayed.
     ReinviteAcked(AckSeen),
-    /// An UPDATE was answered with a 2xx. Committed before that is relayed.
+    /// Records the 2xx to an UPDATE. Committed before the 2xx is relayed.
     Updated(Box<Updated>),
-    /// Requests went through. Committed before their numbers run too far ahead.
+    /// Records the CSeq of relayed requests. Committed before the CSeq gets too far ahead of the
+    /// record.
     Counted(Counted),
-    /// A reliable provisional answer was acknowledged. Committed before the 200 to the PRACK.
+    /// Records a PRACK. Committed before the 200 to the PRACK is sent.
     Pracked(Pracked),
-    /// One of several targets that are tried together has failed. Committed before its failure is
+    /// Records the failure of one branch of a parallel fork. Committed before the failure is
     /// acknowledged.
     BranchOver(Box<BranchOver>),
-    /// All targets that lost have been told so.
+    /// Records that all losing branches have been canceled.
     Settled,
-    /// A request of our own goes to one side within its dialog. Committed before that.
+    /// Records an in-dialog request that the switch originates. Committed before the request is
+    /// sent.
     Asked(Asked),
 }
 
-/// An INVITE is admitted.
+/// The admission of a new call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admit {
-    /// Whose call it is.
+    /// The tenant that the call belongs to.
     pub tenant: Name,
-    /// The trunk it came from.
+    /// The inbound trunk.
     pub trunk: Name,
     /// The caller's URI.
     pub from: String,
-    /// The dialled URI.
+    /// The called URI.
     pub to: String,
     /// The caller's Call-ID.
     pub call_id: String,
-    /// The caller's tag.
+    /// The caller's From tag.
     pub from_tag: String,
-    /// CSeq number of the INVITE.
+    /// The CSeq number of the INVITE.
     pub cseq: u32,
-    /// Branch of the INVITE's top Via.
+    /// The branch of the INVITE's top Via.
     pub branch: String,
-    /// How the INVITE came: from where, and to which address of ours.
+    /// The flow on which the INVITE arrived.
     pub hop: Hop,
     /// The INVITE as received.
     pub invite: Bytes,
-    /// Where the call may go, in order; the first is tried at once. At most
-    /// [`crate::limits::MAX_TARGETS`].
+    /// The targets in order of preference, at most [`crate::limits::MAX_TARGETS`]. The first is
+    /// tried immediately.
     pub targets: Vec<Target>,
-    /// When the call is given up if nobody answers.
+    /// The time at which the call is canceled if it is still unanswered.
     pub answer_by: Millis,
-    /// What else the limits have to know.
+    /// Further attributes that limits match on.
     pub demand: Demand,
-    /// How its session timer is dealt with.
+    /// The session timer mode.
     pub timer: SessionTimer,
-    /// Those of its home's listeners that peers reach elsewhere.
+    /// The listeners at the receiving address that have a different advertised address.
     pub advertised: Vec<Listener>,
     /// The key that signs the call identifiers of this call.
     pub seal: Seal,
@@ -118,8 +122,8 @@ pub struct Admit {
 }
 
 impl Admit {
-    /// An INVITE that came this way and says nothing, from nobody to nowhere. Simulations and tests begin with it,
-    /// and say what they look at.
+    /// Returns an empty admission on the given flow. Simulations and tests use it as a base and set
+    /// the fields that they need.
     #[must_use]
     pub fn blank(hop: Hop) -> Self {
         Self {
@@ -145,50 +149,50 @@ impl Admit {
     }
 }
 
-/// The next target is tried, and those together with it.
+/// Moves a call on to its next target, and to any targets forked in parallel with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempt {
-    /// Index of the target, the first of the round.
+    /// The index of the first target of the new round.
     pub index: u16,
-    /// Targets that are new to the call, put in at that index.
+    /// New targets to insert at that index.
     pub targets: Vec<Target>,
-    /// The best failure so far, if that may be what the caller gets in the end.
+    /// The best failure so far, if it may become the final response to the caller.
     pub best: Option<Box<BranchFailure>>,
 }
 
-/// One of several targets that are tried together has failed.
+/// The failure of one branch of a parallel fork.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BranchOver {
-    /// Which target.
+    /// The index of the target.
     pub attempt: u16,
-    /// Its failure, if it is better than all before.
+    /// The failure, if it is better than all earlier ones.
     pub best: Option<BranchFailure>,
 }
 
-/// A provisional answer came from a target being tried.
+/// A provisional response from a target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Early {
-    /// Which target.
+    /// The index of the target.
     pub attempt: u16,
-    /// Its status code.
+    /// The status code.
     pub status: u16,
-    /// The answer as received; empty when it carried no SDP.
+    /// The response as received. Empty unless it carried SDP or is reliable.
     pub response: Bytes,
-    /// Its RSeq, if it is a reliable one (RFC 3262): then the answer is here, with or without SDP.
+    /// The RSeq, if the response is reliable (RFC 3262).
     pub rseq: Option<u32>,
 }
 
-/// The call is given up before an answer.
+/// The cancellation of an unanswered call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cancel {
-    /// Why.
+    /// The reason for the cancellation.
     pub cause: CancelCause,
 }
 
-/// The callee answered.
+/// The callee's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CalleeAnswer {
-    /// Which target.
+    /// The index of the target that answered.
     pub attempt: u16,
     /// The callee's 2xx as received.
     pub response: Bytes,
@@ -196,54 +200,56 @@ pub struct CalleeAnswer {
     pub caller: Dialog,
     /// The dialog with the callee.
     pub callee: Dialog,
-    /// When the switch ends the call; `None` without a limit.
+    /// The time at which the switch ends the call, or `None` if there is no maximum duration.
     pub end_by: Option<Millis>,
-    /// When the session expires unless it is refreshed (RFC 4028); `None` if nobody asked for that.
+    /// The time at which the session expires unless it is refreshed (RFC 4028), or `None` if there
+    /// is no session timer.
     pub session_by: Option<Millis>,
 }
 
-/// The caller's ACK came.
+/// An ACK of a final response to an INVITE.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckSeen {
-    /// The ACK as received if it carries SDP (late offer), else empty.
+    /// The ACK as received if it carries SDP (late offer), otherwise empty.
     pub ack: Bytes,
 }
 
-/// The call failed before an answer.
+/// The end of an unanswered call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fail {
-    /// The target whose failure, or late answer, it was; else the present one.
+    /// The index of the target that failed or answered too late; otherwise of the current target.
     pub attempt: u16,
-    /// Who ended it.
+    /// The party that ended the call.
     pub by: HangupBy,
-    /// Why; its status is the one that the caller gets.
+    /// The cause. Its status code is sent to the caller.
     pub cause: Cause,
-    /// How it is billed.
+    /// The disposition for the CDR.
     pub disposition: Disposition,
-    /// The final answer as received from the callee, or empty if the switch makes its own.
+    /// The callee's final response as received, or empty if the switch generates the response.
     pub response: Bytes,
-    /// The callee answered a call that was already given up: it is to be ACKed and sent a BYE.
+    /// The dialog created by a 2xx that arrived after the call was canceled. It needs an ACK and a
+    /// BYE.
     pub late_answer: Option<Box<Dialog>>,
 }
 
-/// An answered call is over.
+/// The end of an answered call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct End {
-    /// Who ended it.
+    /// The party that ended the call.
     pub by: HangupBy,
-    /// Why.
+    /// The cause for the CDR.
     pub cause: Cause,
     /// Whether the call ends because the caller never acknowledged the 2xx (RFC 3261 section
     /// 13.3.1.4). Such a call is billed with a duration of 0.
     pub ack_timed_out: bool,
-    /// We owe the caller a BYE.
+    /// Whether a BYE must be sent to the caller.
     pub bye_caller: bool,
-    /// We owe the callee a BYE.
+    /// Whether a BYE must be sent to the callee.
     pub bye_callee: bool,
-    /// CSeq number of the BYE that was received, if one was.
+    /// The CSeq number of the received BYE, if there was one.
     pub bye_cseq: Option<u32>,
-    /// CSeq number of our BYE to the caller, if we owe it one.
+    /// The CSeq number of our BYE to the caller, if `bye_caller` is set.
     pub caller_cseq: u32,
-    /// CSeq number of our BYE to the callee, if we owe it one.
+    /// The CSeq number of our BYE to the callee, if `bye_callee` is set.
     pub callee_cseq: u32,
 }

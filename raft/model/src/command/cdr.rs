@@ -1,42 +1,44 @@
-//! Commands about call detail records: consumer cursors and purges.
+//! Commands that move the cursors of CDR sinks and purge old CDRs.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{CdrId, Millis, Name};
 
-/// A change of how call detail records are kept.
+/// A change to the CDR bookkeeping.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CdrCommand {
-    /// A consumer has come so far, or there is no such consumer any more.
+    /// Moves or removes the cursor of a sink.
     Cursor(CdrCursor),
-    /// Removes the oldest.
+    /// Removes the oldest CDRs.
     Purge(PurgeCdrs),
 }
 
-/// How far a consumer of call detail records has come.
+/// The new cursor of a sink, an external consumer of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrCursor {
-    /// Its name; at most [`crate::limits::MAX_NAME_BYTES`].
+    /// The name of the sink, at most [`crate::limits::MAX_NAME_BYTES`].
     pub sink: Name,
-    /// It has dealt with this record and all before it; `None`: it is no more.
+    /// The last CDR that the sink has processed. `None` removes the sink.
     pub cursor: Option<CdrId>,
     /// The proposer's time.
     pub at: Millis,
 }
 
-/// Removes the records before one. The proposer has looked at their ages; what it was decided by is
-/// named, so that it does nothing if that has changed.
+/// Removes all CDRs before a given one.
+///
+/// The proposer checks the ages of the CDRs. The command includes the state that the decision was
+/// based on, and is rejected if that state has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PurgeCdrs {
-    /// The first record that stays; of an entry before this one.
+    /// The first CDR to keep. It must not be beyond this log entry.
     pub before: CdrId,
-    /// How many records go: at most [`crate::limits::PURGE_LIMIT`].
+    /// The number of CDRs to remove, at most [`crate::limits::PURGE_LIMIT`].
     pub records: u32,
-    /// The first record that is still there, as the proposer saw it.
+    /// The [`crate::CdrKeeping::floor`] that the proposer saw.
     pub floor: CdrId,
-    /// The version of [`crate::CdrKeeping`] that it was decided by.
+    /// The [`crate::CdrKeeping::version`] that the proposer saw.
     pub version: u64,
-    /// Whatever consumers have not come so far yet.
+    /// Whether to purge even CDRs that a sink has not processed yet.
     pub forced: bool,
     /// The proposer's time.
     pub at: Millis,

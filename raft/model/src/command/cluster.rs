@@ -1,4 +1,4 @@
-//! Commands about the cluster itself.
+//! Commands that concern the cluster as a whole.
 
 use std::net::SocketAddr;
 
@@ -6,14 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterId, Format, Incarnation, Listener, Millis, Name, NodeId, NodeRole, TokenKey};
 
-/// Forms the cluster: slots are dealt out to the members in turn. Does nothing the second time.
+/// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
+/// effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormCluster {
-    /// Tells this cluster from others.
+    /// The ID that distinguishes this cluster from others.
     pub cluster: ClusterId,
-    /// How many slots; 1 to [`crate::limits::MAX_SLOTS`].
+    /// The number of slots, from 1 to [`crate::limits::MAX_SLOTS`].
     pub slots: u16,
-    /// The first members, in order of id.
+    /// The initial slot owners, ordered by ID.
     pub members: Vec<NodeId>,
     /// The key that signs call identifiers, generated at random by the proposer.
     pub token_key: TokenKey,
@@ -21,57 +22,59 @@ pub struct FormCluster {
     pub at: Millis,
 }
 
-/// A node's process has started. The slots that it still owns get a new epoch, so that nothing
-/// that an earlier run of it had proposed takes effect any more; a drain is over.
+/// Announces that a node has started, and ends any drain of it.
+///
+/// The slots that the node still owns move to a new epoch, which fences proposals from its previous
+/// run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUp {
-    /// Which node.
+    /// The node that has started.
     pub node: NodeId,
-    /// Which run of its process; the same run may say it again without effect.
+    /// The ID of this run. A second announcement by the same run has no effect.
     pub incarnation: Incarnation,
-    /// Its site.
+    /// The node's PoP.
     pub pop: Name,
-    /// Its floating SIP addresses.
+    /// The node's virtual IP addresses for SIP.
     pub sip: Vec<SocketAddr>,
-    /// Where other nodes reach it.
+    /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
-    /// Where its admin API listens.
+    /// The address of the admin API.
     pub admin: SocketAddr,
-    /// Its software version.
+    /// The software version.
     pub version: String,
     /// The proposer's time.
     pub at: Millis,
-    /// What listens at the addresses in `sip`.
+    /// The listeners at the addresses in `sip`.
     pub listeners: Vec<Listener>,
-    /// Where it gossips.
+    /// The gossip address.
     pub gossip: SocketAddr,
-    /// Its part in the cluster.
+    /// The node's role.
     pub role: NodeRole,
 }
 
-/// A node is to own nothing, or may own again. The leader moves its slots afterwards.
+/// Starts or ends the drain of a node. The leader moves its slots afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetDraining {
-    /// Which node.
+    /// The node to drain or undrain.
     pub node: NodeId,
-    /// Whether it is to own nothing.
+    /// Whether the node should own no slots.
     pub draining: bool,
     /// The proposer's time.
     pub at: Millis,
 }
 
-/// Removes tombstones whose time is `up_to` or before; at most [`crate::limits::SWEEP_LIMIT`].
+/// Removes expired tombstones, at most [`crate::limits::SWEEP_LIMIT`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sweep {
-    /// Tombstones due by then go.
+    /// Tombstones that expire at or before this time are removed.
     pub up_to: Millis,
 }
 
-/// The cluster goes on in a newer format: every member has said that it reads it. An older one, or the same
-/// again, changes nothing.
+/// Upgrades the cluster's format, once every member supports the new one. A format that is not
+/// newer than the current one is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetFormat {
-    /// Which.
+    /// The new format.
     pub format: Format,
     /// The proposer's time.
     pub at: Millis,

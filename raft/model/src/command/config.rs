@@ -1,27 +1,28 @@
-//! Commands about the configuration that all nodes share.
+//! Commands that change the cluster configuration.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limit::LimitConfig;
 use crate::{ConfigVersion, Millis};
 
-/// A new version, with what it says that apply has to know. All of it comes into force, or nothing.
+/// Activates a new configuration version atomically, together with the settings from it that apply
+/// needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetConfig {
-    /// One above the present one.
+    /// The new version. Its number must be the current one plus one.
     pub config: ConfigVersion,
-    /// Its limits and emergency numbers.
+    /// The limits and emergency numbers of the new version.
     pub limits: LimitConfig,
-    /// How long it keeps call detail records; 0: for ever.
+    /// The CDR retention of the new version in milliseconds, or 0 to keep CDRs forever.
     pub cdr_keep_ms: u64,
-    /// Only if the present version still waits for its confirmation.
+    /// Whether to apply the command only if the current version is still unconfirmed.
     pub if_unconfirmed: bool,
 }
 
-/// A version that would be taken back stays.
+/// Confirms a configuration version, so that it is not rolled back automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfirmConfig {
-    /// Which; the newest.
+    /// The version to confirm, which must be the newest.
     pub version: u64,
     /// The proposer's time.
     pub at: Millis,

@@ -1,25 +1,27 @@
-//! Commands about limits. An administrator's, but for the tick, which the leader proposes.
+//! Commands that act on the buckets of rate limits.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name, NodeId};
 
-/// Fills the bucket of a class and those beneath it, or all buckets: from then on the promise
-/// "no more than rate x time + burst" counts anew.
+/// Refills the bucket of a class and of its descendants, or all buckets. The bound of rate × time +
+/// burst starts again from this point.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResetLimits {
-    /// The class or `each`; none for all.
+    /// The class or per-key limit to refill, or `None` for all.
     pub class: Option<Name>,
     /// The proposer's time.
     pub at: Millis,
 }
 
-/// Time passes for the buckets. The leader proposes it while any bucket is not full, so that a
-/// cluster without calls fills its buckets, too; entries may then be taken by their word only for
-/// the short time since the last one (`raft/limit/src/clock.rs`).
+/// Advances the clock of the buckets.
+///
+/// The leader proposes this while any bucket is not full, so that buckets refill in an idle cluster
+/// too. That in turn lets apply bound how far any one entry may advance the clock
+/// (`raft/limit/src/clock.rs`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitTick {
-    /// Who proposes.
+    /// The proposing node.
     pub node: NodeId,
     /// The proposer's time.
     pub at: Millis,

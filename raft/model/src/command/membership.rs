@@ -1,5 +1,5 @@
-//! Commands about who is a member. They give numbers out, and say what an administrator wants; who
-//! votes is changed by Raft's own membership entries.
+//! Commands that assign node IDs and record administrators' membership decisions. The set of voters
+//! is changed separately, by Raft's membership entries.
 
 use std::net::SocketAddr;
 
@@ -7,63 +7,64 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name, NodeId, NodeRole, SlotId};
 
-/// Gives a number to a node that joins or is expected. The same attempt, and a node that was
-/// expected at this address, get the number that they have.
+/// Assigns an ID to a node that joins or is expected to join. If the address already has an ID that
+/// has not been used yet, that ID is returned again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdmitNode {
-    /// The number that it wants; it must be above all that were ever used. `None`: the next one.
+    /// The requested ID, which must be above every ID ever used. `None` takes the next ID.
     pub node: Option<NodeId>,
     /// Whether an administrator announces the node in advance. Otherwise the node itself is joining.
     pub expected: bool,
-    /// Where other nodes reach it.
+    /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
-    /// Its site.
+    /// The node's PoP.
     pub pop: Name,
-    /// Its part.
+    /// The node's role.
     pub role: NodeRole,
-    /// It is to stay without a vote until an administrator promotes it.
+    /// Whether the node stays a learner until an administrator promotes it.
     pub held: bool,
     /// The proposer's time.
     pub at: Millis,
 }
 
-/// A node is gone for good: its home slots become the heir's. It must own nothing any more.
+/// Removes a node permanently. The node must not own any slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveNode {
-    /// Which node.
+    /// The node to remove.
     pub node: NodeId,
-    /// Who gets its home slots and floating addresses.
+    /// The node that becomes the preferred owner of its slots, and so inherits its virtual IPs.
     pub heir: Option<NodeId>,
     /// The proposer's time.
     pub at: Millis,
 }
 
-/// Slots find other homes. A slot whose home is not the expected one stays.
+/// Changes the preferred owners of slots. A change is skipped if the slot's preferred owner is not
+/// the expected one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetHomes {
-    /// Which slots, and where to; at most [`crate::limits::MAX_SLOTS`].
+    /// The changes, at most [`crate::limits::MAX_SLOTS`].
     pub homes: Vec<SlotHome>,
     /// The proposer's time.
     pub at: Millis,
 }
 
-/// The new home of one slot.
+/// The new preferred owner of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotHome {
-    /// Which slot.
+    /// The slot to change.
     pub slot: SlotId,
-    /// Its home when this was decided.
+    /// The preferred owner that the proposer saw.
     pub expected: NodeId,
-    /// The new one.
+    /// The new preferred owner.
     pub home: NodeId,
 }
 
-/// A node is to stay without a vote until it is promoted by hand, or no longer.
+/// Sets whether a node stays a learner until an administrator promotes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HoldNode {
-    /// Which node.
+    /// The node to change.
     pub node: NodeId,
-    /// Whether it is held.
+    /// Whether automatic promotion is disabled.
     pub held: bool,
     /// The proposer's time.
     pub at: Millis,

@@ -1,7 +1,7 @@
-//! The commands: everything that can be asked of the replicated state, one file each.
+//! The commands that change the replicated state.
 //!
-//! A command carries the proposer's time and, if it concerns a call, the epoch of the call's slot
-//! and the step it makes. What it does is in `raft/apply`.
+//! A command carries the proposer's time where it needs one. A command for a call also carries the
+//! epoch of the call's slot and a step number. `raft/apply` implements the commands.
 
 mod call;
 mod cdr;
@@ -39,56 +39,56 @@ use crate::alarm::AlarmCommand;
 use crate::deck::DeckCommand;
 use crate::limit::LeaseTokens;
 
-/// One command.
+/// A command in the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Changes one call.
     Call(CallCommand),
     /// Moves slots between nodes.
     TransferSlots(TransferSlots),
-    /// A node's process has started.
+    /// Announces that a node has started.
     NodeUp(Box<NodeUp>),
-    /// A node is to own nothing, or may own again.
+    /// Starts or ends the drain of a node.
     SetDraining(SetDraining),
-    /// Forms the cluster: the very first command.
+    /// Forms the cluster.
     FormCluster(FormCluster),
-    /// Removes tombstones that are old enough.
+    /// Removes expired tombstones.
     Sweep(Sweep),
     /// Adds or replaces a user.
     PutUser(Box<PutUser>),
-    /// Removes a user with its bindings.
+    /// Removes a user and their bindings.
     RemoveUser(RemoveUser),
     /// Changes the bindings of an address of record.
     Register(Box<Register>),
-    /// Ends bindings for an administrator.
+    /// Removes bindings at an administrator's request.
     RemoveBindings(RemoveBindings),
-    /// Removes bindings that have ended.
+    /// Removes expired bindings.
     SweepBindings(SweepBindings),
-    /// Fills buckets.
+    /// Refills buckets.
     ResetLimits(ResetLimits),
-    /// A node asks for tokens that it spends by itself, and accounts for those it had.
+    /// Leases tokens to a node, and settles its previous lease.
     LeaseTokens(LeaseTokens),
-    /// Time passes, although nothing is admitted.
+    /// Advances the clock of the buckets.
     LimitTick(LimitTick),
-    /// A trunk is to be called, or not.
+    /// Enables or disables a trunk.
     SetTrunk(SetTrunk),
-    /// Gives a number to a node.
+    /// Assigns an ID to a new node.
     AdmitNode(Box<AdmitNode>),
-    /// A node is gone for good.
+    /// Removes a node permanently.
     RemoveNode(RemoveNode),
-    /// Slots find other homes.
+    /// Changes the preferred owners of slots.
     SetHomes(SetHomes),
-    /// A node is to stay without a vote, or no longer.
+    /// Disables or enables the automatic promotion of a learner.
     HoldNode(HoldNode),
-    /// Changes how call detail records are kept.
+    /// Moves a CDR sink's cursor, or purges CDRs.
     Cdr(CdrCommand),
-    /// The cluster goes on in a newer format.
+    /// Upgrades the cluster's format.
     SetFormat(SetFormat),
-    /// The configuration that all nodes share has a new version: one above the present one.
+    /// Activates the next version of the cluster configuration.
     SetConfig(Box<SetConfig>),
-    /// A version of it is not to be taken back.
+    /// Confirms a configuration version.
     ConfirmConfig(ConfirmConfig),
-    /// Changes the tokens of the admin API, or its audit log.
+    /// Changes the API tokens, the audit log or the idempotency keys.
     Access(Box<AccessCommand>),
     /// Changes the stored rates of rate decks.
     Deck(Box<DeckCommand>),

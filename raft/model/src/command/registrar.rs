@@ -1,4 +1,4 @@
-//! Commands about users and where they are.
+//! Commands that change users and their bindings.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,82 +8,82 @@ use crate::{Aor, Epoch, Millis, SlotId};
 /// Adds or replaces a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PutUser {
-    /// The user.
+    /// The new user record.
     pub record: UserRecord,
-    /// Whether a user of that name may be replaced; if not, the command is rejected.
+    /// Whether an existing user may be replaced. If not, the command is rejected when the user
+    /// exists.
     pub replace: bool,
 }
 
-/// Removes a user, and with it its bindings.
+/// Removes a user and their bindings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveUser {
-    /// Which.
+    /// The user's address of record.
     pub aor: Aor,
 }
 
-/// A REGISTER that changes something. Only the owner of the address's slot proposes it. All of its
-/// changes are carried out, or none.
+/// A REGISTER that changes bindings. Only the owner of the AOR's slot proposes it. The changes are
+/// applied atomically.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Register {
     /// The address of record.
     pub aor: Aor,
-    /// Its slot.
+    /// The slot that the address of record belongs to.
     pub slot: SlotId,
-    /// The epoch in which the proposer owns the slot; apply refuses an older one.
+    /// The epoch in which the proposer owns the slot. Apply rejects any other epoch.
     pub epoch: Epoch,
     /// The proposer's time.
     pub at: Millis,
-    /// Tells the request from others: the same one again is answered as before.
+    /// A hash that identifies the request, so that a duplicate has no effect.
     pub request: u128,
     /// The request's Call-ID.
     pub call_id: String,
     /// The request's CSeq number.
     pub cseq: u32,
-    /// What changes, in order. At most [`crate::limits::MAX_BINDINGS_PER_AOR`].
+    /// The changes in order, at most [`crate::limits::MAX_BINDINGS_PER_AOR`].
     pub changes: Vec<BindingChange>,
-    /// The bounds as the proposer is configured.
+    /// The limits from the proposer's configuration.
     pub bounds: RegisterBounds,
 }
 
-/// A change of one binding.
+/// A change to the bindings of an address of record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BindingChange {
-    /// It is made or replaced.
+    /// Adds or replaces a binding.
     Put(Box<Binding>),
-    /// It ends.
+    /// Removes a binding.
     Remove {
-        /// Its key.
+        /// The [`Binding::key`] of the binding.
         key: String,
     },
-    /// All of the address end.
+    /// Removes all bindings of the address of record.
     RemoveAll,
 }
 
-/// How many bindings there may be.
+/// Limits on the number of bindings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterBounds {
-    /// Bindings of the address, unless its user's record says otherwise.
+    /// The maximum per address of record, unless the user record overrides it.
     pub per_aor: u16,
-    /// Whether one more than that replaces the one that was changed the longest ago, instead of
-    /// being refused.
+    /// Whether a binding above that limit replaces the least recently changed one. Otherwise it is
+    /// rejected.
     pub replace_oldest: bool,
-    /// Bindings in total.
+    /// The maximum for the whole cluster.
     pub total: u64,
 }
 
-/// Ends bindings for an administrator.
+/// Removes bindings at an administrator's request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveBindings {
-    /// Whose.
+    /// The address of record.
     pub aor: Aor,
-    /// Which; `None` for all.
+    /// The [`Binding::key`] of the binding to remove, or `None` for all.
     pub key: Option<String>,
 }
 
-/// Removes bindings that ended at `up_to` or before, of at most [`crate::limits::SWEEP_LIMIT`]
-/// addresses.
+/// Removes expired bindings from at most [`crate::limits::SWEEP_LIMIT`] addresses of record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SweepBindings {
-    /// Bindings that ended by then go.
+    /// Bindings that expire at or before this time are removed.
     pub up_to: Millis,
 }

@@ -1,4 +1,4 @@
-//! What apply answers to the proposer of a command.
+//! The reply that apply returns to the proposer of a command.
 
 use std::net::SocketAddr;
 
@@ -10,31 +10,32 @@ use crate::limit::{LimitFault, LimitRejection, Passage, TokenGrant};
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
 
-/// The outcome of a command. The same on every replica.
+/// The outcome of a command. It is the same on every replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reply {
-    /// It took effect, now or when it was first applied.
+    /// The command took effect, now or when it was first applied.
     Done,
-    /// It ended a call, which is billed with this record.
+    /// The command ended a call, which has this CDR.
     Ended(CdrId),
-    /// How many slots moved, or tombstones went.
+    /// The number of items affected, such as slots moved or tombstones removed.
     Count(u32),
-    /// It took no effect.
+    /// The command had no effect.
     Rejected(Rejection),
-    /// An administrator's write took effect as this entry of the log.
+    /// The command took effect at this log index.
     At(u64),
-    /// A call is admitted, or may be held or marked.
+    /// The call is admitted with conditions from limits, such as a delay or a marking header.
     Admitted(Passage),
-    /// A limit refuses a call, or its next target. Nothing of it is kept but this answer.
+    /// A limit rejected the call or its next target. No call record is created or changed.
     Refused(LimitRejection),
-    /// Tokens are leased.
+    /// Tokens were leased.
     Leased(TokenGrant),
-    /// A node has this number.
+    /// The ID assigned to a node.
     Node(NodeId),
 }
 
 impl Reply {
-    /// The entry of an administrator's write, or why it took no effect; `None`: this is no reply to one.
+    /// Returns the log index of an administrative write, or its rejection. Returns `None` for any
+    /// other reply.
     #[must_use]
     pub fn entry(self) -> Option<Result<u64, Rejection>> {
         match self {
@@ -51,142 +52,141 @@ impl Reply {
     }
 }
 
-/// Why a command took no effect.
+/// The reason why a command had no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
     /// The proposer no longer owns the slot.
     #[error(
-        "slot {slot} is owned by node {owner} in epoch {current}; the proposal named epoch {named}"
+        "slot {slot} is owned by node {owner} in epoch {current}, but the proposal is for epoch {named}"
     )]
     StaleEpoch {
-        /// Which slot.
+        /// The slot concerned.
         slot: SlotId,
         /// The epoch in the command.
         named: Epoch,
-        /// The epoch in the table.
+        /// The slot's current epoch.
         current: Epoch,
-        /// Who owns it now.
+        /// The slot's current owner.
         owner: NodeId,
     },
     /// The slot does not exist.
-    #[error("there is no slot {slot}")]
+    #[error("slot {slot} does not exist")]
     UnknownSlot {
-        /// Which slot.
+        /// The slot in the command.
         slot: SlotId,
     },
-    /// The call does not exist, or its tombstone is gone.
-    #[error("there is no call {call}")]
+    /// The call does not exist, or its tombstone has expired.
+    #[error("call {call} does not exist")]
     UnknownCall {
-        /// Which call.
+        /// The call in the command.
         call: CallId,
     },
-    /// The command is not the call's next one.
-    #[error("call {call} is at step {committed}; step {named} does not follow")]
+    /// The command is not the call's next step.
+    #[error("call {call} is at step {committed}, so step {named} is out of order")]
     StepGap {
-        /// Which call.
+        /// The call in the command.
         call: CallId,
         /// The last committed step.
         committed: Step,
         /// The step in the command.
         named: Step,
     },
-    /// The call is not in a phase in which this can happen.
-    #[error("call {call} is in phase {phase:?}, in which this cannot happen")]
+    /// The change is not allowed in the call's current phase.
+    #[error("this change is not allowed while call {call} is in phase {phase:?}")]
     WrongPhase {
-        /// Which call.
+        /// The call in the command.
         call: CallId,
-        /// Its phase.
+        /// The call's current phase.
         phase: Phase,
     },
-    /// A bound of [`crate::limits`] is passed, or a number is out of range.
+    /// A value exceeds a bound in [`crate::limits`], or is otherwise out of range.
     #[error("{what} is out of bounds")]
     OutOfBounds {
-        /// What.
+        /// A description of the value.
         what: String,
     },
     /// The node does not exist.
-    #[error("there is no node {node}")]
+    #[error("node {node} does not exist")]
     UnknownNode {
-        /// Which node.
+        /// The node in the command.
         node: NodeId,
     },
-    /// The cluster was formed before, with another id.
-    #[error("the cluster was formed before, with another id")]
+    /// The cluster has already been formed with a different ID.
+    #[error("the cluster has already been formed with a different ID")]
     AlreadyFormed,
-    /// The cluster was not formed yet.
-    #[error("the cluster was not formed yet")]
+    /// The cluster has not been formed yet.
+    #[error("the cluster has not been formed yet")]
     NotFormed,
-    /// There is no such user.
-    #[error("there is no such user")]
+    /// The user does not exist.
+    #[error("the user does not exist")]
     UnknownUser,
-    /// There is a user of that name, and it was not to be replaced.
-    #[error("there is a user of that name")]
+    /// The user exists, and the command does not allow replacing it.
+    #[error("the user already exists")]
     UserExists,
-    /// A REGISTER with the Call-ID of a binding whose CSeq is not higher (RFC 3261 section 10.3).
-    #[error("the binding was changed by CSeq {committed}; {named} does not follow")]
+    /// A REGISTER has the same Call-ID as a binding, but not a higher CSeq (RFC 3261 section 10.3).
+    #[error("CSeq {named} is not higher than the binding's CSeq {committed}")]
     OldCSeq {
-        /// Of the REGISTER that changed the binding last.
+        /// The CSeq of the REGISTER that last changed the binding.
         committed: u32,
-        /// Of this one.
+        /// The CSeq in the command.
         named: u32,
     },
     /// The address of record would have too many bindings.
-    #[error("{limit} bindings are as many as the address of record may have")]
+    #[error("the address of record has reached its limit of {limit} bindings")]
     TooManyBindings {
-        /// How many it may have.
+        /// The maximum number of bindings.
         limit: u16,
     },
-    /// There are as many users or bindings as the cluster may have.
-    #[error("the cluster may have {limit} {what}, and has")]
+    /// The cluster has the maximum number of users or bindings.
+    #[error("the cluster has reached its limit of {limit} {what}")]
     RegistrarFull {
-        /// Of what.
+        /// Either `users` or `bindings`.
         what: String,
-        /// How many.
+        /// The maximum number.
         limit: u64,
     },
-    /// A fault of the limits' configuration, or of a name in it.
+    /// The configuration of limits is invalid, or the command names an unknown class.
     #[error(transparent)]
     Limits(Box<LimitFault>),
-    /// Tokens cannot be leased to a run of a process that is not the node's last.
-    #[error("node {node} runs as another process now")]
+    /// Tokens were requested by a previous run of the node.
+    #[error("node {node} has restarted since it sent this request")]
     StaleIncarnation {
-        /// The node.
+        /// The node in the command.
         node: NodeId,
     },
-    /// The number was used before, or is below one that was.
-    #[error("number {node} was used before: nodes get numbers above {highest}")]
+    /// The node ID is not above every ID ever used.
+    #[error("node ID {node} cannot be used: a new node needs an ID above {highest}")]
     NodeUsed {
-        /// The number that was asked for.
+        /// The requested ID.
         node: NodeId,
-        /// The highest one that was ever used.
+        /// The highest ID ever used.
         highest: NodeId,
     },
-    /// Another node is at that address.
-    #[error("{rpc} is the address of node {node}")]
+    /// Another node has the same RPC address.
+    #[error("address {rpc} is already used by node {node}")]
     AddressTaken {
-        /// The address.
+        /// The RPC address.
         rpc: SocketAddr,
-        /// Whose it is.
+        /// The node that uses it.
         node: NodeId,
     },
     /// The node was removed.
     #[error("node {node} was removed from the cluster")]
     NodeRemoved {
-        /// Which node.
+        /// The node in the command.
         node: NodeId,
     },
     /// The node still owns slots.
     #[error("node {node} still owns {slots} slots")]
     StillOwner {
-        /// Which node.
+        /// The node in the command.
         node: NodeId,
-        /// How many.
+        /// The number of slots that it owns.
         slots: u32,
     },
-    /// How call detail records are kept was changed meanwhile.
+    /// The CDR retention changed after the command was prepared.
     #[error(
-        "the retention of CDRs is at version {current}, the change was made for version \
-         {expected}: look at it again"
+        "the CDR retention has changed from version {expected} to {current}: try again"
     )]
     CdrRetention {
         /// The version in the command.
@@ -194,44 +194,45 @@ pub enum Rejection {
         /// The present one.
         current: u64,
     },
-    /// A consumer has not dealt with call detail records that were to be purged.
-    #[error("sink \"{sink}\" has come to CDR {cursor} only: what follows is kept for it")]
+    /// A purge includes CDRs that a sink has not processed.
+    #[error("sink \"{sink}\" has processed CDRs only up to {cursor}, so later CDRs cannot be purged")]
     CdrHeld {
-        /// Which.
+        /// The name of the sink.
         sink: Name,
-        /// How far it has come.
+        /// The sink's cursor.
         cursor: CdrId,
     },
-    /// A consumer's cursor was to go back.
-    #[error("sink \"{sink}\" has come to CDR {committed}: its cursor does not go back to {named}")]
+    /// The command would move a sink's cursor backwards.
+    #[error("the cursor of sink \"{sink}\" is at CDR {committed} and cannot move back to {named}")]
     CursorGoesBack {
-        /// Which.
+        /// The name of the sink.
         sink: Name,
-        /// How far it had come.
+        /// The sink's current cursor.
         committed: CdrId,
         /// The cursor in the command.
         named: CdrId,
     },
-    /// A purge was decided by a state that is no more: the next one is decided anew.
-    #[error("CDRs were purged up to {floor} meanwhile")]
+    /// Another purge was applied after this one was prepared.
+    #[error("another purge has already removed the CDRs before {floor}")]
     CdrsPurged {
-        /// The first that is left.
+        /// The ID below which CDRs are purged.
         floor: CdrId,
     },
-    /// Somebody else has changed the configuration meanwhile.
+    /// The command does not match the current configuration version.
     #[error(
-        "the configuration is at version {current}, this would be version {named}: look at it again"
+        "the configuration is at version {current}, which conflicts with this change for \
+         version {named}: review the current configuration and try again"
     )]
     ConfigVersion {
         /// The version in the command.
         named: u64,
-        /// The present one.
+        /// The current version.
         current: u64,
     },
-    /// A token of the admin API was not changed.
+    /// A change to an API token was rejected.
     #[error(transparent)]
     Token(TokenFault),
-    /// The rates of a deck were never staged whole, or have been dropped.
-    #[error("the rates {0} are not kept")]
+    /// The rates of a deck are not fully staged, or have been dropped.
+    #[error("the rates {0} are not stored: import the deck again")]
     UnknownRates(RatesId),
 }

@@ -1,8 +1,8 @@
-//! Changes of the session of a call: an INVITE or UPDATE within its dialogs.
+//! In-dialog changes to a call: re-INVITE, UPDATE and PRACK.
 //!
-//! A request that goes through is a function of the dialogs and of the request, so its sender's
-//! repetitions are all that the next owner needs to go on with it. These commands hold what stands
-//! once a peer has heard an answer.
+//! A relayed request is a pure function of the dialogs and the incoming request, so the sender's
+//! retransmissions are enough for a successor to continue it. These commands record the state that
+//! must survive once a response has stopped those retransmissions.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,94 +10,94 @@ use serde::{Deserialize, Serialize};
 use crate::record::Side;
 use crate::{Hop, Millis};
 
-/// An INVITE within the dialogs was passed on, and takes long. Committed before any provisional
-/// answer to it.
+/// A relayed re-INVITE that is slow to complete. Committed before any provisional response to it is
+/// sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reinviting {
-    /// Who sent it.
+    /// The side that sent the re-INVITE.
     pub from: Side,
-    /// Its CSeq number.
+    /// The CSeq number as received.
     pub cseq: u32,
-    /// How it came.
+    /// The flow on which it arrived.
     pub hop: Hop,
-    /// As received.
+    /// The re-INVITE as received.
     pub request: Bytes,
 }
 
-/// An INVITE within the dialogs has its final answer. Committed before that is relayed, and before
-/// its ACK to who gave it.
+/// The final response to a re-INVITE. Committed before the response is relayed or acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reinvited {
-    /// Who sent the INVITE.
+    /// The side that sent the re-INVITE.
     pub from: Side,
-    /// Its CSeq number.
+    /// The CSeq number as received.
     pub cseq: u32,
-    /// How it came.
+    /// The flow on which the re-INVITE arrived.
     pub hop: Hop,
-    /// As received.
+    /// The re-INVITE as received.
     pub request: Bytes,
-    /// Status of the answer.
+    /// The status code of the response.
     pub status: u16,
-    /// The answer as received.
+    /// The response as received.
     pub response: Bytes,
-    /// Where the caller wants its requests from now on, if that changed.
+    /// The caller's new remote target, if it changed.
     pub caller_target: Option<NewTarget>,
-    /// Where the callee wants its requests from now on, if that changed.
+    /// The callee's new remote target, if it changed.
     pub callee_target: Option<NewTarget>,
-    /// When the session expires unless it is refreshed again; a failure changes nothing.
+    /// The new session expiry time. It is ignored if the re-INVITE failed.
     pub session_by: Option<Millis>,
 }
 
-/// An UPDATE was answered with a 2xx. Committed before that is relayed.
+/// The 2xx to an UPDATE. Committed before the 2xx is relayed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Updated {
-    /// Who sent the UPDATE.
+    /// The side that sent the UPDATE.
     pub from: Side,
-    /// Its CSeq number.
+    /// The CSeq number as received.
     pub cseq: u32,
-    /// Where the caller wants its requests from now on, if that changed.
+    /// The caller's new remote target, if it changed.
     pub caller_target: Option<NewTarget>,
-    /// Where the callee wants its requests from now on, if that changed.
+    /// The callee's new remote target, if it changed.
     pub callee_target: Option<NewTarget>,
-    /// When the session expires unless it is refreshed again.
+    /// The new session expiry time.
     pub session_by: Option<Millis>,
 }
 
-/// A reliable provisional answer was acknowledged, and that was confirmed by who gave it.
+/// A PRACK that the callee has accepted (RFC 3262).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pracked {
-    /// Our RSeq of it.
+    /// The RSeq that we gave the acknowledged response.
     pub rseq: u32,
 }
 
-/// Requests went through. Committed before the numbers that they took run more than
-/// [`crate::limits::CSEQ_AHEAD`] ahead of what is committed, so that a request of the next owner's
-/// own never goes back.
+/// The highest CSeq of the requests relayed from one side.
+///
+/// Committed before the relayed CSeq numbers get more than [`crate::limits::CSEQ_AHEAD`] ahead of
+/// the record, so that a successor never reuses a number for its own requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counted {
-    /// Who sent them.
+    /// The side that sent the requests.
     pub from: Side,
-    /// The highest CSeq number among them.
+    /// The highest CSeq number received.
     pub cseq: u32,
 }
 
-/// A request of our own goes to one side within its dialog. Committed before it is sent, so that what the
-/// other side asks from then on goes out with higher numbers, whoever passes it on.
+/// An in-dialog request that the switch originates. Committed before it is sent, so that any owner
+/// relays later requests from the other side with higher CSeq numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Asked {
-    /// Whom.
+    /// The side that receives the request.
     pub to: Side,
-    /// Its CSeq number.
+    /// The CSeq number of the request.
     pub cseq: u32,
-    /// The highest CSeq number that the other side is known to have sent.
+    /// The highest CSeq number received from the other side so far.
     pub seen: u32,
 }
 
-/// A peer's Contact, and the way there.
+/// A new remote target (RFC 3261 section 12.2).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewTarget {
-    /// The URI.
+    /// The peer's Contact URI.
     pub uri: String,
-    /// How requests go there.
+    /// The flow for requests to it.
     pub hop: Hop,
 }

@@ -1,18 +1,18 @@
-//! Moving slots between nodes. The leader proposes it: for a dead owner, for a drain, for a
-//! hand-back. However many calls the slots hold, it is one entry.
+//! Moving slots between nodes after a failure, for a drain, or for a failback. The leader proposes
+//! one log entry, however many calls the slots contain.
 
 use serde::{Deserialize, Serialize};
 
 use crate::record::TransferReason;
 use crate::{Epoch, Millis, NodeId, SlotId};
 
-/// Moves slots to new owners. Each move takes effect only if the slot is still in the epoch that
-/// the leader saw when it decided, so a repeated or late command does nothing.
+/// Moves slots to new owners. A move takes effect only if the slot is still in the epoch that the
+/// leader saw, so a duplicate or late command has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TransferSlots {
-    /// Which slots, and where to.
+    /// The slots and their new owners.
     pub moves: Vec<SlotMove>,
-    /// Why.
+    /// The reason for the moves.
     pub reason: TransferReason,
     /// The proposer's time.
     pub at: Millis,
@@ -21,9 +21,9 @@ pub struct TransferSlots {
 /// The move of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotMove {
-    /// Which slot.
+    /// The slot to move.
     pub slot: SlotId,
-    /// Its epoch when the move was decided.
+    /// The epoch that the leader saw.
     pub expected: Epoch,
     /// The new owner.
     pub to: NodeId,

@@ -4,13 +4,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name};
 
-/// An administrator wants a trunk to be called, or not. It holds until it is said otherwise, on all
-/// nodes and over restarts; it is no matter whether the trunk is configured.
+/// Enables or disables outbound calls to a trunk on all nodes. The setting survives restarts, and
+/// the trunk does not have to exist in the configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetTrunk {
-    /// Which trunk; at most [`crate::limits::MAX_NAME_BYTES`].
+    /// The name of the trunk, at most [`crate::limits::MAX_NAME_BYTES`].
     pub trunk: Name,
-    /// Whether calls may be sent to it.
+    /// Whether calls may be routed to the trunk.
     pub enabled: bool,
     /// The proposer's time.
     pub at: Millis,

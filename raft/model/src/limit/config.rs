@@ -1,7 +1,7 @@
-//! What an operator configures: trees of classes, buckets for each value of something, and caps on
-//! calls that are up. The same types are the file for `limit set`, the API's body and the record.
+//! The configuration of limits: trees of rate limit classes, per-key rate limits, and concurrent
+//! call limits.
 //!
-//! It says nothing about what is valid: that is `raft/limit`, which refuses a fault with both values.
+//! These types are not validated here. `raft/limit` validates them.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,24 @@ use serde::{Deserialize, Serialize};
 use super::{Operation, Rate, Tokens};
 use crate::Name;
 
-/// All limits of the cluster. Replaced as a whole.
+/// All limits of the cluster. They are always replaced as a whole.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitConfig {
-    /// The status of refusals, where a class does not say: 503 or 429.
+    /// The SIP status code for rejections, unless a limit overrides it: 503 or 429.
     pub status: u16,
-    /// Dialled numbers that are never limited; with `*` at the end all that begin so.
+    /// Called numbers that are never limited. A trailing `*` matches a prefix.
     pub emergency: Vec<String>,
-    /// What an operation costs, in tokens, where it is not one.
+    /// The cost in tokens of each operation. The default is one token.
     pub cost: BTreeMap<Operation, Tokens>,
     /// How long a node may spend leased tokens, in milliseconds.
     pub lease_ms: u64,
-    /// The classes. Those without a parent are the roots of trees; a request must pass all trees.
+    /// The rate limit classes. A class without a parent is the root of a tree. A request must pass
+    /// every tree.
     pub class: Vec<ClassConfig>,
-    /// Buckets made on demand, one for each value.
+    /// Rate limits with one bucket per key, created on demand.
     pub per_key: Vec<PerKeyConfig>,
-    /// Caps on calls that are up.
+    /// Concurrent call limits.
     pub concurrent: Vec<ConcurrentConfig>,
 }
 
@@ -44,52 +45,54 @@ impl Default for LimitConfig {
     }
 }
 
-/// A class of requests, with a bucket of its own.
+/// A class of requests with its own token bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClassConfig {
-    /// Its name, unique among classes, `each` and caps.
+    /// The name, which must be unique among all limits.
     pub name: Name,
-    /// The class it is part of; none for the root of a tree.
+    /// The parent class, or `None` for the root of a tree.
     #[serde(default)]
     pub parent: Option<Name>,
-    /// Which of its parent's requests are its own. The first child that matches has the request.
+    /// Selects this class's share of the parent's requests. The first matching child takes a
+    /// request.
     #[serde(default, rename = "match")]
     pub matches: Match,
-    /// The rate that nobody can take from it. The children's are part of it.
+    /// The guaranteed rate, which includes the guaranteed rates of the children.
     #[serde(default)]
     pub assured: Rate,
-    /// What it and its children can save up, together.
+    /// The bucket size, which includes the bursts of the children.
     pub burst: Tokens,
-    /// The rate that it never passes, with whatever it borrows. None: its parent's.
+    /// The maximum rate, including borrowed tokens. The default is the parent's ceiling.
     #[serde(default)]
     pub ceiling: Option<Rate>,
-    /// What may pass at once, its own burst included; if not given, twice `burst`, or `burst` if nothing
-    /// is assured to it.
+    /// The maximum burst, including borrowed tokens. The default is twice `burst`, or `burst` if
+    /// the class has no assured rate.
     #[serde(default)]
     pub ceiling_burst: Option<Tokens>,
-    /// How far an operation may overdraw its own bucket.
+    /// The number of tokens by which an operation may overdraw the bucket.
     #[serde(default)]
     pub debt: Tokens,
-    /// From whom it borrows when its own tokens are spent.
+    /// Where the class may borrow tokens when its own are spent.
     #[serde(default)]
     pub borrow: Borrow,
-    /// Who borrows first: the lower number.
+    /// The borrowing priority. A lower number borrows first.
     #[serde(default)]
     pub priority: u8,
-    /// Its part of what siblings of the same priority borrow together.
+    /// The share of borrowed tokens relative to siblings with the same priority.
     #[serde(default = "one")]
     pub weight: u32,
-    /// What happens to a request for which there are no tokens.
+    /// The action taken when a request finds no tokens.
     #[serde(default)]
     pub action: LimitAction,
-    /// The status of its refusals.
+    /// The SIP status code for rejections by this class.
     #[serde(default)]
     pub status: Option<u16>,
-    /// For `delay`: how long a request is held at most, in milliseconds.
+    /// For the action `delay`: the maximum delay in milliseconds.
     #[serde(default)]
     pub max_wait_ms: u64,
-    /// For `mark`: the header field, `Name: value`; `X-Limit:` and the class if not given.
+    /// For the action `mark`: the header field to add, as `Name: value`. The default is `X-Limit:`
+    /// followed by the class name.
     #[serde(default)]
     pub mark: Option<Name>,
 }
@@ -98,127 +101,129 @@ const fn one() -> u32 {
     1
 }
 
-/// Buckets made on demand: each value of something has one of its own.
+/// A rate limit with a separate bucket for each value of a request attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PerKeyConfig {
-    /// Its name.
+    /// The name, which must be unique among all limits.
     pub name: Name,
-    /// Which requests it is for.
+    /// The requests that the limit applies to.
     #[serde(default, rename = "match")]
     pub matches: Match,
-    /// What each value of has its own bucket.
+    /// The attribute whose value selects the bucket.
     pub by: Dimension,
-    /// How fast each fills; never a share.
+    /// The refill rate of each bucket. It cannot be a percentage.
     pub rate: Rate,
-    /// What each holds.
+    /// The size of each bucket.
     pub burst: Tokens,
-    /// How far an operation may overdraw it.
+    /// The number of tokens by which an operation may overdraw a bucket.
     #[serde(default)]
     pub debt: Tokens,
-    /// `drop` or `mark`.
+    /// The action taken when a request finds no tokens. It cannot be `delay`.
     #[serde(default)]
     pub action: LimitAction,
-    /// The status of its refusals.
+    /// The SIP status code for rejections by this limit.
     #[serde(default)]
     pub status: Option<u16>,
-    /// As in a class.
+    /// The header field that the action `mark` adds, as in [`ClassConfig::mark`].
     #[serde(default)]
     pub mark: Option<Name>,
 }
 
-/// A cap on the calls that are up at the same time.
+/// A limit on the number of concurrent calls.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ConcurrentConfig {
-    /// Its name.
+    /// The name, which must be unique among all limits.
     pub name: Name,
-    /// Which calls count.
+    /// The calls that count towards the limit.
     #[serde(default, rename = "match")]
     pub matches: Match,
-    /// Count for each value of this by itself; without it, all together.
+    /// Counts calls separately for each value of this attribute. By default all matching calls
+    /// count together.
     #[serde(default)]
     pub by: Option<Dimension>,
-    /// How many calls may be up.
+    /// The maximum number of concurrent calls.
     pub calls: u32,
-    /// The status of its refusals.
+    /// The SIP status code for rejections by this limit.
     #[serde(default)]
     pub status: Option<u16>,
 }
 
-/// Which requests are meant: those that match every list that is not empty.
+/// Selects requests. A request must match every list that is not empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Match {
-    /// Operations.
+    /// Operations, such as `invite`.
     pub operation: Vec<Operation>,
-    /// Sites.
+    /// PoP names.
     pub pop: Vec<Name>,
-    /// Tenants.
+    /// Tenant names.
     pub tenant: Vec<Name>,
-    /// Trunks that requests come from.
+    /// Inbound trunks.
     pub trunk: Vec<Name>,
-    /// Trunks that calls go to. Only in caps: buckets know a call before it is sent on.
+    /// Outbound trunks. Only concurrent call limits can use this, because rate limits are checked
+    /// before the outbound trunk is known.
     pub trunk_out: Vec<Name>,
-    /// Source addresses, as blocks: `192.0.2.0/24`.
+    /// Source addresses as CIDR prefixes, such as `192.0.2.0/24`.
     pub source: Vec<String>,
-    /// What the caller's number begins with.
+    /// Prefixes of the calling number.
     pub caller: Vec<Name>,
-    /// What the dialled number begins with.
+    /// Prefixes of the called number.
     #[serde(rename = "callee")]
     pub called: Vec<Name>,
 }
 
-/// From whom a class borrows.
+/// Where a class may borrow tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Borrow {
-    /// Nobody.
+    /// The class does not borrow.
     Never,
-    /// What its parent has to lend: its unassigned part, and what the siblings leave over.
+    /// The class borrows the parent's unassigned tokens and those that its siblings leave unused.
     Sibling,
-    /// The same, and what the parent may borrow in turn.
+    /// As `Sibling`, and also whatever the parent may borrow in turn.
     #[default]
     Parent,
 }
 
-/// What happens to a request for which there are no tokens.
+/// The action taken when a request finds no tokens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LimitAction {
-    /// It is refused.
+    /// Rejects the request.
     #[default]
     #[serde(rename = "reject")]
     Drop,
-    /// It is held until its class has tokens for it, if that is not too long.
+    /// Delays the request until its class has tokens, or rejects it if that would take too long.
     Delay,
-    /// It is admitted and marked.
+    /// Admits the request and adds a header field to it.
     Mark,
 }
 
-/// Something that requests differ in.
+/// A request attribute by which a limit can be partitioned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dimension {
-    /// The site.
+    /// The PoP.
     Pop,
     /// The tenant.
     Tenant,
-    /// The trunk that the request came from.
+    /// The inbound trunk.
     Trunk,
-    /// The trunk that the call goes to; only in caps.
+    /// The outbound trunk. Only concurrent call limits can use this.
     TrunkOut,
     /// The source address.
     Source,
-    /// The caller's number.
+    /// The calling number.
     Caller,
-    /// The dialled number.
+    /// The called number.
     #[serde(rename = "callee")]
     Called,
 }
 
 impl Dimension {
-    /// The word used in the configuration.
+    /// Returns the name used in the configuration.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

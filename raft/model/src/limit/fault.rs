@@ -1,217 +1,225 @@
-//! What can be wrong with a configuration of limits.
+//! Validation errors of the configuration of limits.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Rate, Tokens};
 use crate::Name;
 
-/// A fault of a [`super::LimitConfig`]; nothing of it takes effect.
+/// An error in a [`super::LimitConfig`]. No part of that configuration takes effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum LimitFault {
-    /// Nobody could name it.
+    /// A name is empty or too long.
     #[error(
-        "a {what} has an empty name, or one of {len} bytes: give it one of at most {max} bytes"
+        "the name of a {what} has {len} bytes: it must have from 1 to {max}"
     )]
     Name {
-        /// A class, an `each` or a cap.
+        /// The kind of limit.
         what: Name,
-        /// Bytes of its name.
+        /// The length of the name in bytes.
         len: u32,
-        /// The most.
+        /// The maximum length.
         max: u32,
     },
-    /// Two things have one name.
-    #[error("the name \"{name}\" is given twice: rename one of the two")]
+    /// Two limits have the same name.
+    #[error("two limits are named \"{name}\": rename one of them")]
     DuplicateName {
-        /// The name.
+        /// The duplicate name.
         name: Name,
     },
-    /// A parent does not exist.
+    /// A parent class does not exist.
     #[error("class \"{class}\" has the parent \"{parent}\", which is not defined")]
     UnknownParent {
-        /// The class.
+        /// The name of the class.
         class: Name,
-        /// The parent it names.
+        /// The name of the missing parent.
         parent: Name,
     },
     /// A class is its own ancestor.
     #[error(
-        "class \"{class}\" is part of \"{parent}\", which is part of \"{class}\": break the circle"
+        "class \"{class}\" is its own ancestor through its parent \"{parent}\": remove the cycle"
     )]
     Cycle {
-        /// A class of the circle.
+        /// A class in the cycle.
         class: Name,
-        /// Its parent.
+        /// The parent of that class.
         parent: Name,
     },
-    /// More is promised than there is.
+    /// The assured rates of the children exceed that of their parent.
     #[error(
-        "the children of class \"{class}\" are assured {children} together, but it has only {assured}: lower theirs or raise its own"
+        "the assured rates of the children of class \"{class}\" add up to {children}, more \
+         than its own {assured}: lower the children's rates or raise the parent's"
     )]
     AssuredSum {
-        /// The parent.
+        /// The parent class.
         class: Name,
-        /// Its own.
+        /// The parent's assured rate.
         assured: Rate,
-        /// The sum of the children's.
+        /// The sum of the children's assured rates.
         children: Rate,
     },
-    /// More can be saved up than the parent may.
+    /// The bursts of the children exceed that of their parent.
     #[error(
-        "the children of class \"{class}\" have a burst of {children} together, but it has only {burst}: lower theirs or raise its own"
+        "the bursts of the children of class \"{class}\" add up to {children}, more than its \
+         own {burst}: lower the children's bursts or raise the parent's"
     )]
     BurstSum {
-        /// The parent.
+        /// The parent class.
         class: Name,
-        /// Its own.
+        /// The parent's burst.
         burst: Tokens,
-        /// The sum of the children's.
+        /// The sum of the children's bursts.
         children: Tokens,
     },
-    /// What is left to lend could never pay for an operation.
+    /// The unassigned part of a burst is too small to pay for an operation.
     #[error(
-        "class \"{class}\" has a burst of {burst}, of which its children have {children}: the rest must hold the {cost} that an operation costs, or what is not assured to a child is lost"
+        "class \"{class}\" cannot lend its unassigned rate: its burst of {burst} minus its \
+         children's {children} is less than the cost of one operation ({cost}); raise its \
+         burst"
     )]
     NoRoomToLend {
-        /// The parent.
+        /// The parent class.
         class: Name,
-        /// Its own burst.
+        /// The parent's burst.
         burst: Tokens,
-        /// The sum of the children's.
+        /// The sum of the children's bursts.
         children: Tokens,
-        /// The cost of the dearest operation.
+        /// The cost of the most expensive operation.
         cost: Tokens,
     },
-    /// A promise that may not be kept.
+    /// The ceiling is below the assured rate.
     #[error("class \"{class}\" has a ceiling of {ceiling}, below its assured rate of {assured}")]
     CeilingBelowAssured {
-        /// The class.
+        /// The name of the class.
         class: Name,
-        /// Its ceiling.
+        /// The configured ceiling.
         ceiling: Rate,
-        /// Its assured rate.
+        /// The configured assured rate.
         assured: Rate,
     },
-    /// A ceiling under which nothing can be borrowed.
+    /// `ceiling_burst` leaves no capacity for borrowing.
     #[error(
-        "class \"{class}\" has a ceiling_burst of {ceiling_burst}, of which {burst} are its own burst: what is left must hold the {cost} that an operation costs, or it could never borrow"
+        "class \"{class}\" can never borrow: its ceiling_burst of {ceiling_burst} minus its \
+         burst of {burst} is less than the cost of one operation ({cost}); raise \
+         ceiling_burst"
     )]
     CeilingBurst {
-        /// The class.
+        /// The name of the class.
         class: Name,
-        /// Its ceiling's burst.
+        /// The configured `ceiling_burst`.
         ceiling_burst: Tokens,
-        /// Its own burst.
+        /// The configured burst.
         burst: Tokens,
-        /// The cost of the dearest operation it is for.
+        /// The cost of the most expensive matching operation.
         cost: Tokens,
     },
-    /// A bucket that can never pay for an operation.
+    /// A bucket is too small to pay for an operation.
     #[error(
-        "\"{class}\" has a rate of {rate} and a burst of {burst}, but an operation costs {cost}: it would never admit one"
+        "limit \"{class}\" can never admit a request: its rate is {rate} and its burst is \
+         {burst}, but one operation costs {cost}; raise the burst"
     )]
     Burst {
-        /// The class or `each`.
+        /// The name of the limit.
         class: Name,
-        /// Its rate.
+        /// The configured rate.
         rate: Rate,
-        /// Its burst, with the debt it allows.
+        /// The burst plus the allowed debt.
         burst: Tokens,
-        /// The cost of the dearest operation it is for.
+        /// The cost of the most expensive matching operation.
         cost: Tokens,
     },
-    /// A rate of nothing, or too much.
-    #[error("\"{class}\" has a rate of {rate}: it must be more than 0/s and at most {max}")]
+    /// A rate is zero or too high.
+    #[error("limit \"{class}\" has a rate of {rate}: it must be more than 0/s and at most {max}")]
     RateBounds {
-        /// The class or `each`.
+        /// The name of the limit.
         class: Name,
-        /// Its rate.
+        /// The configured rate.
         rate: Rate,
-        /// The highest.
+        /// The maximum rate.
         max: Rate,
     },
-    /// A share has nothing to be a share of.
-    #[error("\"{class}\" has a rate of {share}, but no parent that it could be a share of")]
+    /// A rate is a percentage, but the limit has no parent.
+    #[error("limit \"{class}\" has a rate of {share}, but a percentage requires a parent class: use \
+     an absolute rate, such as \"25/s\"")]
     ShareOfNothing {
-        /// The class or `each`.
+        /// The name of the limit.
         class: Name,
-        /// The share.
+        /// The configured percentage.
         share: Rate,
     },
-    /// A weight of nothing.
+    /// A weight is out of range.
     #[error("class \"{class}\" has the weight {weight}: it must be from 1 to {max}")]
     Weight {
-        /// The class.
+        /// The name of the class.
         class: Name,
-        /// Its weight.
+        /// The configured weight.
         weight: u32,
-        /// The largest.
+        /// The maximum weight.
         max: u32,
     },
-    /// An action that cannot be carried out.
-    #[error("\"{class}\" has the action \"{action}\", {why}")]
+    /// An action is not valid for this limit.
+    #[error("limit \"{class}\" has the action \"{action}\", {why}")]
     Action {
-        /// The class or `each`.
+        /// The name of the limit.
         class: Name,
-        /// The action.
+        /// The configured action.
         action: Name,
-        /// What is missing.
+        /// The reason why it is not valid.
         why: Name,
     },
-    /// A status that says something else than "later".
-    #[error("\"{class}\" refuses with status {status}: only 429 and 503 say \"later\"")]
+    /// A rejection status is neither 429 nor 503.
+    #[error("limit \"{class}\" has the status {status}: it must be 429 or 503")]
     Status {
-        /// The class, `each` or cap; `default` for the whole.
+        /// The name of the limit, or `default` for the global setting.
         class: Name,
-        /// The status.
+        /// The configured status code.
         status: u16,
     },
-    /// A mark that is no header field.
-    #[error("\"{class}\" marks with {mark:?}: write a header field, such as \"X-Limit: over\"")]
+    /// A mark is not a valid header field.
+    #[error("limit \"{class}\" has the invalid mark {mark:?}: expected a header field, such as \"X-Limit: over\"")]
     Mark {
-        /// The class or `each`.
+        /// The name of the limit.
         class: Name,
-        /// The mark.
+        /// The configured mark.
         mark: Name,
     },
-    /// A source that is no block of addresses.
-    #[error("\"{class}\" matches the source {source_text:?}: write a block, such as 192.0.2.0/24")]
+    /// A source is not a valid CIDR prefix.
+    #[error("limit \"{class}\" has the invalid source {source_text:?}: expected a CIDR prefix, such as 192.0.2.0/24")]
     Source {
-        /// The class, `each` or cap.
+        /// The name of the limit.
         class: Name,
-        /// The text.
+        /// The configured source.
         source_text: Name,
     },
-    /// The trunk that a call goes to, where it is not known.
-    #[error("\"{class}\" uses trunk_out, which only concurrent call limits support")]
+    /// A rate limit refers to the outbound trunk.
+    #[error("limit \"{class}\" uses trunk_out, which only concurrent call limits support")]
     TrunkOut {
-        /// The class or `each`.
+        /// The name of the limit.
         class: Name,
     },
-    /// Too many of something.
-    #[error("{count} {what}: at most {max} are possible")]
+    /// There are too many items of some kind.
+    #[error("{count} {what} exceed the maximum of {max}")]
     TooMany {
-        /// What.
+        /// The kind of item.
         what: Name,
-        /// How many.
+        /// The number of items.
         count: u64,
-        /// How many are possible.
+        /// The maximum number.
         max: u64,
     },
-    /// A time that leases cannot have.
+    /// The lease duration is out of range.
     #[error("lease_ms is {lease_ms}: it must be from {min} to {max}")]
     LeaseTime {
-        /// As given.
+        /// The configured duration.
         lease_ms: u64,
-        /// The shortest.
+        /// The minimum duration.
         min: u64,
-        /// The longest.
+        /// The maximum duration.
         max: u64,
     },
-    /// A class that is not there.
-    #[error("there is no class \"{class}\"")]
+    /// A class does not exist.
+    #[error("class \"{class}\" does not exist")]
     UnknownClass {
-        /// The name.
+        /// The name in the command.
         class: Name,
     },
 }

@@ -1,29 +1,31 @@
-//! Tokens leased to a node, which spends them by itself on what does not ride on an admission.
+//! Token leases, which let a node rate-limit operations other than INVITE locally, without a commit
+//! per request.
 
 use serde::{Deserialize, Serialize};
 
 use super::Tokens;
 use crate::{Incarnation, Millis, Name, NodeId};
 
-/// A node tells what became of its last lease of a class, and asks for the next.
+/// Settles a node's previous lease from a class and requests more tokens.
 ///
-/// Leased tokens go on filling their bucket's room until they are accounted for, so that bucket and
-/// leases together never hold more than the burst. What a dead node had leased counts as spent.
+/// Leased tokens keep occupying their bucket until they are settled, so the bucket and its leases
+/// together never hold more than the burst. Tokens leased to a node that dies count as spent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseTokens {
-    /// Who asks.
+    /// The requesting node.
     pub node: NodeId,
-    /// Which run of its process; another than the one announced last gets nothing.
+    /// The node's current run. A request from any other run is rejected.
     pub incarnation: Incarnation,
-    /// The class.
+    /// The class to lease from.
     pub class: Name,
-    /// Numbers the requests of this run for this class, from 1; a repeated one gets its first reply.
+    /// The sequence number per run and class, starting at 1. A duplicate gets the original reply.
     pub request: u64,
-    /// Of what is leased, what was spent since the last request. The rest may be spent on meanwhile.
+    /// The leased tokens spent since the last request. The node may keep spending the rest in the
+    /// meantime.
     pub spent: Tokens,
-    /// Of what is leased, what is given back: it is spent no more.
+    /// The leased tokens that the node returns unspent.
     pub returned: Tokens,
-    /// What is wanted besides what is still held; 0 only accounts.
+    /// The additional tokens requested. With 0, the command only settles.
     pub want: Tokens,
     /// The proposer's time.
     pub at: Millis,
@@ -32,13 +34,13 @@ pub struct LeaseTokens {
 /// The reply to [`LeaseTokens`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenGrant {
-    /// What is leased to it besides what it holds; between 0 and what it wanted.
+    /// The additional tokens leased, from 0 up to the requested amount.
     pub granted: Tokens,
-    /// For how long all it holds may be spent, in milliseconds from the moment the request was sent,
-    /// by the node's monotonic clock. What is left then may still be given back, but not spent.
+    /// How long the node may spend all its leased tokens, in milliseconds of its monotonic clock
+    /// from when it sent the request. After that it may only return them.
     pub valid_ms: u64,
-    /// If less was granted than wanted: when there will be more, in milliseconds.
+    /// If fewer tokens were granted than requested, the milliseconds until more are available.
     pub retry_after_ms: u64,
-    /// The version of the configuration.
+    /// The version of the limits.
     pub version: u64,
 }

@@ -1,8 +1,8 @@
-//! The words of limits: what an operator configures, what a request needs, what the verdict is.
+//! The types of limits: their configuration, the attributes of a request, and the verdict.
 //!
-//! How buckets fill and who may take from them is in `raft/limit`; that the verdict is part of the
-//! admission's reply is in `raft/apply`. Amounts are whole numbers of billionths of a token, rates
-//! billionths per millisecond: there is no float and no rounding that could add up.
+//! `raft/limit` implements the buckets, and `raft/apply` returns the verdict in the reply to an
+//! admission. Amounts are integers in billionths of a token, and rates are in billionths per
+//! millisecond, so no floating-point error can accumulate.
 
 mod config;
 mod fault;

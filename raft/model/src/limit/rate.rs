@@ -1,4 +1,4 @@
-//! A rate of tokens.
+//! The refill rate of a token bucket.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::tokens::decimal;
 
-/// How fast tokens come.
+/// The refill rate of a token bucket.
 ///
-/// For people it is a text such as `"25/s"`, `"300/min"`, `"10/h"`, or `"25%"` of the parent's
-/// assured rate; a bare number is per second.
+/// The text form is `"25/s"`, `"300/min"`, `"10/h"`, or a percentage of the parent's assured rate
+/// such as `"25%"`. A bare number means tokens per second.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rate {
     /// Billionths of a token per millisecond.
@@ -27,23 +27,24 @@ impl Default for Rate {
 }
 
 impl Rate {
-    /// Nothing.
+    /// A rate of zero.
     pub const ZERO: Self = Self::Absolute(0);
-    /// The fastest rate: a million tokens per second.
+    /// The maximum rate: a million tokens per second.
     pub const MAX_PER_MS: u64 = 1_000_000 * Self::PER_SECOND;
     /// One token per second, in billionths of a token per millisecond.
     pub const PER_SECOND: u64 = 1_000_000;
-    /// The whole, in hundredths of a percent.
+    /// 100 %, in hundredths of a percent.
     pub const WHOLE: u32 = 10_000;
 
-    /// A rate in tokens per second.
+    /// Returns a rate of `tokens` per second, limited to the maximum.
     #[must_use]
     pub const fn per_second(tokens: u64) -> Self {
         let rate = tokens.saturating_mul(Self::PER_SECOND);
         Self::Absolute(if rate > Self::MAX_PER_MS { Self::MAX_PER_MS } else { rate })
     }
 
-    /// Billionths of a token per millisecond, given the parent's.
+    /// Returns the rate in billionths of a token per millisecond. `parent` is the parent's assured
+    /// rate in the same unit.
     #[must_use]
     pub fn resolve(self, parent: u64) -> u64 {
         match self {
@@ -56,13 +57,15 @@ impl Rate {
     }
 }
 
-/// The text is not a rate.
+/// The text is not a valid [`Rate`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is not a rate: write tokens per second, minute or hour, such as \"25/s\", \"300/min\", \"10/h\", or a share of the parent's rate, such as \"25%\"; at most \"1000000/s\""
+    "{text:?} is not a rate: expected tokens per second, minute or hour (\"25/s\", \
+     \"300/min\", \"10/h\", at most \"1000000/s\"), or a percentage of the parent's rate \
+     (\"25%\")"
 )]
 pub struct InvalidRate {
-    /// The text.
+    /// The rejected text.
     pub text: String,
 }
 
@@ -135,7 +138,7 @@ impl<'de> Deserialize<'de> for Rate {
         match <(u8, u64)>::deserialize(deserializer)? {
             (0, rate) => Ok(Self::Absolute(rate)),
             (1, share) => u32::try_from(share).map(Self::Share).map_err(serde::de::Error::custom),
-            (kind, _) => Err(serde::de::Error::custom(format_args!("no rate has kind {kind}"))),
+            (kind, _) => Err(serde::de::Error::custom(format_args!("unknown rate kind {kind}"))),
         }
     }
 }
@@ -167,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_read_in_every_unit() {
+    fn rates_are_parsed_in_every_unit() {
         for (text, rate) in [
             ("25/s", Rate::per_second(25)),
             ("25", Rate::per_second(25)),
@@ -183,14 +186,14 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_was_shown_is_read_back() {
+    fn rates_round_trip_through_text() {
         for rate in [Rate::per_second(7), Rate::Absolute(2_777), Rate::Share(3_333), Rate::ZERO] {
             assert_eq!(rate.to_string().parse(), Ok(rate), "{rate}");
         }
     }
 
     #[test]
-    fn what_is_not_a_rate_is_refused() {
+    fn malformed_rates_are_rejected() {
         for text in ["", "/s", "5/day", "-5/s", "1000001/s", "101%", "fast"] {
             assert_eq!(text.parse::<Rate>(), Err(InvalidRate { text: text.to_owned() }));
         }

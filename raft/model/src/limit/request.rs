@@ -1,4 +1,4 @@
-//! What the limits have to know of a request.
+//! The attributes of a request that limits match on.
 
 use std::net::IpAddr;
 
@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::Name;
 
-/// What is asked for.
+/// The kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Operation {
-    /// A new call. Its tokens are taken by the entry that admits it.
+    /// A new call. The log entry that admits it takes its tokens.
     Invite,
-    /// A registration. Like all that follow, it spends tokens that the node has leased.
+    /// A REGISTER. This and all following operations spend tokens leased to the node.
     Register,
-    /// OPTIONS outside a dialog.
+    /// An OPTIONS request outside a dialog.
     Options,
-    /// MESSAGE.
+    /// A MESSAGE request.
     Message,
-    /// SUBSCRIBE or PUBLISH.
+    /// A SUBSCRIBE or PUBLISH request.
     Subscribe,
-    /// A request of the management API.
+    /// A request to the admin API.
     Api,
 }
 
 impl Operation {
-    /// The word used in the configuration and in metrics.
+    /// Returns the name used in the configuration and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -39,38 +39,39 @@ impl Operation {
     }
 }
 
-/// What an admission tells the limits besides tenant, trunk, source and targets, which it has
-/// anyway. The proposer fills it in: apply parses no SIP.
+/// The attributes of a call that limits need in addition to its tenant, trunk, source and targets.
+/// The proposer extracts them, because apply does not parse SIP.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Demand {
-    /// The site that the call came in at.
+    /// The PoP at which the call arrived.
     pub pop: Name,
-    /// The caller's number: the user part of the From URI, without visual separators. At most
+    /// The calling number: the user part of the From URI without visual separators. At most
     /// [`crate::limits::MAX_LIMIT_TEXT`] bytes.
     pub caller: String,
-    /// The dialled number: the user part of the Request-URI without visual separators, or the whole
-    /// URI in lower case if it has none (`urn:service:sos`). As long at most.
+    /// The called number: the user part of the Request-URI without visual separators, or the whole
+    /// URI in lower case if it has no user part (`urn:service:sos`). At most
+    /// [`crate::limits::MAX_LIMIT_TEXT`] bytes.
     pub called: String,
     /// Whether this is an emergency call above the rate allowed for emergency calls. Such a call is
     /// subject to limits like any other.
     pub emergency_throttled: bool,
 }
 
-/// A request as the limits see it.
+/// The attributes of a request that limits match on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LimitRequest<'a> {
-    /// What is asked for.
+    /// The kind of request.
     pub operation: Operation,
-    /// The site.
+    /// The PoP at which the request arrived.
     pub pop: &'a str,
-    /// Whose it is.
+    /// The tenant that the request belongs to.
     pub tenant: &'a str,
-    /// The trunk it came from.
+    /// The inbound trunk.
     pub trunk: &'a str,
-    /// Where it came from.
+    /// The source address.
     pub source: IpAddr,
-    /// The caller's number.
+    /// The calling number.
     pub caller: &'a str,
-    /// The dialled number.
+    /// The called number.
     pub called: &'a str,
 }

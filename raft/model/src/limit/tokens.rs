@@ -6,39 +6,39 @@ use std::str::FromStr;
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// An amount, in billionths of a token. An ordinary operation costs one token.
+/// An amount in billionths of a token. By default an operation costs one token.
 ///
-/// For people it is a number such as `5`, or a text such as `"0.5"`.
+/// In text formats it is an integer such as `5`, or a string such as `"0.5"`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Tokens(pub u64);
 
 impl Tokens {
     /// One token.
     pub const ONE: Self = Self(1_000_000_000);
-    /// The largest amount that a configuration may name.
+    /// The largest amount allowed in a configuration.
     pub const MAX: Self = Self(1_000_000_000 * Self::ONE.0);
 
-    /// Whole tokens; [`Self::MAX`] at most.
+    /// Returns a whole number of tokens, limited to [`Self::MAX`].
     #[must_use]
     pub const fn whole(tokens: u64) -> Self {
         let amount = tokens.saturating_mul(Self::ONE.0);
         if amount > Self::MAX.0 { Self::MAX } else { Self(amount) }
     }
 
-    /// How many whole tokens it is, rounded down.
+    /// Returns the number of whole tokens, rounded down.
     #[must_use]
     pub const fn floor(self) -> u64 {
         self.0 / Self::ONE.0
     }
 }
 
-/// The text is not an amount of tokens.
+/// The text is not a valid amount of tokens.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is not an amount of tokens: write a number up to 1000000000, such as 20 or \"0.5\""
+    "{text:?} is not an amount of tokens: expected a number up to 1000000000, such as 20 or \"0.5\""
 )]
 pub struct InvalidTokens {
-    /// The text.
+    /// The rejected text.
     pub text: String,
 }
 
@@ -55,8 +55,8 @@ impl FromStr for Tokens {
     }
 }
 
-/// A decimal number times `unit`, exactly; `None` if it is no such number or has more digits than
-/// the unit.
+/// Parses a decimal number and multiplies it by `unit` exactly. Returns `None` if the text is
+/// malformed or more precise than `unit` allows.
 pub(super) fn decimal(text: &str, unit: u64) -> Option<u128> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn amounts_are_read_exactly_and_shown_as_they_were_written() {
+    fn amounts_round_trip_through_text_exactly() {
         for (text, amount) in [
             ("0", 0),
             ("1", 1_000_000_000),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_an_amount_is_refused() {
+    fn malformed_amounts_are_rejected() {
         for text in
             ["", ".", "-1", "1e3", "0.0000000001", "1000000000.1", "99999999999999999", "5 "]
         {

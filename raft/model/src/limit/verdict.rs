@@ -1,70 +1,71 @@
-//! What the limits say to a request.
+//! The result of checking a request against the limits.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Name;
 
-/// The verdict.
+/// Whether the limits admit a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LimitVerdict {
-    /// It may pass.
+    /// The request is admitted.
     Admitted(Passage),
-    /// It may not; nothing was taken.
+    /// The request is rejected. No tokens were taken.
     Rejected(LimitRejection),
 }
 
-/// How a request passes.
+/// The conditions under which the limits admit a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Passage {
-    /// Header fields that the outgoing INVITE gets, each `Name: value`: one for each class that was
-    /// over its limit and marks.
+    /// Header fields to add to the outgoing INVITE, each as `Name: value`. There is one for each
+    /// exceeded limit whose action is `mark`.
     pub marks: Vec<Name>,
-    /// How long the outgoing INVITE is held back so that a shaped class is not passed, in
-    /// milliseconds from the admission's time.
+    /// How long the outgoing INVITE is delayed to keep a class within its rate, in milliseconds
+    /// from the admission's time.
     pub hold_ms: u64,
-    /// The first target that may have the call: those before it have too many already.
+    /// The index of the first usable target. Earlier targets are at a concurrent call limit.
     pub first: u16,
-    /// How much later than its time the admission was decided, in milliseconds, by the limits' clock:
-    /// it was on its way, or waited for a leader.
+    /// The time from the proposal of the admission to its decision, in milliseconds of the limits'
+    /// clock. It includes transit and any wait for a leader.
     pub late_ms: u64,
 }
 
 impl Passage {
-    /// Whether it passes like a request without limits: its proposer need not be told more.
+    /// Returns whether the request is admitted unconditionally, as if there were no limits.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         self.marks.is_empty() && self.hold_ms == 0 && self.first == 0 && self.late_ms == 0
     }
 }
 
-/// Why a request is refused, and when to ask again.
+/// The reason why a limit rejected a request, and when to retry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LimitRejection {
-    /// The class, bucket set or cap that refused.
+    /// The name of the limit.
     pub class: Name,
-    /// What it is short of.
+    /// The resource that was exhausted.
     pub shortage: Shortage,
-    /// The status of the answer: 429 or 503.
+    /// The SIP status code of the response: 429 or 503.
     pub status: u16,
-    /// When the bucket will have what was asked for, if nobody else asks, in milliseconds; at least 1.
+    /// The milliseconds until the bucket has enough tokens, if no other request takes them. At
+    /// least 1.
     pub retry_after_ms: u64,
 }
 
-/// What a class is short of.
+/// The resource that a limit has exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Shortage {
-    /// Its own tokens are spent, and nobody lends any.
+    /// The bucket is empty, and no tokens can be borrowed.
     Tokens,
-    /// Its ceiling is reached.
+    /// The class has reached its ceiling.
     Ceiling,
-    /// Too many calls are up.
+    /// The concurrent call limit is reached.
     Calls,
-    /// Its queue is full: the request would be held longer than it may be.
+    /// The request would have to be delayed for longer than allowed.
     Queue,
 }
 
 impl Shortage {
-    /// The word used in metrics and in the API.
+    /// Returns the name used in the API and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

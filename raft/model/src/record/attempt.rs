@@ -1,6 +1,8 @@
-//! The attempts of a call: when each target was sent the INVITE, rang, and gave its final answer.
+//! The attempts of a call: when each target was sent the INVITE, started ringing, and sent its
+//! final response.
 //!
-//! The owner observes them, and they ride on whatever it proposes next: they cost no commit, and nothing hangs on them.
+//! The owner of the call attaches them to its next proposal. They need no commit of their own, and
+//! call handling does not depend on them.
 
 use std::sync::Arc;
 
@@ -11,20 +13,22 @@ use crate::Name;
 /// One INVITE to one target. Times are milliseconds after the call's admission.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrunkAttempt {
-    /// Index of the target.
+    /// The index of the target.
     pub target: u16,
-    /// Its trunk.
+    /// The target's trunk.
     pub trunk: Name,
-    /// When the INVITE was first sent.
+    /// The time at which the INVITE was first sent.
     pub sent_ms: u32,
-    /// When the first provisional answer other than 100 came.
+    /// The time of the first provisional response other than 100.
     pub rang_ms: Option<u32>,
-    /// When its final answer came, or it was given up for its silence; `None` if the call did not wait for that.
+    /// The time of the final response or of the timeout. `None` if the call did not wait for
+    /// either.
     pub over_ms: Option<u32>,
-    /// Its final answer as received; `None` if there was none.
+    /// The status code of the final response, or `None` if there was none.
     pub status: Option<u16>,
 }
 
-/// In the order in which they began; at most [`crate::limits::MAX_TARGETS`].
+/// The attempts of a call in the order in which they started, at most
+/// [`crate::limits::MAX_TARGETS`].
 pub type TrunkAttempts = Arc<[TrunkAttempt]>;
 

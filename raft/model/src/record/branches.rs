@@ -1,9 +1,9 @@
-//! The branches of a call: the targets that are tried at the same time, and what became of each (RFC
-//! 3261 section 16.7).
+//! Forking (RFC 3261 section 16.7): the targets of a call that are tried in parallel, and their
+//! outcomes.
 //!
-//! While a call is not answered, its `attempt` is the first target of the present *round*: that
-//! target and those after it that are tried together with it. Once it is answered, or was answered too
-//! late, `attempt` is the target that did. A call that goes to one target after the other has rounds of one.
+//! A *round* is a group of targets tried in parallel. With serial forking, each round has one
+//! target. While a call is unanswered, its `attempt` is the first target of the current round.
+//! After a 2xx, even a late one, `attempt` is the target that sent it.
 
 use std::ops::Range;
 
@@ -13,37 +13,36 @@ use serde::{Deserialize, Serialize};
 use crate::record::{AnswerState, CallRecord, EarlyState, EndState, Phase};
 use crate::{Attempt, BranchOver, CalleeAnswer, CdrId, Early, Fail, Millis};
 
-/// What became of the branches of a call. A call that goes to one target after the other has none of
-/// it.
+/// The state of the branches of a forked call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branches {
-    /// Targets of the present round whose INVITE is over.
+    /// The targets of the current round whose INVITE transaction has ended.
     pub over: Vec<u16>,
-    /// The best failure so far, over all rounds.
+    /// The best failure response so far, across all rounds.
     pub best: Option<BranchFailure>,
-    /// Targets that are to be told that they need not answer any more: the call is answered, or over.
+    /// The targets that must still be canceled because the call has been answered or has ended.
     pub losers: Vec<u16>,
 }
 
-/// A failure that the caller may get in the end.
+/// A failure response that may become the final response to the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BranchFailure {
-    /// Which target's.
+    /// The index of the target that sent it.
     pub attempt: u16,
-    /// Its status.
+    /// The status code.
     pub status: u16,
-    /// As received; empty if the target said nothing.
+    /// The response as received, or empty if the target timed out.
     pub response: Bytes,
 }
 
 impl CallRecord {
-    /// The targets that are tried at the same time as the present one.
+    /// Returns the target indexes of the current round.
     #[must_use]
     pub fn round(&self) -> Range<u16> {
         self.round_from(self.attempt)
     }
 
-    /// The targets that are tried at the same time as this one, which is the first of them.
+    /// Returns the target indexes of the round that starts at `first`.
     #[must_use]
     pub fn round_from(&self, first: u16) -> Range<u16> {
         let rest = self.targets.iter().skip(usize::from(first));
@@ -53,49 +52,49 @@ impl CallRecord {
         first..first.saturating_add(u16::try_from(count).unwrap_or(u16::MAX))
     }
 
-    /// Whether a target is, or was, tried at the same time as another one.
+    /// Returns whether a target is part of a parallel fork.
     #[must_use]
     pub fn is_branch(&self, attempt: u16) -> bool {
         let together = |index: usize| self.targets.get(index).is_some_and(|target| target.together);
         together(usize::from(attempt)) || together(usize::from(attempt).saturating_add(1))
     }
 
-    /// Whether a target's INVITE is known to be over.
+    /// Returns whether a target's INVITE transaction is known to have ended.
     #[must_use]
     pub fn is_over(&self, attempt: u16) -> bool {
         self.branches.as_ref().is_some_and(|branches| branches.over.contains(&attempt))
     }
 
-    /// The targets of the present round whose INVITE is not over.
+    /// Returns the targets of the current round whose INVITE is still pending.
     pub fn pending(&self) -> impl Iterator<Item = u16> + '_ {
         self.round().filter(|attempt| !self.is_over(*attempt))
     }
 
-    /// The last provisional answer of a target.
+    /// Returns the last provisional response of a target.
     #[must_use]
     pub fn early_of(&self, attempt: u16) -> Option<&EarlyState> {
         self.early.iter().find(|early| early.attempt == attempt)
     }
 
-    /// The best failure so far.
+    /// Returns the best failure response so far.
     #[must_use]
     pub fn best(&self) -> Option<&BranchFailure> {
         self.branches.as_ref()?.best.as_ref()
     }
 
-    /// Whether a target has refused the call for all others (a 6xx).
+    /// Returns whether a target has declined the call globally, with a 6xx.
     #[must_use]
     pub fn is_declined(&self) -> bool {
         self.best().is_some_and(|best| best.status >= 600)
     }
 
-    /// Targets that are to be told that they need not answer any more.
+    /// Returns the targets that must still be canceled.
     #[must_use]
     pub fn losers(&self) -> &[u16] {
         self.branches.as_ref().map_or(&[], |branches| &branches.losers)
     }
 
-    /// The next round begins: what was said in the last one no longer counts, but its best failure.
+    /// Starts the next round. Of the previous round, only the best failure is kept.
     pub fn attempted(&mut self, change: &Attempt) {
         let at = usize::from(change.index).min(self.targets.len());
         self.targets.splice(at..at, change.targets.iter().cloned());
@@ -109,8 +108,8 @@ impl CallRecord {
         });
     }
 
-    /// A provisional answer came. One without SDP never replaces one with SDP: the caller already
-    /// has a session to listen to.
+    /// Records a provisional response. A response without SDP never replaces one with SDP, because
+    /// the caller may already be receiving early media.
     pub fn early_came(&mut self, change: &Early) {
         self.reliable_came(change);
         let Early { attempt, status, response, .. } = change.clone();
@@ -125,7 +124,7 @@ impl CallRecord {
         }
     }
 
-    /// One branch of several is over.
+    /// Records the failure of one branch of a parallel fork.
     pub fn branch_over(&mut self, change: &BranchOver) {
         let branches = self.branches.get_or_insert_default();
         if !branches.over.contains(&change.attempt) {
@@ -137,7 +136,7 @@ impl CallRecord {
         self.early.retain(|early| early.attempt != change.attempt);
     }
 
-    /// A target has answered; the others of its round have lost.
+    /// Records the answer of a target, and marks the other targets of its round for cancellation.
     pub fn answered(&mut self, change: &CalleeAnswer, at: Millis) {
         self.lose_all_but(change.attempt);
         self.attempt = change.attempt;
@@ -154,8 +153,8 @@ impl CallRecord {
         }));
     }
 
-    /// The call has ended before an answer, or by one that came too late: then the others of its round
-    /// are still to be told.
+    /// Ends an unanswered call. After a late 2xx, the other targets of the round are marked for
+    /// cancellation.
     pub fn failed(&mut self, change: &Fail, at: Millis, cdr: CdrId) {
         if change.late_answer.is_some() {
             self.lose_all_but(change.attempt);
@@ -176,7 +175,7 @@ impl CallRecord {
         }));
     }
 
-    /// All losers have been told.
+    /// Records that all losing branches have been canceled.
     pub fn settled(&mut self) {
         self.branches = None;
     }

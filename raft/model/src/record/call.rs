@@ -1,7 +1,8 @@
-//! A call, from its admission until its tombstone is swept.
+//! The record of a call, from its admission until its tombstone expires.
 //!
-//! The record holds ingredients, not messages to send: each message that may have to be sent again
-//! is a pure function of the record (`node/call`), its branch, tags, Call-ID and CSeq included.
+//! The record does not store outgoing messages. Every message that may have to be retransmitted,
+//! including its branch, tags, Call-ID and CSeq, is a pure function of the record (see
+//! `node/call`).
 
 use std::sync::Arc;
 
@@ -15,10 +16,10 @@ use crate::{
     TrunkAttempts,
 };
 
-/// Everything that another node needs to go on with a call.
+/// Everything that a successor needs to continue a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallRecord {
-    /// Which call.
+    /// The ID of the call.
     pub call: CallId,
     /// The last committed step.
     pub step: Step,
@@ -26,37 +27,36 @@ pub struct CallRecord {
     pub epoch: Epoch,
     /// The epoch of the slot when the call was admitted.
     pub admit_epoch: Epoch,
-    /// How far the call has come.
+    /// The state of the call.
     pub phase: Phase,
-    /// What is known from the start and never changes.
+    /// The data fixed at admission.
     pub admission: Admission,
-    /// The caller's INVITE as received; emptied when its ACK was seen.
+    /// The caller's INVITE as received. It is emptied when the caller's ACK arrives.
     pub invite: Bytes,
-    /// Where the call may go, in order.
+    /// The targets in order of preference.
     pub targets: Vec<Target>,
-    /// Index of the target being tried, the first of those being tried together, or the one that
-    /// answered.
+    /// The index of the first target of the current round, or of the target that answered.
     pub attempt: u16,
     /// The timing and outcome of each INVITE sent to a target so far.
     pub attempts: TrunkAttempts,
-    /// When an unanswered call is given up.
+    /// The time at which the call is canceled if it is still unanswered.
     pub answer_by: Millis,
-    /// The last provisional answer of each target being tried that gave one.
+    /// The last provisional response from each target of the current round.
     pub early: Vec<EarlyState>,
-    /// Set when the call is being given up before an answer.
+    /// Set while an unanswered call is being canceled.
     pub cancel: Option<CancelCause>,
-    /// Set when the callee has answered.
+    /// Set once the callee has answered.
     pub answer: Option<Box<AnswerState>>,
-    /// Set when the call has ended; the record is then a tombstone.
+    /// Set once the call has ended. The record is then a tombstone.
     pub end: Option<Box<EndState>>,
-    /// What changed the session; `None` if nothing did.
+    /// The state of re-INVITEs, UPDATEs and reliable provisional responses, if there were any.
     pub session: Option<Box<SessionState>>,
-    /// What became of targets that are tried together; `None` if nothing did.
+    /// The state of forking, if there is any to remember.
     pub branches: Option<Box<Branches>>,
 }
 
 impl CallRecord {
-    /// The trunk on a side; `None` if no target was tried.
+    /// Returns the trunk on one side, or `None` for the callee of a call without targets.
     #[must_use]
     pub fn trunk(&self, side: Side) -> Option<&Name> {
         match side {
@@ -65,19 +65,19 @@ impl CallRecord {
         }
     }
 
-    /// What the configuration has decided for it.
+    /// Returns the settings that the configuration determined for the call.
     #[must_use]
     pub fn terms(&self) -> Option<&CallTerms> {
         self.admission.terms.as_deref()
     }
 
-    /// What makes its tags, branches and Call-ID.
+    /// Returns the generator of the call's tags, branches and Call-ID.
     #[must_use]
     pub const fn tokens(&self) -> CallTokens {
         CallTokens { call: self.call, seal: self.admission.seal }
     }
 
-    /// A hop of this call as its peer sees it: with the address where the peer reaches us.
+    /// Returns a flow as the peer sees it, with our advertised address in place of the local one.
     #[must_use]
     pub fn seen(&self, hop: Hop) -> Hop {
         let is_it = |listener: &&Listener| {
@@ -88,8 +88,8 @@ impl CallRecord {
         Hop { local, ..hop }
     }
 
-    /// The record that an admission makes, at `step`: what apply writes, and what the owner of the
-    /// call works with.
+    /// Builds the record for an admission. Apply stores it, and the call's owner keeps its own
+    /// copy.
     #[must_use]
     pub fn admitted(call: CallId, step: Step, epoch: Epoch, at: Millis, admit: &Admit) -> Self {
         Self {
@@ -131,59 +131,60 @@ impl CallRecord {
         }
     }
 
-    /// Notes how the limits let the admission pass.
+    /// Records the conditions under which the limits admitted the call.
     pub fn pass(&mut self, passage: &Passage) {
         self.attempt = passage.first;
         self.admission.passage = passage.clone();
     }
 }
 
-/// How far a call has come.
+/// The state of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Phase {
-    /// Admitted; the callee has not answered.
+    /// The call is admitted, and the callee has not answered.
     Inviting,
-    /// The callee has answered; the caller's ACK was not seen yet.
+    /// The callee has answered, and the caller's ACK has not arrived yet.
     Answered,
-    /// The caller's ACK was seen.
+    /// The caller's ACK has arrived.
     Confirmed,
-    /// Over, and billed: kept for [`crate::limits::TOMBSTONE_MS`] to answer retransmissions.
+    /// The call has ended and has its CDR. The record is kept for [`crate::limits::TOMBSTONE_MS`]
+    /// to answer retransmissions.
     Finished,
 }
 
-/// What a call's admission fixes for its whole life.
+/// The data of a call that is fixed at admission.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Admission {
-    /// When.
+    /// The time at which the admission was proposed.
     pub at: Millis,
-    /// Whose call it is.
+    /// The tenant that the call belongs to.
     pub tenant: Name,
-    /// The trunk it came from.
+    /// The inbound trunk.
     pub trunk: Name,
     /// The caller's URI (From).
     pub from: String,
-    /// The dialled URI (Request-URI).
+    /// The called URI (Request-URI).
     pub to: String,
-    /// The caller's Call-ID. With `from_tag` and `cseq` it tells a late copy of the INVITE from a new
-    /// call, even when the INVITE itself is no longer kept.
+    /// The caller's Call-ID. Together with `from_tag` and `cseq` it distinguishes a late
+    /// retransmission of the INVITE from a new call, even after the INVITE has been discarded.
     pub call_id: String,
-    /// The caller's tag.
+    /// The caller's From tag.
     pub from_tag: String,
-    /// CSeq number of the INVITE.
+    /// The CSeq number of the INVITE.
     pub cseq: u32,
-    /// Branch of the INVITE's top Via.
+    /// The branch of the INVITE's top Via.
     pub branch: String,
-    /// How the INVITE came: from where, which is where answers to it go, and to which address of
-    /// ours.
+    /// The flow on which the INVITE arrived, and on which responses to it are sent.
     pub hop: Hop,
-    /// What else the limits know of it: by this it counts as a call that is up.
+    /// Further attributes that limits match on, including concurrent call limits.
     pub demand: Demand,
-    /// How the limits let it pass.
+    /// The conditions under which the limits admitted the call.
     pub passage: Passage,
-    /// How its session timer is dealt with.
+    /// The session timer mode.
     pub timer: SessionTimer,
-    /// Those of its home's listeners that peers reach elsewhere: with the call, so that whoever owns it
-    /// says the same, whatever is configured by then.
+    /// The listeners at the receiving address that have a different advertised address. They are
+    /// stored with the call so that every owner builds identical messages, even after a
+    /// configuration change.
     pub advertised: Vec<Listener>,
     /// The key that signs the call identifiers of this call.
     pub seal: Seal,
@@ -194,30 +195,31 @@ pub struct Admission {
     pub terms: Option<Arc<CallTerms>>,
 }
 
-/// How the session timer of a call is dealt with (RFC 4028).
+/// How the switch handles session timers (RFC 4028).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum SessionTimer {
-    /// The peers agree upon it among themselves.
+    /// The peers negotiate the timer end to end.
     #[default]
     Pass,
-    /// There is none.
+    /// Session timers are disabled.
     Off,
-    /// The switch asks for one, and takes the part of a peer that does not know of timers.
+    /// The switch requests a timer, and acts on behalf of a peer that does not support timers.
     Insert,
 }
 
-/// A place to try.
+/// A destination to which the call's INVITE may be sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Target {
     /// The trunk that the address belongs to.
     pub trunk: Name,
-    /// How the INVITE goes: to where, and from which address of ours.
+    /// The flow on which the INVITE is sent.
     pub hop: Hop,
-    /// Its Request-URI.
+    /// The Request-URI.
     pub uri: String,
-    /// It is tried at the same time as the one before it, not after that has failed.
+    /// Whether the target is tried in parallel with the previous one, instead of after it has
+    /// failed.
     pub together: bool,
-    /// Its Route values, each a name-addr, in order: the Path of a registered contact.
+    /// The Route values in order, each a name-addr. For a registered contact this is its Path.
     pub routes: Vec<String>,
     /// Header fields added to the INVITE, each as `Name: value`.
     pub fields: Vec<String>,
@@ -227,12 +229,12 @@ pub struct Target {
     pub from: Option<String>,
     /// The value of To, if header manipulation replaces it.
     pub to: Option<String>,
-    /// How many redirections led to it (RFC 3261 section 8.1.3.4).
+    /// The number of redirects that led to this target (RFC 3261 section 8.1.3.4).
     pub redirects: u8,
 }
 
 impl Target {
-    /// A place that is tried by itself, and whose INVITE has nothing more than those to others.
+    /// Returns a target that is tried on its own, with no Route values and no header changes.
     #[must_use]
     pub const fn new(trunk: Name, hop: Hop, uri: String) -> Self {
         Self {
@@ -266,42 +268,42 @@ impl Target {
     }
 }
 
-/// A provisional answer worth keeping.
+/// The last provisional response from a target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlyState {
-    /// Which target's.
+    /// The index of the target.
     pub attempt: u16,
-    /// Its status code.
+    /// The status code.
     pub status: u16,
-    /// The answer as received from the callee; empty when it carried no SDP.
+    /// The response as received. Empty unless it carried SDP or is reliable.
     pub response: Bytes,
 }
 
-/// Why a call is given up before an answer.
+/// The reason why an unanswered call is canceled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum CancelCause {
     /// The caller sent CANCEL.
     Caller,
-    /// Nobody answered in time.
+    /// The call was not answered in time.
     NoAnswer,
-    /// An administrator hung up.
+    /// An administrator hung up the call.
     Admin,
 }
 
-/// What the answer fixed.
+/// The state of an answered call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnswerState {
-    /// When the answer was committed: billing starts here.
+    /// The time at which the answer was proposed. Billing starts here.
     pub at: Millis,
-    /// The callee's 2xx as received; emptied when the caller's ACK was seen.
+    /// The callee's 2xx as received. It is emptied when the caller's ACK arrives.
     pub response: Bytes,
     /// The dialog with the caller.
     pub caller: Dialog,
     /// The dialog with the callee.
     pub callee: Dialog,
-    /// When the call is ended by the switch; `None` without a limit.
+    /// The time at which the switch ends the call, or `None` if there is no maximum duration.
     pub end_by: Option<Millis>,
-    /// When the session expires unless it is refreshed (RFC 4028).
+    /// The time at which the session expires unless it is refreshed (RFC 4028).
     pub session_by: Option<Millis>,
     /// The caller's ACK as received, kept only if it carries SDP (late offer).
     pub ack: Bytes,
@@ -310,22 +312,24 @@ pub struct AnswerState {
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndState {
-    /// When.
+    /// The time at which the call ended.
     pub at: Millis,
-    /// Who ended it.
+    /// The party that ended the call.
     pub by: HangupBy,
-    /// Why.
+    /// The cause.
     pub cause: Cause,
-    /// For an unanswered call: the final answer as received from the callee, or empty if it is ours.
+    /// For an unanswered call, the callee's final response as received. Empty if the switch
+    /// generated the response.
     pub response: Bytes,
     /// Whether the call ended because the caller never acknowledged the 2xx.
     pub ack_timed_out: bool,
-    /// We owe the caller a BYE.
+    /// Whether a BYE must be sent to the caller.
     pub bye_caller: bool,
-    /// We owe the callee a BYE.
+    /// Whether a BYE must be sent to the callee.
     pub bye_callee: bool,
-    /// Set when the callee answered a call that was already given up: it is ACKed and sent a BYE.
+    /// The dialog created by a 2xx that arrived after the call was canceled. It needs an ACK and a
+    /// BYE.
     pub late_answer: Option<Box<Dialog>>,
-    /// The call detail record.
+    /// The ID of the call's CDR.
     pub cdr: CdrId,
 }

@@ -1,5 +1,5 @@
-//! The call detail record: written by the very entry that ends the call, named by its place in the
-//! log, never changed afterwards.
+//! The call detail record (CDR). The log entry that ends a call also writes its CDR, which never
+//! changes afterwards.
 
 use std::str::FromStr;
 
@@ -8,48 +8,48 @@ use serde::{Deserialize, Serialize};
 use crate::record::{TrunkAttempts, OwnerSpan, RouteDecision};
 use crate::{CallId, CdrId, Millis, Name};
 
-/// One finished call, as it is billed.
+/// The billing record of one finished call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cdr {
-    /// Its place in the log.
+    /// The ID of the CDR.
     pub id: CdrId,
-    /// The call.
+    /// The ID of the call.
     pub call: CallId,
-    /// Whose call it was.
+    /// The tenant that the call belonged to.
     pub tenant: Name,
-    /// The trunk it came from.
+    /// The inbound trunk.
     pub trunk_in: Name,
-    /// The trunk it went to, or was last tried at; `None` if no target was tried.
+    /// The outbound trunk that answered or was tried last, or `None` if the call had no targets.
     pub trunk_out: Option<Name>,
     /// The caller's URI.
     pub from: String,
-    /// The dialled URI.
+    /// The called URI.
     pub to: String,
-    /// Call-ID of the caller's leg.
+    /// The Call-ID of the caller's leg.
     pub caller_call_id: String,
-    /// Call-ID of the callee's leg.
+    /// The Call-ID of the callee's leg.
     pub callee_call_id: String,
-    /// When the INVITE's admission was proposed.
+    /// The time at which the admission was proposed.
     pub started_at: Millis,
-    /// When it was decided, by the limits' clock: over these times a class keeps to its rate × time +
-    /// burst. The same as `started_at` without limits.
+    /// The time at which the admission was decided, by the limits' clock. The bound of rate × time
+    /// + burst holds for these times. Without limits it equals `started_at`.
     pub admitted_at: Millis,
-    /// When it was answered.
+    /// The time at which the call was answered.
     pub answered_at: Option<Millis>,
-    /// When it ended.
+    /// The time at which the call ended.
     pub ended_at: Millis,
     /// The time from answer to end, in milliseconds. It is 0 if the call was not answered or if the
     /// caller never acknowledged the 2xx.
     pub duration_ms: u64,
-    /// How it went.
+    /// The outcome of the call.
     pub disposition: Disposition,
-    /// Why it ended.
+    /// The reason why the call ended.
     pub cause: Cause,
-    /// Who ended it.
+    /// The party that ended the call.
     pub hangup_by: HangupBy,
-    /// Every owner of the call's slot during the call, in order.
+    /// The owners of the call's slot during the call, in order.
     pub owners: Vec<OwnerSpan>,
-    /// How often the call changed owner.
+    /// The number of times that the call changed owner.
     pub takeovers: u32,
     /// The PoP at which the call arrived.
     pub pop: Name,
@@ -60,13 +60,13 @@ pub struct Cdr {
 }
 
 impl Cdr {
-    /// The caller's number: what stands before the `@` of its URI.
+    /// Returns the calling number: the user part of the caller's URI.
     #[must_use]
     pub fn caller(&self) -> &str {
         user_of(&self.from)
     }
 
-    /// The caller's URI and the dialled one, before any number rule.
+    /// Returns the calling and called URIs as received, before number rules were applied.
     #[must_use]
     pub fn received(&self) -> (&str, &str) {
         let decision = self.decision.as_ref();
@@ -74,21 +74,21 @@ impl Cdr {
         (from, decision.and_then(|it| it.received_to.as_ref()).unwrap_or(&self.to))
     }
 
-    /// The dialled number.
+    /// Returns the called number.
     #[must_use]
     pub fn callee(&self) -> &str {
         user_of(&self.to)
     }
 }
 
-/// What stands between the scheme of a URI and its `@`, or its parameters.
+/// Returns the part of a URI between the scheme and the `@` or the first parameter.
 fn user_of(uri: &str) -> &str {
     let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
     let rest = rest.split_once('@').map_or(rest, |(user, _)| user);
     rest.split_once(';').map_or(rest, |(user, _)| user)
 }
 
-/// Which numbers: one, or all that begin so (`+4930*`).
+/// Matches one number exactly, or all numbers with a prefix (`+4930*`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NumberPattern {
     text: String,
@@ -96,19 +96,19 @@ pub struct NumberPattern {
 }
 
 impl NumberPattern {
-    /// The number, or what it begins with.
+    /// Returns the number or prefix, without the `*`.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether more may follow.
+    /// Returns whether the pattern is a prefix.
     #[must_use]
     pub const fn is_prefix(&self) -> bool {
         self.is_prefix
     }
 
-    /// Whether a number is meant.
+    /// Returns whether the number matches.
     #[must_use]
     pub fn matches(&self, number: &str) -> bool {
         if self.is_prefix { number.starts_with(&self.text) } else { number == self.text }
@@ -127,30 +127,30 @@ impl FromStr for NumberPattern {
     }
 }
 
-/// The text is not a pattern of numbers.
+/// The text is not a valid [`NumberPattern`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a number is written as in the record (+493012345), or with a * after what it begins with")]
+#[error("invalid number pattern: expected a number as it appears in CDRs (+493012345), or a prefix followed by * (+4930*)")]
 pub struct InvalidPattern;
 
 const MAX_PATTERN_BYTES: usize = 128;
 
-/// How a call went.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Disposition {
-    /// Answered.
+    /// The call was answered.
     Answered,
-    /// Nobody answered in time.
+    /// The call was not answered in time.
     NoAnswer,
     /// The callee was busy or declined (486, 600, 603).
     Busy,
     /// Any other failure.
     Failed,
-    /// The caller gave up.
+    /// The caller canceled the call.
     Canceled,
 }
 
 impl Disposition {
-    /// The word that billing systems expect.
+    /// Returns the name that billing systems expect.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -163,33 +163,33 @@ impl Disposition {
     }
 }
 
-/// Why a call ended.
+/// The reason why a call ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
-    /// The SIP status code that says it best: 200 for an answered call that was hung up.
+    /// The closest SIP status code. It is 200 for an answered call that was hung up normally.
     pub status: u16,
-    /// A short text for people.
+    /// A short human-readable description.
     pub text: Name,
 }
 
 
-/// Who ended a call.
+/// The party that ended a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum HangupBy {
-    /// The caller: BYE or CANCEL.
+    /// The caller, with BYE or CANCEL.
     Caller,
-    /// The callee: BYE or a final failure.
+    /// The callee, with BYE or a failure response.
     Callee,
     /// An administrator.
     Admin,
-    /// A deadline: no answer, no ACK, maximum duration.
+    /// A timeout: no answer, no ACK, or the maximum duration.
     Timer,
-    /// The switch: no route, no target left.
+    /// The switch, for example because there was no route or no target left.
     Switch,
 }
 
 impl HangupBy {
-    /// The word used in the API.
+    /// Returns the name used in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_is_what_stands_before_the_host() {
+    fn the_number_is_the_user_part_of_the_uri() {
         for (uri, number) in [
             ("sip:+4930123@192.0.2.1:5060;user=phone", "+4930123"),
             ("tel:+4930123;phone-context=x", "+4930123"),
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_is_a_number_or_a_beginning() {
+    fn a_pattern_matches_a_number_or_a_prefix() {
         let exact: NumberPattern = "+4930".parse().expect("a number");
         assert!(exact.matches("+4930") && !exact.matches("+49301"));
         let prefix: NumberPattern = "+4930*".parse().expect("a beginning");

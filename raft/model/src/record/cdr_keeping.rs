@@ -1,34 +1,34 @@
-//! How long call detail records are kept, what was purged, and how far their consumers have come.
-//! One record, since every purge looks at all of it.
+//! CDR retention, purge progress and sink cursors. They share one record because every purge reads
+//! all of them.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{CdrId, Millis, Name};
 
-/// How call detail records are kept.
+/// The retention state of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrKeeping {
-    /// How often `keep_ms` was set; a purge names the version that it was decided by.
+    /// The number of times that `keep_ms` was set. A purge includes the version that it is based
+    /// on.
     pub version: u64,
-    /// How long a record is kept after its call's end, in milliseconds; 0: for ever.
+    /// How long a CDR is kept after its call ends, in milliseconds. 0 means forever.
     pub keep_ms: u64,
-    /// Records before this one are purged.
+    /// All CDRs before this ID are purged.
     pub floor: CdrId,
-    /// How many were purged so far.
+    /// The total number of CDRs purged.
     pub purged: u64,
-    /// How far each consumer has come, by name, each once; at most
-    /// [`crate::limits::MAX_CDR_SINKS`].
+    /// The sinks, sorted by their unique names. At most [`crate::limits::MAX_CDR_SINKS`].
     pub sinks: Vec<CdrSink>,
 }
 
-/// How far a consumer of call detail records has come.
+/// An external consumer of CDRs and its progress.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CdrSink {
-    /// Its name.
+    /// The name of the sink.
     pub name: Name,
-    /// It has dealt with this record and all before it.
+    /// The last CDR that the sink has processed.
     pub cursor: CdrId,
-    /// When it said so.
+    /// The time at which the cursor was last committed.
     pub at: Millis,
 }
 
@@ -45,14 +45,13 @@ impl Default for CdrKeeping {
 }
 
 impl CdrKeeping {
-    /// The consumer that is furthest behind, if there is any: records after its cursor are not
-    /// purged, unless that is forced.
+    /// Returns the sink that is furthest behind. Only a forced purge removes CDRs after its cursor.
     #[must_use]
     pub fn slowest(&self) -> Option<&CdrSink> {
         self.sinks.iter().min_by_key(|sink| sink.cursor)
     }
 
-    /// How far a consumer has come; `None` if there is none of that name.
+    /// Returns the sink with this name.
     #[must_use]
     pub fn sink(&self, name: &str) -> Option<&CdrSink> {
         self.sinks.iter().find(|sink| sink.name.as_str() == name)

@@ -1,5 +1,5 @@
-//! What a committed change does to a call's record: the one place that says so. `raft/apply` uses it, which decides
-//! whether a change is possible, and the call's owner, which keeps a copy.
+//! The effect of a committed change on a call's record. `raft/apply` uses this after validating the
+//! change, and the call's owner uses it to keep its own copy identical.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl CallRecord {
-    /// Takes what every command brings, whatever it changes.
+    /// Applies the fields that every command carries: the step, the epoch and the attempts.
     pub fn advance(&mut self, command: &CallCommand) {
         (self.step, self.epoch) = (command.step, command.epoch);
         if let Some(attempts) = &command.attempts {
@@ -16,18 +16,17 @@ impl CallRecord {
         }
     }
 
-    /// Carries a change out that was proposed at `at`. `cdr`: the call detail record that it wrote, if it ended the
-    /// call.
+    /// Applies a change proposed at `at`. `cdr` is the ID of the CDR if the change ends the call.
     pub fn change(&mut self, change: &CallChange, at: Millis, cdr: CdrId) {
         match change {
-            // The record was made of it.
+            // The record was built from the admission.
             CallChange::Admit(_) => {}
             CallChange::Attempt(attempt) => self.attempted(attempt),
             CallChange::Early(early) => self.early_came(early),
             CallChange::BranchOver(change) => self.branch_over(change),
             CallChange::Settled => self.settled(),
             CallChange::Asked(change) => self.asked(change),
-            // The first cause stays.
+            // The first cause wins.
             CallChange::Cancel(cancel) => {
                 self.cancel.get_or_insert(cancel.cause);
             }
@@ -46,7 +45,7 @@ impl CallRecord {
         }
     }
 
-    /// The caller has the answer: the messages that would repeat it are let go.
+    /// Confirms the call, and discards the messages that were needed to retransmit the 2xx.
     fn acked(&mut self, seen: &AckSeen) {
         self.phase = Phase::Confirmed;
         self.invite = Bytes::new();
@@ -57,15 +56,16 @@ impl CallRecord {
     }
 
     fn ended(&mut self, end: &End, at: Millis, cdr: CdrId) {
-        // A caller that has not acknowledged its answer may not even have it, and takes no BYE before
-        // (RFC 3261 section 15): what it is answered with stays.
+        // A caller that has not sent its ACK may not have received the 2xx, and must not be sent a
+        // BYE before it has (RFC 3261 section 15). Keep the messages needed to retransmit the 2xx.
         let is_answer_owed = self.phase == Phase::Answered && end.bye_caller;
         self.phase = Phase::Finished;
         if !is_answer_owed {
             self.invite = Bytes::new();
         }
         if let Some(answer) = &mut self.answer {
-            // `answer.ack` stays: the callee may still ask for its ACK, and gets the same one again.
+            // Keep `answer.ack`: the callee may still retransmit its 2xx, and must get the same
+            // ACK.
             if !is_answer_owed {
                 answer.response = Bytes::new();
             }

@@ -1,19 +1,19 @@
-//! What a cluster was formed with.
+//! The cluster's own record.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ClusterId, Millis, Roster, TokenKey};
 
-/// Written by the entry that forms the cluster; afterwards only the roster changes.
+/// Written by the entry that forms the cluster. Afterwards only the roster changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterRecord {
-    /// Tells this cluster from others.
+    /// The ID that distinguishes this cluster from others.
     pub cluster: ClusterId,
-    /// How many slots there are, numbered from 0.
+    /// The number of slots. Slot IDs start at 0.
     pub slots: u16,
-    /// When.
+    /// The time at which the cluster was formed.
     pub formed_at: Millis,
-    /// Which numbers were given to nodes.
+    /// The node IDs that have been assigned.
     pub roster: Roster,
     /// The key that signs call identifiers.
     pub token_key: TokenKey,

@@ -1,27 +1,27 @@
-//! A version of the configuration that all nodes share. The newest one is in force.
+//! A version of the cluster configuration. The newest version is the active one.
 
 use serde::{Deserialize, Serialize};
 
 use crate::Millis;
 
-/// One version, as somebody wrote it.
+/// One version of the cluster configuration.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigVersion {
-    /// From 1 on, without a gap.
+    /// The version number. Numbering starts at 1 and has no gaps.
     pub version: u64,
-    /// The TOML document, with its secrets encrypted. At most [`crate::limits::MAX_CONFIG_BYTES`].
+    /// The TOML text with its secrets encrypted, at most [`crate::limits::MAX_CONFIG_BYTES`].
     pub text: String,
-    /// When it came into force.
+    /// The time at which the version became active.
     pub at: Millis,
-    /// Who wants it, as they say; at most [`crate::limits::MAX_CONFIG_NOTE_BYTES`].
+    /// The author, at most [`crate::limits::MAX_CONFIG_NOTE_BYTES`].
     pub author: String,
-    /// Why, as they say; as long at most.
+    /// The author's comment, at most [`crate::limits::MAX_CONFIG_NOTE_BYTES`].
     pub comment: String,
-    /// The one before comes back unless this one is confirmed by then.
+    /// The version is rolled back automatically unless it is confirmed by this time.
     pub confirm_by: Option<Millis>,
 }
 
-/// Without the text, which may hold passwords.
+/// Omits the text, which may contain passwords.
 impl std::fmt::Debug for ConfigVersion {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { version, at, confirm_by, .. } = self;

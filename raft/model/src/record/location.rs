@@ -1,28 +1,27 @@
-//! Where a user is: the bindings of one address of record (RFC 3261 section 10.3).
+//! The location of a user: the bindings of one address of record (RFC 3261 section 10.3).
 //!
-//! One record holds all bindings of an address, so that a REGISTER, which changes all of them or
-//! none, is one write.
+//! One record holds all bindings of an AOR, so that a REGISTER is a single atomic write.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Aor, Hop, Millis};
 
-/// All bindings of one address of record; there is no record without any.
+/// All bindings of one address of record. An AOR without bindings has no record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocationRecord {
     /// The address of record.
     pub aor: Aor,
-    /// Its bindings, oldest first; at most [`crate::limits::MAX_BINDINGS_PER_AOR`].
+    /// The bindings, least recently changed first. At most [`crate::limits::MAX_BINDINGS_PER_AOR`].
     pub bindings: Vec<Binding>,
-    /// The last requests that changed it, oldest first, as hashes: each may come again, and is then
-    /// answered as before. At most [`crate::limits::MAX_REMEMBERED_REQUESTS`].
+    /// Hashes of the most recent requests that changed the record, oldest first, used to detect
+    /// duplicates. At most [`crate::limits::MAX_REMEMBERED_REQUESTS`].
     pub requests: Vec<u128>,
     /// Previous contacts of devices that registered again with the same instance ID, oldest first.
     /// Existing dialogs still refer to them. At most [`crate::limits::MAX_FORMER_CONTACTS`].
     pub former: Vec<FormerContact>,
 }
 
-/// A contact that a device has no longer.
+/// A previous contact of a device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerContact {
     /// The [`Binding::key`] of the device's flow.
@@ -31,55 +30,55 @@ pub struct FormerContact {
     pub contact: String,
 }
 
-/// One contact that a user has registered.
+/// One registered contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Binding {
-    /// What tells it from the others: instance and reg-id (RFC 5626 section 6), or the contact's URI
-    /// in a form in which equal ones are equal.
+    /// The unique key: the instance ID and reg-id (RFC 5626 section 6), or else the normalized
+    /// contact URI.
     pub key: String,
     /// The contact's URI, as registered.
     pub contact: String,
-    /// Its preference in thousandths.
+    /// The q-value, in thousandths.
     pub q: u16,
-    /// The proxies on the way to it, each a name-addr, the next one first (RFC 3327).
+    /// The Path values, nearest proxy first, each a name-addr (RFC 3327).
     pub path: Vec<String>,
-    /// The device's instance-id.
+    /// The device's instance ID.
     pub instance: Option<String>,
-    /// Which flow of that device it is.
+    /// The reg-id, which distinguishes the flows of one device.
     pub reg_id: Option<u32>,
-    /// Call-ID of the REGISTER that made or changed it last.
+    /// The Call-ID of the REGISTER that last changed the binding.
     pub call_id: String,
-    /// CSeq number of that REGISTER.
+    /// The CSeq number of that REGISTER.
     pub cseq: u32,
-    /// How the REGISTER came: from where, and to which address of ours.
+    /// The flow on which that REGISTER arrived.
     pub hop: Hop,
-    /// When it was made or last changed.
+    /// The time at which the binding was created or last changed.
     pub at: Millis,
-    /// What the device was promised, in seconds.
+    /// The expiry interval granted to the device, in seconds.
     pub granted_s: u32,
-    /// When it ends. Later than what was promised when it was committed, so that refreshes until
-    /// then can be promised without a commit.
+    /// The time at which the binding expires. It is later than the granted interval, so that
+    /// refreshes within that margin need no commit.
     pub until: Millis,
 }
 
-/// How many there are, counted by apply so that the bounds hold exactly.
+/// The numbers of users and bindings. Apply maintains them, so their limits hold exactly.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistrarTotals {
-    /// Users.
+    /// The number of users.
     pub users: u64,
-    /// Bindings, those that have ended and are not swept yet included.
+    /// The number of bindings, including expired ones that have not been removed yet.
     pub bindings: u64,
 }
 
 impl LocationRecord {
-    /// When the first of its bindings ends.
+    /// Returns the earliest expiry time of the bindings.
     #[must_use]
     pub fn next_end(&self) -> Option<Millis> {
         self.bindings.iter().map(|binding| binding.until).min()
     }
 
-    /// The bindings of the device that a contact belongs to, or belonged to; the one that was changed last
-    /// comes last.
+    /// Returns the bindings of the device that has, or previously had, this contact. The most
+    /// recently changed binding is last.
     pub fn device_of(&self, contact: &str) -> impl Iterator<Item = &Binding> {
         let has_it = move |binding: &&Binding| {
             let had = |it: &FormerContact| it.key == binding.key && it.contact == contact;
@@ -91,7 +90,7 @@ impl LocationRecord {
         })
     }
 
-    /// The bindings that have not ended.
+    /// Returns the bindings that have not expired.
     pub fn live(&self, now: Millis) -> impl Iterator<Item = &Binding> {
         self.bindings.iter().filter(move |binding| binding.until > now)
     }

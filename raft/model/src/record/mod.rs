@@ -1,4 +1,4 @@
-//! The persisted records, one file each. Their key layout and encoding are in `storage`.
+//! The stored records, one per file. `storage` defines their keys and encoding.
 
 mod attempt;
 mod branches;

@@ -1,4 +1,4 @@
-//! A node, as it last announced itself.
+//! The record of a node, as of its last announcement.
 
 use std::net::SocketAddr;
 
@@ -6,60 +6,63 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Incarnation, Millis, Name, NodeId, Transport};
 
-/// What the cluster knows of a node by consensus (gossip knows the rest).
+/// The replicated information about a node. Gossip carries the rest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Which node.
+    /// The ID of the node.
     pub node: NodeId,
-    /// Which run of its process.
+    /// The ID of the node's latest run.
     pub incarnation: Incarnation,
-    /// Its site.
+    /// The node's PoP.
     pub pop: Name,
-    /// Its floating SIP addresses: they go with the slots whose home it is.
+    /// The node's virtual IP addresses for SIP. They move with the slots of which it is the
+    /// preferred owner.
     pub sip: Vec<SocketAddr>,
-    /// Where other nodes reach it.
+    /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
-    /// Where its admin API listens.
+    /// The address of the admin API.
     pub admin: SocketAddr,
-    /// Its software version.
+    /// The software version.
     pub version: String,
-    /// When it announced itself.
+    /// The time at which the node announced itself.
     pub up_at: Millis,
-    /// It is to own nothing until it is restarted or undrained.
+    /// Whether the node should own no slots. A restart or an undrain clears this.
     pub draining: bool,
-    /// What listens at the addresses in `sip`; an address without an entry has UDP alone.
+    /// The listeners at the addresses in `sip`. An address without an entry has only UDP.
     pub listeners: Vec<Listener>,
-    /// Where it gossips: nodes that start later begin from there.
+    /// The gossip address, which nodes that start later use as a seed.
     pub gossip: SocketAddr,
-    /// Its part in the cluster.
+    /// The node's role.
     pub role: NodeRole,
-    /// It was removed: it neither votes nor owns, and its number is never used again.
+    /// Set once the node is removed. It then neither votes nor owns slots, and its ID is never
+    /// reused.
     pub removed: Option<Removal>,
 }
 
-/// What a node is for.
+/// The role of a node.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum NodeRole {
-    /// It votes, stores everything and owns calls.
+    /// The node votes, stores all data and owns calls.
     #[default]
     Full,
-    /// It votes and stores the log, and owns no calls: it makes a majority when a site is lost.
+    /// The node votes and stores the log, but owns no calls. It preserves the quorum when a PoP is
+    /// lost.
     Witness,
 }
 
-/// A node that was removed.
+/// The removal of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removal {
-    /// When.
+    /// The time of the removal.
     pub at: Millis,
-    /// Who inherited its home slots, and with them its floating addresses.
+    /// The node that became the preferred owner of its slots, and so inherited its virtual IPs.
     pub heir: Option<NodeId>,
 }
 
 impl NodeRole {
-    /// The word used in the configuration and the API.
+    /// Returns the name used in the configuration and the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -69,13 +72,13 @@ impl NodeRole {
     }
 }
 
-/// What listens at a floating address: whoever holds the address opens this.
+/// A SIP listener at a virtual IP. The node that holds the address opens it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Listener {
-    /// How peers reach it.
+    /// The transport protocol.
     pub transport: Transport,
-    /// Where it is bound.
+    /// The address that the listener binds to.
     pub addr: SocketAddr,
-    /// Where peers reach it, if an address translator stands in between: what Via and Contact name.
+    /// The public address, if the listener is behind a NAT. It is used in Via and Contact.
     pub advertised: Option<SocketAddr>,
 }

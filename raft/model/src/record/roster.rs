@@ -1,5 +1,5 @@
-//! Which node numbers were ever used, and what administrators said of them. It is part of the
-//! cluster's record. Which nodes vote is the Raft membership's alone.
+//! The roster: the node IDs assigned so far, and administrators' decisions about them. It is part
+//! of the cluster record. Only the Raft membership determines which nodes vote.
 
 use std::net::SocketAddr;
 
@@ -7,80 +7,80 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name, NodeId, NodeRole, limits};
 
-/// The numbers that were used.
+/// The node IDs that have been assigned.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roster {
-    /// The highest number that was ever given to a node; new ones are above.
+    /// The highest ID ever assigned. New nodes get higher IDs.
     pub highest: NodeId,
-    /// Nodes that joined, are expected or were removed, by number; at most
-    /// [`crate::limits::MAX_ROSTER`], of which the oldest removed ones make room.
+    /// The joined, expected and removed nodes, sorted by ID. At [`crate::limits::MAX_ROSTER`]
+    /// entries, the removed node with the lowest ID is dropped for a new entry.
     pub entries: Vec<RosterEntry>,
 }
 
-/// A node that joined, is expected, or was removed.
+/// A node that has joined, is expected to join, or was removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RosterEntry {
-    /// Which node.
+    /// The ID of the node.
     pub node: NodeId,
-    /// How far it has come.
+    /// The membership state.
     pub standing: MemberStanding,
-    /// Where other nodes reach it.
+    /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
-    /// Its site.
+    /// The node's PoP.
     pub pop: Name,
-    /// Its part.
+    /// The node's role.
     pub role: NodeRole,
-    /// It is to stay without a vote until an administrator promotes it.
+    /// Whether the node stays a learner until an administrator promotes it.
     pub held: bool,
-    /// When this was last changed.
+    /// The time at which the entry last changed.
     pub at: Millis,
 }
 
-/// How far a node has come.
+/// The membership state of a node in the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MemberStanding {
-    /// An administrator expects it.
+    /// An administrator has announced the node, but it has not joined yet.
     Expected,
-    /// It was let in.
+    /// The node has joined.
     Admitted,
-    /// It was removed, for ever.
+    /// The node was removed permanently.
     Removed,
 }
 
 impl Roster {
-    /// What is known of a node that did not form the cluster.
+    /// Returns a node's entry. The initial members have none until they are changed or removed.
     #[must_use]
     pub fn entry(&self, node: NodeId) -> Option<&RosterEntry> {
         self.entries.iter().find(|entry| entry.node == node)
     }
 
-    /// The node that is or will be at an address.
+    /// Returns the entry with this RPC address, ignoring removed nodes.
     #[must_use]
     pub fn at_address(&self, rpc: SocketAddr) -> Option<&RosterEntry> {
         let present = self.entries.iter().filter(|entry| entry.standing != MemberStanding::Removed);
         present.into_iter().find(|entry| entry.rpc == rpc)
     }
 
-    /// Whether a node is to stay without a vote.
+    /// Returns whether a node needs manual promotion to become a voter.
     #[must_use]
     pub fn is_held(&self, node: NodeId) -> bool {
         self.entry(node).is_some_and(|entry| entry.held)
     }
 
-    /// Whether a node joined or is expected, and was not removed.
+    /// Returns whether a node has joined or is expected, and has not been removed.
     #[must_use]
     pub fn is_present(&self, node: NodeId) -> bool {
         self.entry(node).is_some_and(|entry| entry.standing != MemberStanding::Removed)
     }
 
-    /// When a node was removed, if it was.
+    /// Returns the time at which a node was removed, if it was.
     #[must_use]
     pub fn removed_at(&self, node: NodeId) -> Option<Millis> {
         let entry = self.entry(node)?;
         (entry.standing == MemberStanding::Removed).then_some(entry.at)
     }
 
-    /// Adds or replaces an entry; `false` if there is no room.
+    /// Adds or replaces an entry. Returns `false` if the roster is full.
     pub fn put(&mut self, entry: RosterEntry) -> bool {
         self.highest = self.highest.max(entry.node);
         if let Some(known) = self.entries.iter_mut().find(|known| known.node == entry.node) {

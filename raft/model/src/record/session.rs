@@ -1,5 +1,5 @@
-//! What a call's two dialogs have agreed upon since they were made: changes of the session, and the
-//! numbers of the requests that went through. A call that nobody changes has none of it.
+//! The session state of a call: re-INVITEs, UPDATEs, reliable provisional responses, and the CSeq
+//! numbers of relayed requests.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -7,67 +7,67 @@ use serde::{Deserialize, Serialize};
 use crate::record::{CallRecord, CseqShift, Side};
 use crate::{Asked, Early, End, Hop, Millis, NewTarget, Reinvited, Updated};
 
-/// Changes of a call's session.
+/// The state of in-dialog changes to a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionState {
-    /// The last INVITE within the dialogs that something was committed of.
+    /// The most recent committed re-INVITE.
     pub reinvite: Option<Reinvite>,
-    /// The one before, whose answer may be repeated for want of an ACK that was lost.
+    /// The previous re-INVITE. Its final response may still be retransmitted if the ACK was lost.
     pub before: Option<Reinvite>,
-    /// Where the caller wants its requests since an UPDATE before the answer; afterwards its dialog
-    /// says it.
+    /// The caller's remote target, if an UPDATE changed it before the answer. After the answer, the
+    /// dialog holds it.
     pub caller_target: Option<NewTarget>,
-    /// The same for the callee.
+    /// The callee's remote target, likewise.
     pub callee_target: Option<NewTarget>,
-    /// The reliable provisional answers in the order in which they were committed: our RSeq of the
-    /// first is 1. At most [`crate::limits::MAX_RELIABLE`].
+    /// The reliable provisional responses in commit order. Our RSeq for the first is 1. At most
+    /// [`crate::limits::MAX_RELIABLE`].
     pub reliable: Vec<ReliableProvisional>,
 }
 
-/// A reliable provisional answer (RFC 3262).
+/// A reliable provisional response (RFC 3262).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReliableProvisional {
-    /// Index of the target that gave it.
+    /// The index of the target that sent it.
     pub attempt: u16,
-    /// RSeq that it came with.
+    /// The RSeq as received.
     pub rseq: u32,
-    /// As received.
+    /// The response as received.
     pub response: Bytes,
-    /// The caller has acknowledged it.
+    /// Whether the caller has sent a PRACK for it.
     pub acked: bool,
 }
 
-/// An INVITE within the dialogs: from one side through us to the other.
+/// A re-INVITE relayed from one side to the other.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reinvite {
-    /// Who sent it.
+    /// The side that sent it.
     pub from: Side,
-    /// CSeq number that it came with; that of our own follows from the dialog.
+    /// The CSeq number as received. The outgoing number is derived from the dialog.
     pub cseq: u32,
-    /// How it came.
+    /// The flow on which it arrived.
     pub hop: Hop,
-    /// As received; emptied when the ACK of its answer was seen.
+    /// The request as received. It is emptied when the ACK arrives.
     pub request: Bytes,
-    /// Status of its final answer; 0 while there is none.
+    /// The status code of the final response, or 0 while there is none.
     pub status: u16,
-    /// The final answer as received; emptied when its ACK was seen.
+    /// The final response as received. It is emptied when the ACK arrives.
     pub response: Bytes,
-    /// When the final answer was committed.
+    /// The time at which the final response was proposed.
     pub answered_at: Millis,
-    /// Its answer's ACK was seen.
+    /// Whether the ACK has arrived.
     pub acked: bool,
-    /// That ACK as received, if it carries SDP (late offer), else empty.
+    /// The ACK as received if it carries SDP (late offer), otherwise empty.
     pub ack: Bytes,
 }
 
 impl Reinvite {
-    /// Whether it is still without a final answer.
+    /// Returns whether the re-INVITE has no final response yet.
     #[must_use]
     pub const fn is_pending(&self) -> bool {
         self.status == 0
     }
 
-    /// Whether it changed the session.
+    /// Returns whether the final response is a 2xx.
     #[must_use]
     pub const fn is_success(&self) -> bool {
         self.status >= 200 && self.status < 300
@@ -75,7 +75,7 @@ impl Reinvite {
 }
 
 impl CallRecord {
-    /// An INVITE within the dialogs was passed on, and is not answered yet.
+    /// Records a relayed re-INVITE that has no final response yet.
     pub fn reinviting(&mut self, from: Side, cseq: u32, hop: Hop, request: &Bytes) {
         self.count(from, cseq);
         let state = self.session.get_or_insert_default();
@@ -98,7 +98,7 @@ impl CallRecord {
         });
     }
 
-    /// It has its final answer. A failure leaves the session as it was.
+    /// Records the final response to a re-INVITE. A failure leaves the session expiry unchanged.
     pub fn reinvited(&mut self, change: &Reinvited, at: Millis) {
         self.reinviting(change.from, change.cseq, change.hop, &change.request);
         if let Some(reinvite) = self.session.as_mut().and_then(|state| state.reinvite.as_mut()) {
@@ -112,7 +112,7 @@ impl CallRecord {
         }
     }
 
-    /// The ACK of that answer came.
+    /// Records the ACK of a re-INVITE.
     pub fn reinvite_acked(&mut self, ack: &Bytes) {
         if let Some(reinvite) = self.session.as_mut().and_then(|state| state.reinvite.as_mut()) {
             reinvite.request = Bytes::new();
@@ -122,7 +122,7 @@ impl CallRecord {
         }
     }
 
-    /// An UPDATE was answered with a 2xx.
+    /// Records the 2xx to an UPDATE.
     pub fn updated(&mut self, change: &Updated) {
         self.count(change.from, change.cseq);
         self.retarget(change.caller_target.as_ref(), change.callee_target.as_ref());
@@ -131,7 +131,7 @@ impl CallRecord {
         }
     }
 
-    /// A provisional answer came: a reliable one is remembered.
+    /// Records a provisional response if it is reliable.
     pub fn reliable_came(&mut self, early: &Early) {
         let Some(rseq) = early.rseq else { return };
         let (attempt, response) = (early.attempt, early.response.clone());
@@ -139,7 +139,7 @@ impl CallRecord {
         state.reliable.push(ReliableProvisional { attempt, rseq, response, acked: false });
     }
 
-    /// The caller has acknowledged one.
+    /// Records the PRACK for the response to which we gave this RSeq.
     pub fn pracked(&mut self, rseq: u32) {
         let index = usize::try_from(rseq).unwrap_or(usize::MAX).wrapping_sub(1);
         if let Some(state) = &mut self.session
@@ -149,22 +149,22 @@ impl CallRecord {
         }
     }
 
-    /// A provisional answer, if it is a reliable one that is remembered, and our RSeq of it.
+    /// Looks up a reliable provisional response by its bytes, and returns it with our RSeq for it.
     #[must_use]
     pub fn reliable(&self, response: &[u8]) -> Option<(u32, &ReliableProvisional)> {
         let state = self.session.as_ref()?;
         (1..).zip(&state.reliable).find(|(_, reliable)| reliable.response == response)
     }
 
-    /// Another target is tried: what the last one wanted no longer counts.
+    /// Discards the remote target of the previous callee when the call moves to another target.
     pub fn forget_callee(&mut self) {
         if let Some(state) = &mut self.session {
             state.callee_target = None;
         }
     }
 
-    /// An answered call ends: our BYEs are the dialogs' next requests, and an INVITE within the
-    /// dialogs is over. What acknowledges it stays.
+    /// Prepares the dialogs for our BYEs, and discards the messages of any re-INVITE except its
+    /// ACK.
     pub fn ending(&mut self, end: &End) {
         if let Some(answer) = &mut self.answer {
             if end.bye_caller {
@@ -180,8 +180,7 @@ impl CallRecord {
         }
     }
 
-    /// A request of one side with this CSeq number went through, or is about to: those of the
-    /// other dialog are counted on.
+    /// Advances the CSeq numbers of both dialogs for a request that is relayed from one side.
     pub fn count(&mut self, from: Side, cseq: u32) {
         let Some(answer) = &mut self.answer else { return };
         let (source, sink) = match from {
@@ -192,8 +191,8 @@ impl CallRecord {
         sink.local_cseq = sink.local_cseq.max(sink.passed_cseq(cseq));
     }
 
-    /// A request of our own goes to one side: those of the other side that come from now on go out with
-    /// higher numbers.
+    /// Records a request that we originate, so that later requests from the other side are relayed
+    /// with higher CSeq numbers.
     pub fn asked(&mut self, change: &Asked) {
         let Some(answer) = &mut self.answer else { return };
         let dialog = match change.to {
@@ -206,7 +205,7 @@ impl CallRecord {
         dialog.shift = CseqShift { before: after, pivot: change.seen, after: after.max(least) };
     }
 
-    /// The dialogs' peers may have new targets (RFC 3261 section 12.2.1.2).
+    /// Updates the remote targets (RFC 3261 section 12.2.1.2).
     fn retarget(&mut self, caller: Option<&NewTarget>, callee: Option<&NewTarget>) {
         if let Some(answer) = &mut self.answer {
             for (dialog, target) in [(&mut answer.caller, caller), (&mut answer.callee, callee)] {

@@ -1,59 +1,60 @@
-//! A slot: the unit of ownership. One replicated record tells who acts for its calls, and in which
-//! epoch; there is no other source for that.
+//! The slot, the unit of ownership. Its replicated record is the only authority on which node
+//! handles the slot's calls, and in which epoch.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Epoch, Millis, NodeId, SlotId};
 
-/// Who owns a slot, now and before.
+/// The current and past ownership of a slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotRecord {
-    /// Which slot.
+    /// The ID of the slot.
     pub slot: SlotId,
-    /// The node it belongs to when all is well; its floating addresses go with it.
+    /// The node that owns the slot in normal operation. That node's virtual IPs move with the slot.
     pub home: NodeId,
-    /// Who acts for it.
+    /// The node that currently handles the slot's calls.
     pub owner: NodeId,
-    /// Counts the owners.
+    /// The current epoch.
     pub epoch: Epoch,
-    /// The last owners, oldest first, the present one last; at most [`crate::limits::SLOT_HISTORY`].
+    /// The most recent owners, oldest first and ending with the current one. At most
+    /// [`crate::limits::SLOT_HISTORY`].
     pub history: Vec<OwnerSpan>,
-    /// The node whose addresses bring calls to this slot: its first home, for ever. So where a call
-    /// belongs that arrives at an address does not change when slots find other homes, and an
-    /// INVITE's repetitions and its CANCEL go where it went.
+    /// The slot's first preferred owner. Calls that arrive at that node's addresses map to its
+    /// original slots. This never changes, so retransmissions of an INVITE and its CANCEL reach the
+    /// same slot even when preferred owners are reassigned.
     pub origin: NodeId,
 }
 
-/// An owner, from its first epoch on.
+/// One period of ownership of a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerSpan {
-    /// Who.
+    /// The owner.
     pub node: NodeId,
-    /// In which epoch.
+    /// The epoch of this period.
     pub epoch: Epoch,
-    /// Since when.
+    /// The time at which the period started.
     pub since: Millis,
-    /// Why it became owner.
+    /// The reason why it started.
     pub reason: TransferReason,
 }
 
-/// Why a slot changed its owner or epoch.
+/// The reason why a slot changed its owner or epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TransferReason {
     /// The cluster was formed.
     Formed,
-    /// The owner was dead or cut off.
+    /// The previous owner failed or was partitioned.
     Failure,
-    /// The owner was drained.
+    /// The previous owner was drained.
     Drain,
-    /// The slot went back to its home.
+    /// The slot returned to its preferred owner.
     HandBack,
-    /// The owner's process was started again.
+    /// The owner restarted.
     Restart,
 }
 
 impl TransferReason {
-    /// The word used in the API and in metrics.
+    /// Returns the name used in the API and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -1,4 +1,5 @@
-//! What the configuration has decided for a call. It comes with the admission, so no later version has a say.
+//! The settings that the configuration determined for a call. They are committed with the
+//! admission, so later configuration changes do not affect the call.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -7,62 +8,65 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Cause, Name};
 
-/// What the configuration has decided for a call, besides its targets.
+/// The settings that the configuration determined for a call, apart from its targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallTerms {
-    /// By what it was routed. This goes into its CDR.
+    /// The routing decision, which is copied to the CDR.
     pub decision: RouteDecision,
-    /// How long it may last from its answer on; `None`: without end.
+    /// The maximum duration from the answer, or `None` for no limit.
     pub max_duration: Option<Duration>,
-    /// Why it has no targets, if a rule refuses it.
+    /// The cause, if a rule rejects the call. The call then has no targets.
     pub refusal: Option<Cause>,
-    /// The trunk that it came from and those of its targets, each once.
+    /// The settings of the inbound trunk and of the targets' trunks, without duplicates.
     pub trunks: Vec<TrunkTerms>,
 }
 
-/// By what a call was routed, and what it takes to route it again.
+/// How a call was routed, with the inputs needed to repeat the routing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteDecision {
-    /// The version of the cluster's configuration.
+    /// The version of the cluster configuration.
     pub version: u64,
-    /// The name of its route, or its prefix; `None` if it took none.
+    /// The name or prefix of the route, or `None` if no route was used.
     pub route: Option<Name>,
-    /// The caller's URI as it came, if number rules have changed it.
+    /// The calling URI as received, if number rules changed it.
     pub received_from: Option<String>,
-    /// The same of the dialled URI.
+    /// The called URI as received, if number rules changed it.
     pub received_to: Option<String>,
 }
 
-/// How we deal with a trunk for as long as one call lasts. Passwords are not among it.
+/// The settings of a trunk for the duration of one call. Passwords are not included.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrunkTerms {
-    /// The trunk.
+    /// The name of the trunk.
     pub name: Name,
-    /// What it is believed and told.
+    /// The trunk's trust level.
     pub trust: Trust,
-    /// Whether it is asked if its end of the call is still there.
+    /// The in-dialog keepalive, if it is enabled.
     pub alive: Option<AliveCheck>,
-    /// Whether its redirections are followed.
+    /// Whether 3xx responses from the trunk are followed.
     pub follows_redirects: bool,
 }
 
-/// What a party is believed and told of who calls (RFC 3325). Users' phones are always outside.
+/// How far a peer is trusted with caller identity (RFC 3325). Registered users are always
+/// untrusted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Trust {
-    /// It is believed nothing, and told nothing that a caller withholds.
+    /// The peer's asserted identities are ignored, and withheld identities are not sent to it.
     Outside,
-    /// It is believed, and told what callers withhold, along with their wish that it goes no further.
+    /// The peer's asserted identities are accepted, and withheld identities are sent to it together
+    /// with the privacy request.
     #[default]
     Believed,
-    /// It may besides command phones and refer everybody, and is told which user of ours calls.
+    /// The peer is trusted, may also send commands to phones and transfer any party, and is sent
+    /// the identity of calling users.
     Inside,
 }
 
-/// How the end of a call is asked whether it is still there: by OPTIONS within the dialog.
+/// In-dialog OPTIONS pings that detect a dead call leg.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AliveCheck {
-    /// How often.
+    /// The time between pings.
     pub interval: Duration,
-    /// So many in a row without an answer end the call.
+    /// The number of consecutive unanswered pings that ends the call.
     pub failures: NonZeroU16,
 }

@@ -1,27 +1,27 @@
-//! What administrators want of the trunks. One record, since nearly always it is empty.
+//! The trunks that administrators have disabled. They share one record, which is usually empty.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Millis, Name};
 
-/// The trunks that are not to be called.
+/// The trunks to which no calls are routed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledTrunks {
-    /// By name, each once; at most [`crate::limits::MAX_DISABLED_TRUNKS`].
+    /// Sorted by their unique names. At most [`crate::limits::MAX_DISABLED_TRUNKS`].
     pub trunks: Vec<DisabledTrunk>,
 }
 
-/// A trunk that is not to be called.
+/// A trunk to which no calls are routed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisabledTrunk {
-    /// Its name.
+    /// The name of the trunk.
     pub trunk: Name,
-    /// Since when.
+    /// The time at which it was disabled.
     pub since: Millis,
 }
 
 impl DisabledTrunks {
-    /// Since when a trunk is disabled, if it is.
+    /// Returns the time at which a trunk was disabled, or `None` if it is enabled.
     #[must_use]
     pub fn since(&self, trunk: &str) -> Option<Millis> {
         let found = self.trunks.iter().find(|disabled| disabled.trunk.as_str() == trunk);

@@ -1,8 +1,8 @@
-//! A user of a local domain: who may register and call under an address of record.
+//! A user of a local domain, who may register and place calls under an address of record.
 //!
-//! The password itself is nowhere: what is stored is what digest authentication needs of it (HA1,
-//! RFC 7616 section 3.4.2), for the realm that is the user's domain. HA1 is as good as the password
-//! for SIP in that one realm, so it is never shown, not even to administrators.
+//! The password is not stored. The record holds only the HA1 values for digest authentication (RFC
+//! 7616 section 3.4.2), with the user's domain as the realm. Within that realm HA1 is equivalent to
+//! the password, so it is never shown, even to administrators.
 
 use std::fmt;
 
@@ -10,31 +10,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Aor, Millis, Name};
 
-/// One user.
+/// The record of one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRecord {
-    /// The address of record; its domain is the realm.
+    /// The address of record. Its domain is the digest realm.
     pub aor: Aor,
-    /// Whose calls those are that the user makes.
+    /// The tenant that the user's calls belong to.
     pub tenant: Name,
-    /// What the password is checked by.
+    /// The hashes against which the password is verified.
     pub ha1: Ha1,
-    /// Bindings that the user may have at a time; `None`: as configured for all.
+    /// The maximum number of bindings, or `None` for the configured default.
     pub max_bindings: Option<u16>,
-    /// When the record was written.
+    /// The time at which the record was written.
     pub changed_at: Millis,
 }
 
-/// H(user:realm:password), once for each algorithm.
+/// `H(user:realm:password)` for each supported algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ha1 {
-    /// By MD5.
+    /// The MD5 hash.
     pub md5: [u8; 16],
-    /// By SHA-256.
+    /// The SHA-256 hash.
     pub sha256: [u8; 32],
 }
 
-/// Shows nothing.
+/// Hides the hashes.
 impl fmt::Debug for Ha1 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Ha1(..)")
