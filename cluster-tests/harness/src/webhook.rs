@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{
@@ -84,7 +85,7 @@ impl WebhookSink {
     /// What it has heard.
     #[must_use]
     pub fn posts(&self) -> Vec<WebhookPost> {
-        self.state.posts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.state.posts.lock().clone()
     }
 
     /// `None` while something is owed or changes, or the node does not answer.
@@ -117,7 +118,7 @@ impl SinkState {
         let taken = !is_poison && !self.refuses.load(Ordering::SeqCst);
         let post =
             WebhookPost { id, signature, body: String::from_utf8_lossy(&body).into(), taken };
-        self.posts.lock().unwrap_or_else(PoisonError::into_inner).push(post);
+        self.posts.lock().push(post);
         let status = if taken {
             204
         } else if is_poison {

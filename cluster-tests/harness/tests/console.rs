@@ -39,7 +39,7 @@ async fn post(admin: &Admin, path: &str, body: &str) -> Value {
 
 /// The form with which a tab comes back from the provider.
 async fn authorized(admin: &Admin, provider: &Provider, lies: Value) -> String {
-    *provider.lies.lock().unwrap() = lies;
+    *provider.lies.lock() = lies;
     let begun = post(admin, "oidc/begin", "").await;
     let url = begun["url"].as_str().unwrap_or_else(|| panic!("{begun}"));
     format!(

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT};
 use holdline_cluster_tests::sipp::{Scenario, SippPlan};
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -33,20 +35,17 @@ fn apply(cluster: &Cluster, deck: &str, csv: &str) -> String {
 
 /// As long as carriers' decks are, with a default.
 fn deck_of(prefixes: usize) -> String {
-    let mut seed = 1_u64;
-    let mut dice = |below: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (seed >> 24) % below
-    };
+    let mut rng = SplitMix64::seed_from_u64(1);
+    let mut random = |below: u64| rng.random_range(0..below);
     let mut codes = BTreeSet::from(["*".to_owned()]);
     while codes.len() < prefixes {
-        let below = 10_u64.pow(4 + dice(4) as u32);
-        codes.insert(format!("{}{}", 30 + dice(20), dice(below)));
+        let below = 10_u64.pow(4 + random(4) as u32);
+        codes.insert(format!("{}{}", 30 + random(20), random(below)));
     }
     let mut csv = "prefix,destination,rate,minimum,increment,effective_date\n".to_owned();
     for code in codes {
-        let steps = ["1,1", "6,6", "30,6", "60,60"][dice(4) as usize];
-        writeln!(csv, "{code},Zone {code:.3},0.{:04},{steps},2020-11-01", 10 + dice(9_000))
+        let steps = ["1,1", "6,6", "30,6", "60,60"][random(4) as usize];
+        writeln!(csv, "{code},Zone {code:.3},0.{:04},{steps},2020-11-01", 10 + random(9_000))
             .unwrap();
     }
     csv

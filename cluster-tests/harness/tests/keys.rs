@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Joiner, RPC_PORT, Site};
 use holdline_cluster_tests::stage::Stage;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -36,7 +37,7 @@ async fn eavesdrop(front: SocketAddr, node: SocketAddr, heard: Heard) {
                 while let Ok(length @ 1..) = from.read(&mut buffer).await {
                     let bytes = &buffer[..length];
                     let key = (connection, node, asks);
-                    heard.lock().unwrap().entry(key).or_default().extend_from_slice(bytes);
+                    heard.lock().entry(key).or_default().extend_from_slice(bytes);
                     if to.write_all(bytes).await.is_err() {
                         return;
                     }
@@ -67,7 +68,7 @@ async fn who_listens_between_nodes_hears_nothing_and_can_repeat_nothing() {
     stage.cluster.start_all().await.unwrap();
     let mut calls = stage.bring_up(10, 1).await.unwrap();
     calls.extend(stage.bring_up(10, 2).await.unwrap());
-    let all = heard.lock().unwrap().clone();
+    let all = heard.lock().clone();
     assert!(all.values().map(Vec::len).sum::<usize>() > 30_000, "nothing was overheard");
     for ((_, node, _), bytes) in &all {
         for word in ["Bearer", "PRI * HTTP", "INVITE", "SIP/2.0", "holdline-format", &calls[0]] {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use holdline_cluster_tests::cluster::ClusterOptions;
 use holdline_cluster_tests::stage::Stage;
 use holdline_cluster_tests::ua::{Agent, CallerPlan, Entry};
+use rand::{Rng as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 
 /// The largest payload of a UDP datagram over IPv4.
 const LARGEST: usize = 65_507;
@@ -46,16 +48,11 @@ async fn noise_costs_nothing_else() {
     let before = malformed(&stage).await;
     let socket = UdpSocket::bind(stage.cluster.site().address(120, 0)).unwrap();
     let mut noise = vec![0_u8; LARGEST];
-    let mut state = 1_u64;
+    let mut rng = SplitMix64::seed_from_u64(1);
     let mut during = Vec::new();
     for round in 0..10 {
         for _ in 0..100 {
-            for byte in &mut noise {
-                state ^= state << 13;
-                state ^= state >> 7;
-                state ^= state << 17;
-                *byte = state.to_le_bytes()[0];
-            }
+            rng.fill_bytes(&mut noise);
             for node in 1..=3 {
                 // A full socket buffer drops noise, which is all the same.
                 let _lost = socket.send_to(&noise, stage.cluster.sip(node));

@@ -232,7 +232,7 @@ impl Client {
 }
 
 fn md5(text: &str) -> String {
-    Md5::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(Md5::digest(text))
 }
 
 /// The trunk `caller` calls the user, who has registered, and whose client takes the call.

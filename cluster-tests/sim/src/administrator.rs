@@ -3,11 +3,12 @@
 //! Invariant: a version that was answered is there in the end, with its text, on every node; and the limits and the
 //! retention in force are those that the newest text says.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_admin::cluster_api::{ConfigChange, NewConfig};
 use holdline_storage::StateReader;
+use parking_lot::Mutex;
 
 use crate::host::Host;
 use crate::invariants::alarms::Pager;
@@ -36,7 +37,6 @@ impl Administrator {
                 if let Ok(outcome) = started.api.change_config(change).await {
                     answered
                         .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
                         .push((outcome.version, mark));
                 }
             });
@@ -49,7 +49,7 @@ impl Administrator {
     /// The state cannot be read.
     pub fn faults(&self, state: &StateReader, is_quiet: bool) -> anyhow::Result<Vec<String>> {
         let (kept, answered) =
-            (state.configs(), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+            (state.configs(), self.0.lock());
         let oldest = kept.first().map_or(0, |config| config.version);
         let lost = answered.iter().filter(|(version, mark)| {
             *version >= oldest

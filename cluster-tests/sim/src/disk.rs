@@ -3,17 +3,18 @@
 //! What a crash leaves is what the engine calls durable. How long a sync takes is up to the run.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_storage::engine::{
     DiskFault, Durability, Engine, EngineBatch, EngineError, KeyRange, Op, Read, ScanOrder, Visit,
 };
 use holdline_storage::{MemoryEngine, Table};
+use parking_lot::Mutex;
 
 use crate::net::HostId;
-use crate::trace::{FNV_OFFSET, fnv};
 
 /// Hears of what nodes write, at the moment they do.
 pub trait Witness: Send + Sync {
@@ -78,8 +79,8 @@ impl Disk {
     #[must_use]
     pub fn crash(&self) -> Self {
         let engine = self.engine.crash();
-        let sync_ms = self.lock().sync_ms;
-        let lies = self.lock().lies;
+        let sync_ms = self.shared.lock().sync_ms;
+        let lies = self.shared.lock().lies;
         let of = |are_cdrs| {
             let tables = Table::STATE.iter().filter(|table| (**table == Table::Cdrs) == are_cdrs);
             tables.fold(0_u64, |hash, table| hash.wrapping_add(sum(&engine, *table, EVERYTHING)))
@@ -92,25 +93,25 @@ impl Disk {
 
     /// From now on it only says that it has synced: a bug that the judge must find.
     pub fn lie(&self) {
-        self.lock().lies = true;
+        self.shared.lock().lies = true;
     }
 
     /// From now on a sync takes so long.
     pub fn set_sync(&self, ms: u64) {
-        self.lock().sync_ms = ms;
+        self.shared.lock().sync_ms = ms;
     }
 
     /// How long a sync takes.
     #[must_use]
     pub fn sync_time(&self) -> Duration {
-        Duration::from_millis(self.lock().sync_ms)
+        Duration::from_millis(self.shared.lock().sync_ms)
     }
 
     /// The hash of the replicated state.
     #[must_use]
     pub fn state_hash(&self) -> StateHash {
         let gaps = self.engine.get(Table::CdrIndex, &CDR_GAPS);
-        let shared = self.lock();
+        let shared = self.shared.lock();
         let cdrs = matches!(gaps, Ok(None)).then_some(shared.cdrs);
         StateHash { living: shared.living, cdrs }
     }
@@ -118,10 +119,6 @@ impl Disk {
     /// Lets the next write fail.
     pub fn fail(&self, fault: DiskFault) {
         self.engine.inject(fault);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// What the state's hash changes by when `op` is carried out: nothing, if it is about what a
@@ -202,7 +199,7 @@ impl Engine for Disk {
                     Op::DeleteRange(table, from, to) => one.delete_range(table, from, to),
                 }
                 self.engine.write(one, durability)?;
-                let mut shared = self.lock();
+                let mut shared = self.shared.lock();
                 let hash =
                     if written == Table::Cdrs { &mut shared.cdrs } else { &mut shared.living };
                 *hash = hash.wrapping_add(change);
@@ -212,10 +209,10 @@ impl Engine for Disk {
             }
             return Ok(());
         }
-        let lies = self.lock().lies;
+        let lies = self.shared.lock().lies;
         let durability = if lies { Durability::Buffered } else { durability };
         self.engine.write(batch, durability)?;
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         shared.buffered.extend(ops);
         if durability == Durability::Synced {
             let durable = std::mem::take(&mut shared.buffered);
@@ -231,7 +228,7 @@ impl Engine for Disk {
 
     fn flush_state(&self) -> Result<(), EngineError> {
         self.engine.flush_state()?;
-        let durable = std::mem::take(&mut self.lock().buffered);
+        let durable = std::mem::take(&mut self.shared.lock().buffered);
         self.report(&durable);
         Ok(())
     }
@@ -254,8 +251,8 @@ fn sum(engine: &MemoryEngine, table: Table, range: KeyRange<'_>) -> u64 {
 }
 
 fn record(table: Table, key: &[u8], value: &[u8]) -> u64 {
-    let hash = fnv(FNV_OFFSET, &[table.ordinal()]);
-    fnv(fnv(fnv(hash, key), &[0xff]), value)
+    let hash = fnv1a(&[table.ordinal()]);
+    fnv1a_extend(fnv1a_extend(fnv1a_extend(hash, key), &[0xff]), value)
 }
 
 /// Keys of the log: group, index.

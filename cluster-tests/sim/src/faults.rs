@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::random::Random;
+use crate::rng::SimRng;
 
 /// Something that goes wrong. Nodes are named by their place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,18 +67,18 @@ impl fmt::Display for Planned {
 
 /// Faults between two times, for a cluster of so many nodes; a quarter of the time is quiet.
 #[must_use]
-pub fn plan(random: &mut Random, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Planned> {
+pub fn plan(rng: &mut SimRng, nodes: usize, from_ms: u64, to_ms: u64) -> Vec<Planned> {
     let mut planned = Vec::new();
     let mut at = from_ms;
     while at < to_ms {
-        let lasts = random.between(200, 4_000);
-        if !random.chance(250) {
-            let fault = one(random, nodes);
+        let lasts = rng.between(200, 4_000);
+        if !rng.chance(250) {
+            let fault = one(rng, nodes);
             let to = (at + lasts).min(to_ms);
             planned.push(Planned { fault, from_ms: at, to_ms: to });
         }
         // Some overlap.
-        at += random.between(lasts / 2, lasts + 1_000);
+        at += rng.between(lasts / 2, lasts + 1_000);
     }
     planned
 }
@@ -97,29 +97,29 @@ pub fn tame(mut planned: Vec<Planned>) -> Vec<Planned> {
     planned
 }
 
-fn one(random: &mut Random, nodes: usize) -> Fault {
+fn one(rng: &mut SimRng, nodes: usize) -> Fault {
     let count = u64::try_from(nodes).unwrap_or(u64::MAX);
-    let mut node = || usize::try_from(random.below(count)).unwrap_or(0);
+    let mut node = || usize::try_from(rng.below(count)).unwrap_or(0);
     let (one, step) = (node(), node());
     let other = (one + 1 + step % nodes.saturating_sub(1).max(1)) % nodes.max(1);
-    match random.below(24) {
+    match rng.below(24) {
         0 => Fault::CutOneWay(one, other),
         1 => Fault::Cut(one, other),
         2 => Fault::Deaf(one),
         3 => Fault::Mute(one),
         4 | 5 => Fault::Isolate(one),
         6 => Fault::Unplug(one),
-        7 => Fault::Loss(random.between(10, 250)),
-        8 => Fault::Delay(random.between(5, 120)),
-        9 => Fault::Disorder(random.between(20, 400)),
+        7 => Fault::Loss(rng.between(10, 250)),
+        8 => Fault::Delay(rng.between(5, 120)),
+        9 => Fault::Disorder(rng.between(20, 400)),
         10..=12 => Fault::Kill(one),
         13 | 14 => Fault::PowerCut(one),
         15 => Fault::Blackout,
         16 => Fault::Stop(one),
-        17 => Fault::SlowDisk(one, random.between(5, 400)),
+        17 => Fault::SlowDisk(one, rng.between(5, 400)),
         18 => Fault::DiskFails(one),
         19 => {
-            let ms = i64::try_from(random.between(0, 120_000)).unwrap_or(0);
+            let ms = i64::try_from(rng.between(0, 120_000)).unwrap_or(0);
             Fault::WallJump(one, ms - 60_000)
         }
         20 => Fault::Drain(one),

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
@@ -13,6 +13,7 @@ use holdline_server::bootstrap::Node;
 use holdline_server::clock::Clock;
 use holdline_server::node_runner::{NodeContext, NodeRunner as _};
 use metrics_exporter_prometheus::PrometheusHandle;
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -100,7 +101,7 @@ impl Host {
     #[must_use]
     pub fn started(&self) -> Option<Started> {
         let run = self.run.as_ref()?;
-        run.started.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        run.started.lock().clone()
     }
 
     /// Starts the process.

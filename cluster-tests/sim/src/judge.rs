@@ -1,10 +1,11 @@
 //! Hears of everything at the moment it happens, and has each invariant look at it.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_storage::StateReader;
+use parking_lot::Mutex;
 
 use crate::disk::{StateHash, Witness};
 use crate::invariants::committed::Committed;
@@ -45,50 +46,46 @@ impl Judge {
     /// From now on the checker of rule one does not learn what is committed, so that everything seems to
     /// be said too soon: a bug that it must find.
     pub fn learn_late(&self) {
-        self.lock().late = true;
+        self.0.lock().late = true;
     }
 
     /// Notes a fault that was found elsewhere.
     pub fn fault(&self, fault: String) {
-        self.lock().faults.push(fault);
+        self.0.lock().faults.push(fault);
     }
 
     /// What was found so far.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
-        self.lock().faults.clone()
+        self.0.lock().faults.clone()
     }
 
     /// The state that the log says, as far as any node has applied it.
     #[must_use]
     pub fn state(&self) -> StateReader {
-        self.lock().committed.reader()
+        self.0.lock().committed.reader()
     }
 
     /// Index of the last entry that any node has applied.
     #[must_use]
     pub fn applied(&self) -> u64 {
-        self.lock().committed.index()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, JudgeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().committed.index()
     }
 }
 
 impl Witness for Judge {
     fn durable(&self, host: HostId, index: u64, entry: &Bytes) {
-        self.lock().committed.durable(host, index, entry);
+        self.0.lock().committed.durable(host, index, entry);
     }
 
     fn gone(&self, host: HostId, from: u64, to: u64, purged: bool) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let fault = state.committed.gone(host, from, to, purged);
         state.faults.extend(fault);
     }
 
     fn applied(&self, host: HostId, mark: &[u8], hash: StateHash) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let JudgeState { committed, rule_one, faults, late, .. } = &mut *state;
         match committed.applied(host, mark, hash) {
             Ok(_) if *late => {}
@@ -104,7 +101,7 @@ pub struct OnTheWire(pub Judge);
 
 impl Tap for OnTheWire {
     fn sent(&mut self, at_us: u64, host: HostId, _from: SocketAddr, to: SocketAddr, bytes: &Bytes) {
-        let mut state = self.0.lock();
+        let mut state = self.0.0.lock();
         let found = state.rule_one.sent(bytes).into_iter().chain(state.sequence.sent(to, bytes));
         let ms = at_us / 1000;
         let found: Vec<_> =

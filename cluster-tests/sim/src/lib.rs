@@ -4,7 +4,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`os`] | time and randomness, beneath the standard library |
-//! | [`random`], [`trace`] | the seed's numbers; what happened |
+//! | [`rng`], [`trace`] | the seed's numbers; what happened |
 //! | [`net`] | links, datagrams, streams |
 //! | [`disk`] | a disk with a witness |
 //! | [`machine`], [`host`] | what a node stands on; a node with its clocks |
@@ -32,7 +32,7 @@ pub mod judge;
 pub mod machine;
 pub mod net;
 pub mod os;
-pub mod random;
+pub mod rng;
 pub mod run;
 pub mod trace;
 pub mod workload;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use holdline_admin::ClusterApi;
@@ -15,6 +15,7 @@ use holdline_rpc::Connect;
 use holdline_server::bootstrap::{AlarmSender, Machine, NodeError};
 use holdline_storage::{DataDir, LogOptions, LogStore, SnapshotStore, StateStore};
 use holdline_transport::{Datagram, SocketOptions, Sockets};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -115,7 +116,7 @@ impl Machine for SimMachine {
 
     fn started(&self, raft: &RaftHandle, api: &Arc<dyn ClusterApi>) -> bool {
         let started = Started { raft: raft.clone(), api: Arc::clone(api) };
-        *self.started.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
+        *self.started.lock() = Some(started);
         // The admin API is driven without HTTP.
         false
     }

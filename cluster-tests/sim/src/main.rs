@@ -1,7 +1,6 @@
 //! `sim`: runs seeds.
 
 use std::process::{Command, ExitCode, Stdio};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use clap::Parser;
 use holdline_sim::invariants::LEFT_OUT;
 use holdline_sim::os;
 use holdline_sim::run::{self, Mutant, Plan};
+use parking_lot::Mutex;
 
 /// Runs whole clusters on virtual time, each decided by a seed.
 #[derive(Debug, Parser)]
@@ -125,7 +125,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
     let work = || -> anyhow::Result<()> {
         loop {
             let seed = {
-                let mut next = next.lock().map_err(|_| anyhow::anyhow!("a worker panicked"))?;
+                let mut next = next.lock();
                 let over =
                     limit.is_some_and(|limit| os::real_time().saturating_sub(began) >= limit);
                 let all = args.seeds.is_some_and(|seeds| *next >= args.seed + seeds);
@@ -148,7 +148,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
                 command.arg("--wild-clocks");
             }
             let output = command.stdin(Stdio::null()).output().context("a run")?;
-            let mut counts = counts.lock().map_err(|_| anyhow::anyhow!("a worker panicked"))?;
+            let mut counts = counts.lock();
             counts.0 += 1;
             print!("{}", String::from_utf8_lossy(&output.stdout));
             if !output.status.success() {
@@ -164,7 +164,7 @@ fn many(args: &Args) -> anyhow::Result<ExitCode> {
         }
         Ok(())
     })?;
-    let (runs, failed) = counts.into_inner().map_err(|_| anyhow::anyhow!("a worker panicked"))?;
+    let (runs, failed) = counts.into_inner();
     let took = os::real_time().saturating_sub(began).as_secs();
     println!("sim: {runs} seeds in {took} s, {} failed {failed:?}; {LEFT_OUT}", failed.len());
     Ok(if runs > 0 && failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

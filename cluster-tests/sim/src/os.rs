@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use rustix::time::ClockId;
 
-use crate::random::Random;
+use crate::rng::SimRng;
 
 /// What a thread's clocks show.
 #[derive(Clone, Copy, Debug)]
@@ -49,12 +49,12 @@ impl Reading {
 
 thread_local! {
     static CLOCK: Cell<SimClock> = const { Cell::new(SimClock::Real) };
-    static RANDOM: Cell<Option<Random>> = const { Cell::new(None) };
+    static RNG: Cell<Option<SimRng>> = const { Cell::new(None) };
 }
 
 /// From now on this thread's randomness comes from `seed`.
 pub fn seed(seed: u64) {
-    RANDOM.set(Some(Random::new(seed)));
+    RNG.set(Some(SimRng::new(seed)));
 }
 
 /// Sets this thread's clocks until the returned value is dropped.
@@ -139,10 +139,10 @@ extern "C" fn getrandom(to: *mut c_void, length: usize, _flags: c_uint) -> isize
         to.cast::<u8>().write_bytes(0, length);
         std::slice::from_raw_parts_mut(to.cast::<u8>(), length)
     };
-    let filled = match RANDOM.get() {
-        Some(mut random) => {
-            random.fill(bytes);
-            RANDOM.set(Some(random));
+    let filled = match RNG.take() {
+        Some(mut rng) => {
+            rng.fill(bytes);
+            RNG.set(Some(rng));
             length
         }
         None => rustix::rand::getrandom(bytes, rustix::rand::GetRandomFlags::empty()).unwrap_or(0),
@@ -191,8 +191,8 @@ mod tests {
         assert_ne!(std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap(), Duration::ZERO);
         let first = shown();
         while shown() == first {}
-        let random = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 1);
-        let other = std::thread::spawn(random).join().unwrap();
-        assert_ne!(random(), other);
+        let hash = || std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 1);
+        let other = std::thread::spawn(hash).join().unwrap();
+        assert_ne!(hash(), other);
     }
 }

@@ -10,7 +10,7 @@ use crate::faults::{self, Planned};
 use crate::invariants::{convergence, ledgers};
 use crate::net::Counts;
 use crate::os::{self, Reading};
-use crate::random::Random;
+use crate::rng::SimRng;
 use crate::trace::Trace;
 use crate::workload::{self, Workload};
 use crate::world::{SLOW, World};
@@ -104,24 +104,24 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     // Made while time still passes: it measures how fast the processor's counter runs.
     let metrics = PrometheusBuilder::new().build_recorder().handle();
     let _still = os::still(Reading::default());
-    let mut random = Random::new(plan.seed);
-    let nodes = plan.nodes.unwrap_or(if random.chance(300) { 5 } else { 3 });
+    let mut rng = SimRng::new(plan.seed);
+    let nodes = plan.nodes.unwrap_or(if rng.chance(300) { 5 } else { 3 });
     let cluster = Cluster {
         nodes,
-        slots: random.pick(&[8, 16, 64]).unwrap_or(16),
-        snapshot_threshold: random.pick(&[120, 400, 200_000]).unwrap_or(400),
-        hand_back_ms: random.between(300, 2_000),
+        slots: rng.pick(&[8, 16, 64]).unwrap_or(16),
+        snapshot_threshold: rng.pick(&[120, 400, 200_000]).unwrap_or(400),
+        hand_back_ms: rng.between(300, 2_000),
     };
     // A quarter of the runs has clocks that are a few per cent apart: within the margin of leases.
-    let skew = if plan.faults && random.chance(250) { 30_000 } else { 200 };
-    let mut world = World::new(cluster, skew, &mut random, Trace::new(plan.trace), &metrics)?;
+    let skew = if plan.faults && rng.chance(250) { 30_000 } else { 200 };
+    let mut world = World::new(cluster, skew, &mut rng, Trace::new(plan.trace), &metrics)?;
     let doors = (0..nodes).map(config::door).collect();
-    let workload = Workload::new(random.fork(), doors, random.between(40, 300));
+    let workload = Workload::new(rng.fork(), doors, rng.between(40, 300));
     let end = FORMED_MS + plan.work_ms;
     let planned = match plan.mutant {
         Some(Mutant::SlowClock) => cut_off_again_and_again(end),
         _ if plan.faults => {
-            let planned = faults::plan(&mut random, nodes, FORMED_MS, end);
+            let planned = faults::plan(&mut rng, nodes, FORMED_MS, end);
             if plan.wild_clocks { planned } else { faults::tame(planned) }
         }
         _ => Vec::new(),
@@ -130,7 +130,7 @@ pub fn run(plan: &Plan) -> anyhow::Result<Outcome> {
     let mut run = Run {
         world,
         workload,
-        random,
+        rng,
         planned,
         fresh: Vec::new(),
         administrator: Administrator::default(),
@@ -149,7 +149,7 @@ fn cut_off_again_and_again(end: u64) -> Vec<Planned> {
 struct Run {
     world: World,
     workload: Workload,
-    random: Random,
+    rng: SimRng,
     planned: Vec<Planned>,
     fresh: Vec<String>,
     administrator: Administrator,
@@ -158,7 +158,7 @@ struct Run {
 impl Run {
     fn whole(&mut self, plan: &Plan) -> anyhow::Result<()> {
         let [callee, _] = &mut self.world.callees;
-        for order in workload::scripts(&mut self.random) {
+        for order in workload::scripts(&mut self.rng) {
             callee.order(0, order);
         }
         for node in 0..self.world.hosts.len() {

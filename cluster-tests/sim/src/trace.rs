@@ -6,6 +6,8 @@
 use std::fmt::{self, Write as _};
 use std::io::Write as _;
 
+use holdline_model::hash::{fnv1a, fnv1a_extend};
+
 /// The trace of a run.
 #[derive(Debug, Default)]
 pub struct Trace {
@@ -19,7 +21,7 @@ impl Trace {
     /// An empty trace; `prints` says whether its lines go to the standard output.
     #[must_use]
     pub fn new(prints: bool) -> Self {
-        Self { hash: FNV_OFFSET, prints, ..Self::default() }
+        Self { hash: fnv1a(&[]), prints, ..Self::default() }
     }
 
     /// Notes what happened at a time of the simulation, in microseconds.
@@ -27,7 +29,7 @@ impl Trace {
         self.line.clear();
         // Writing to a string does not fail.
         let _infallible = writeln!(self.line, "{:>6}.{:03} {what}", at_us / 1000, at_us % 1000);
-        self.hash = fnv(self.hash, self.line.as_bytes());
+        self.hash = fnv1a_extend(self.hash, self.line.as_bytes());
         self.lines += 1;
         if self.prints {
             // A reader that has gone does not end the run.
@@ -47,15 +49,3 @@ impl Trace {
         self.lines
     }
 }
-
-/// FNV-1a: what is hashed is ours, so nobody looks for collisions.
-#[must_use]
-pub fn fnv(mut hash: u64, bytes: &[u8]) -> u64 {
-    for byte in bytes {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
-    }
-    hash
-}
-
-/// What FNV-1a starts from.
-pub const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use holdline_cluster_tests::ua::{CalleeScript, CallerPlan, Last, Order, When};
 
-use crate::random::Random;
+use crate::rng::SimRng;
 
 /// A kind of call: the prefix of its number, which chooses the callee's script.
 const KINDS: [(&str, &str); 9] = [
@@ -22,7 +22,7 @@ const KINDS: [(&str, &str); 9] = [
 /// Calls to be placed.
 #[derive(Debug)]
 pub struct Workload {
-    random: Random,
+    rng: SimRng,
     doors: Vec<SocketAddr>,
     placed: u64,
     next_ms: u64,
@@ -32,8 +32,8 @@ pub struct Workload {
 impl Workload {
     /// Calls to `doors`, the nodes' SIP addresses; one in `every_ms` milliseconds.
     #[must_use]
-    pub fn new(random: Random, doors: Vec<SocketAddr>, every_ms: u64) -> Self {
-        Self { random, doors, placed: 0, next_ms: 0, every_ms }
+    pub fn new(rng: SimRng, doors: Vec<SocketAddr>, every_ms: u64) -> Self {
+        Self { rng, doors, placed: 0, next_ms: 0, every_ms }
     }
 
     /// The calls that are due.
@@ -41,8 +41,8 @@ impl Workload {
         if now_ms < self.next_ms {
             return None;
         }
-        self.next_ms = now_ms + self.random.between(1, self.every_ms * 2);
-        let kind = self.random.pick(&KINDS).map_or("10", |(prefix, _)| prefix);
+        self.next_ms = now_ms + self.rng.between(1, self.every_ms * 2);
+        let kind = self.rng.pick(&KINDS).map_or("10", |(prefix, _)| prefix);
         self.call(kind)
     }
 
@@ -61,16 +61,16 @@ impl Workload {
 
     fn call(&mut self, kind: &str) -> Option<Order> {
         self.placed += 1;
-        let to = self.random.pick(&self.doors)?;
+        let to = self.rng.pick(&self.doors)?;
         let number = format!("{kind}{:06}", self.placed);
-        let talk = match self.random.below(4) {
-            0 => self.random.between(0, 300),
-            3 => self.random.between(3_000, 9_000),
-            _ => self.random.between(300, 3_000),
+        let talk = match self.rng.below(4) {
+            0 => self.rng.between(0, 300),
+            3 => self.rng.between(3_000, 9_000),
+            _ => self.rng.between(300, 3_000),
         };
         let mut plan = CallerPlan::hold(number, to).hang_up_after_ms(talk);
         match kind {
-            "13" => plan.cancel = When::ms(self.random.between(0, 1_500)),
+            "13" => plan.cancel = When::ms(self.rng.between(0, 1_500)),
             "15" => plan.hang_up = When::Told,
             "17" => plan.late_offer = true,
             _ => {}
@@ -81,21 +81,21 @@ impl Workload {
 
 /// What the first callee does.
 #[must_use]
-pub fn scripts(random: &mut Random) -> Vec<Order> {
+pub fn scripts(rng: &mut SimRng) -> Vec<Order> {
     let answer = CalleeScript::answer_after_ms;
-    let early = CalleeScript { early_media: true, ..answer(random.between(100, 800)) };
-    let hangs_up = CalleeScript { hang_up: When::ms(random.between(100, 3_000)), ..answer(100) };
+    let early = CalleeScript { early_media: true, ..answer(rng.between(100, 800)) };
+    let hangs_up = CalleeScript { hang_up: When::ms(rng.between(100, 3_000)), ..answer(100) };
     let refuses =
         CalleeScript { last: Last::Refuse(503, When::AT_ONCE), ..CalleeScript::refuse(503) };
     let all = [
         ("10", answer(0)),
-        ("11", answer(random.between(200, 1_500))),
+        ("11", answer(rng.between(200, 1_500))),
         ("12", CalleeScript::refuse(486)),
         ("13", CalleeScript::ring_only()),
         ("14", early),
         ("15", hangs_up),
         ("16", CalleeScript::ring_only()),
-        ("17", answer(random.between(0, 200))),
+        ("17", answer(rng.between(0, 200))),
         ("20", refuses),
     ];
     all.map(|(prefix, script)| Order::Script(prefix.to_owned(), script)).into()

@@ -21,7 +21,7 @@ use crate::invariants::leader::Leaders;
 use crate::invariants::owner::{self, Acting};
 use crate::judge::{Judge, OnTheWire};
 use crate::net::{HostId, Link, Net};
-use crate::random::Random;
+use crate::rng::SimRng;
 use crate::run::Mutant;
 use crate::trace::Trace;
 
@@ -67,12 +67,12 @@ impl World {
     pub fn new(
         cluster: Cluster,
         skew: u64,
-        random: &mut Random,
+        rng: &mut SimRng,
         trace: Trace,
         metrics: &PrometheusHandle,
     ) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("holdline-sim-").tempdir_in(scratch())?;
-        let net = Net::new(random.fork(), trace);
+        let net = Net::new(rng.fork(), trace);
         let judge = Judge::new(cluster.nodes)?;
         net.tap(Box::new(OnTheWire(judge.clone())));
         let nodes = 0..cluster.nodes;
@@ -83,15 +83,15 @@ impl World {
             let id = HostId(node);
             let config = cluster.config(node, &folder.path().join(node.to_string()))?;
             let disk = Disk::new(id, Arc::new(judge.clone()));
-            disk.set_sync(random.between(0, 2));
-            let clocks = clocks(random, skew);
+            disk.set_sync(rng.between(0, 2));
+            let clocks = clocks(rng, skew);
             let (net, by_rpc) = (net.clone(), Arc::clone(&hosts_by_rpc));
             hosts.push(Host::new(id, config, net, by_rpc, disk, clocks, metrics.clone()));
         }
         let base = Instant::now();
         let mut far_end = |at: SocketAddr, number: usize| {
             let place = net.boot(HostId(cluster.nodes + number));
-            FarEnd::new(at, place, random.number(), base)
+            FarEnd::new(at, place, rng.number(), base)
         };
         let (caller, callees) = (far_end(CALLER, 0), [far_end(CALLEE, 1), far_end(BACKUP, 2)]);
         Ok(Self {
@@ -361,10 +361,10 @@ fn scratch() -> std::path::PathBuf {
     if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() }
 }
 
-fn clocks(random: &mut Random, skew: u64) -> Clocks {
+fn clocks(rng: &mut SimRng, skew: u64) -> Clocks {
     Clocks {
-        origin: Duration::from_millis(random.between(10_000, 10_000_000)),
-        wall: Duration::from_secs(TRUE_START_S) + Duration::from_millis(random.between(0, 200)),
-        rate: 1_000_000 - skew + random.between(0, skew * 2),
+        origin: Duration::from_millis(rng.between(10_000, 10_000_000)),
+        wall: Duration::from_secs(TRUE_START_S) + Duration::from_millis(rng.between(0, 200)),
+        rate: 1_000_000 - skew + rng.between(0, skew * 2),
     }
 }

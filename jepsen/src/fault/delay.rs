@@ -13,10 +13,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use nfq::{Message, Queue, Verdict};
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 use tokio::time::Instant;
 
 use super::{Aim, Choice, Evidence, Fault, FaultTarget};
-use crate::workload::WorkloadDice;
 use crate::world::{Lan, Needs, World, run};
 
 pub(super) const CHOICE: Choice = Choice::new(
@@ -134,11 +135,11 @@ impl Ord for Held {
 
 /// Lets frames pass when they are due, until it is told to stop.
 fn hold(mut queue: Queue, stop: &AtomicBool, held: &AtomicU64) {
-    let mut dice = WorkloadDice::new(u64::from(QUEUE));
+    let mut rng = SplitMix64::seed_from_u64(u64::from(QUEUE));
     let mut waiting = BinaryHeap::new();
     while !stop.load(Ordering::Relaxed) {
         while let Ok(frame) = queue.recv() {
-            let due = Instant::now() + Duration::from_micros(dice.between(LEAST_US, MOST_US));
+            let due = Instant::now() + Duration::from_micros(rng.random_range(LEAST_US..=MOST_US));
             let number = held.fetch_add(1, Ordering::Relaxed);
             waiting.push(Held(Reverse((due, number)), frame));
         }

@@ -1,7 +1,8 @@
 //! Where everybody writes the history down.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -57,7 +58,7 @@ impl Recorder {
     }
 
     fn add(&self, ty: OpType, process: Process, f: &str, value: edn::Value, error: Option<String>) {
-        let mut ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ops = self.ops.lock();
         // Under the lock, so that the order of the lines is that of their times.
         let time = self.nanos(Instant::now());
         let index = u64::try_from(ops.len()).unwrap_or(u64::MAX);
@@ -67,6 +68,6 @@ impl Recorder {
     /// What was written so far.
     #[must_use]
     pub fn history(&self) -> History {
-        History { ops: self.ops.lock().unwrap_or_else(PoisonError::into_inner).clone() }
+        History { ops: self.ops.lock().clone() }
     }
 }

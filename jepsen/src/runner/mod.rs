@@ -16,6 +16,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use holdline_cluster_tests::ua::AgentError;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -24,7 +27,7 @@ use crate::checker;
 use crate::fact::Converged;
 use crate::history::{History, Recorder};
 use crate::workload::{
-    ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, WorkloadDice, administer, consume,
+    ADMINISTRATORS, Calls, Kind, ProbeWorkload, Registers, administer, consume,
     final_states, limit, page, resources, storm,
 };
 use crate::world::{DRAINED, Needs, Place, World};
@@ -51,7 +54,7 @@ struct Run<'a> {
     world: World,
     calls: Arc<Calls>,
     registers: Arc<Registers>,
-    dice: WorkloadDice,
+    rng: SplitMix64,
     say: Say<'a>,
 }
 
@@ -69,8 +72,8 @@ pub async fn run(place: Place, plan: &Plan, say: Say<'_>) -> anyhow::Result<Hist
         World::open(place, &needs, plan.request.transport, plan.seed, recorder.clone()).await?;
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), recorder.clone()).await?);
     let registers = Registers::new(world.admins(), recorder.clone());
-    let dice = WorkloadDice::new(plan.seed);
-    let mut run = Run { plan, world, calls, registers, dice, say };
+    let rng = SplitMix64::seed_from_u64(plan.seed);
+    let mut run = Run { plan, world, calls, registers, rng, say };
     let outcome = run.carry_out().await;
     // A history of a run that broke off is evidence, too.
     if let Err(error) = &outcome {
@@ -106,12 +109,12 @@ impl Run<'_> {
             Arc::clone(&self.calls),
             self.addresses(),
             self.plan.request.rate,
-            self.dice.fork(),
+            self.rng.fork(),
         ));
         if self.plan.workload == Workload::Limits {
             limit(&self.world.cluster, &recorder)?;
             let (agents, to) = (Arc::clone(&self.world.agents), self.addresses());
-            let storm = storm(agents, to, self.dice.fork());
+            let storm = storm(agents, to, self.rng.fork());
             traffic.spawn(async move {
                 if let Err(error) = storm.await {
                     eprintln!("jepsen: the limited calls have ended: {error}");
@@ -120,8 +123,8 @@ impl Run<'_> {
         }
         for number in (1..=ADMINISTRATORS).filter(|_| self.plan.workload == Workload::Configuration)
         {
-            let (admins, dice) = (self.world.admins(), self.dice.fork());
-            observers.spawn(administer(number, admins, recorder.clone(), dice));
+            let (admins, rng) = (self.world.admins(), self.rng.fork());
+            observers.spawn(administer(number, admins, recorder.clone(), rng));
         }
         tokio::time::sleep(WARM_UP).await;
         resources(&mut self.world, "before").await;
@@ -159,7 +162,7 @@ impl Run<'_> {
     fn pager(&mut self, last: watch::Receiver<bool>) -> impl Future<Output = ()> + use<> {
         let at = (self.world.cluster.site().callee().ip(), 8080).into();
         let paged =
-            page(at, self.world.admins(), self.world.recorder.clone(), self.dice.fork(), last);
+            page(at, self.world.admins(), self.world.recorder.clone(), self.rng.fork(), last);
         async move {
             if let Err(error) = paged.await {
                 eprintln!("jepsen: the workload of alarms has ended: {error:#}");
@@ -210,18 +213,18 @@ async fn background(
     calls: Arc<Calls>,
     to: Vec<(u64, std::net::SocketAddr)>,
     rate: u64,
-    mut dice: WorkloadDice,
+    mut rng: SplitMix64,
 ) {
     let apart_us = 1_000_000 / rate.max(1);
     loop {
-        let (Some(kind), Some(via)) = (dice.pick(&Kind::BACKGROUND), dice.pick(&to)) else {
+        let (Some(kind), Some(via)) = (Kind::BACKGROUND.choose(&mut rng), to.choose(&mut rng)) else {
             return;
         };
         let (kind, via) = (*kind, *via);
         if calls.place(kind, via, 1, None).await.is_err() {
             return;
         }
-        let pause = dice.between(apart_us * 2 / 5, apart_us * 8 / 5);
+        let pause = rng.random_range(apart_us * 2 / 5..=apart_us * 8 / 5);
         tokio::time::sleep(Duration::from_micros(pause)).await;
     }
 }

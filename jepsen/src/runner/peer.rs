@@ -14,6 +14,8 @@ use std::time::Duration;
 use anyhow::Context as _;
 use holdline_cluster_tests::cluster::{SIP_PORT, Site};
 use holdline_cluster_tests::ua::Agent;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -22,7 +24,7 @@ use super::salvo::{Half, Salvo};
 use super::{END_LIMIT, FRESH, Say, WARM_UP, background};
 use crate::fact::{Effect, Heal, Inject, Run};
 use crate::history::{History, Recorder};
-use crate::workload::{Calls, Kind, WorkloadDice};
+use crate::workload::{Calls, Kind};
 use crate::world::{Agents, Lan, NODES, Place, has};
 
 /// How long after a kill the address moves.
@@ -77,19 +79,19 @@ pub async fn run_peer(
         callee: Agent::start(nodes.site.callee(), seed.wrapping_mul(2).wrapping_add(1))?,
     });
     let calls = Arc::new(Calls::new(agents, recorder.clone()).await?);
-    let mut dice = WorkloadDice::new(seed);
+    let mut rng = SplitMix64::seed_from_u64(seed);
     let mut tasks = JoinSet::new();
     let watched = Arc::clone(&calls);
     tasks.spawn(async move { watched.watch().await });
     tokio::time::sleep(BACK).await;
     let addresses: Vec<_> = (1..=NODES).map(|id| (id, nodes.site.node(id, SIP_PORT))).collect();
     let mut traffic = JoinSet::new();
-    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, dice.fork()));
+    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
     tokio::time::sleep(WARM_UP).await;
     for id in 1..=kills {
-        let node = dice.between(1, NODES);
+        let node = rng.random_range(1..=NODES);
         say(&format!("fault {id} of {kills}: kill (kamailio {node})"));
-        nodes.strike(id, node, &calls, &recorder, &mut dice).await?;
+        nodes.strike(id, node, &calls, &recorder, &mut rng).await?;
         tokio::time::sleep(DEAD / 3).await;
     }
     traffic.abort_all();
@@ -217,13 +219,13 @@ impl Nodes {
         node: u64,
         calls: &Calls,
         recorder: &Recorder,
-        dice: &mut WorkloadDice,
+        rng: &mut SplitMix64,
     ) -> anyhow::Result<()> {
         let heir = node % NODES + 1;
         let via = (node, self.site.node(node, SIP_PORT));
         let mut salvo = Salvo::load(calls, id, via).await?;
         salvo.fire(Half::Before).await?;
-        tokio::time::sleep(Duration::from_micros(dice.between(0, 6000))).await;
+        tokio::time::sleep(Duration::from_micros(rng.random_range(0..=6000))).await;
         let inject = Inject { id, fault: "kill-random".into(), targets: vec![node], leader: None };
         recorder.fact("nemesis", "inject", &inject);
         let killed = self.kill(node)?;

@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::SipTransport;
+use rand::SeedableRng as _;
+use rand::seq::IndexedRandom as _;
+use rand_xoshiro::SplitMix64;
 
 use crate::fact;
 use crate::fault::{self, Choice};
-use crate::workload::{Kind, WorkloadDice};
+use crate::workload::Kind;
 
 /// What a fault takes besides its own time: calls are brought into their phases before it, and the
 /// cluster comes back after it.
@@ -104,13 +107,13 @@ impl Plan {
         if wanted.is_empty() {
             return Err(PlanError::Nothing(left_out.join("; ")));
         }
-        let mut dice = WorkloadDice::new(request.seed);
+        let mut rng = SplitMix64::seed_from_u64(request.seed);
         let budget = Duration::from_secs_f64(request.minutes.max(0.0) * 60.0);
         let mut faults = Vec::new();
         let mut takes = Duration::ZERO;
         let mut next = 0;
         loop {
-            let choice = if mix { dice.pick(&wanted) } else { wanted.get(next % wanted.len()) };
+            let choice = if mix { wanted.choose(&mut rng) } else { wanted.get(next % wanted.len()) };
             let Some(choice) = choice else { break };
             // The time around it, and a third of all that for quiet.
             takes += (choice.lasts + AROUND) * 4 / 3;

@@ -10,6 +10,8 @@ use anyhow::Context as _;
 use holdline_cluster_tests::cluster::SipTransport;
 use holdline_cluster_tests::cluster::{Admin, Cluster};
 use holdline_cluster_tests::ua::{Kind as MessageKind, UaMethod};
+use rand::SeedableRng as _;
+use rand_xoshiro::SplitMix64;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -18,7 +20,7 @@ use super::plan::{commit, now};
 use super::{CONVERGE_LIMIT, END_LIMIT, FRESH, Say, background};
 use crate::fact::{AnsweredFact, BilledFact, Effect, Heal, Inject, RestoreFact, Run};
 use crate::history::{History, OpType, Recorder};
-use crate::workload::{Calls, Kind, WorkloadDice};
+use crate::workload::{Calls, Kind};
 use crate::world::{NODES, Place, World};
 
 /// Traffic before a backup, and between it and the loss of the disks.
@@ -42,12 +44,12 @@ pub async fn run_restore(
     // What is lost with the disks is no fault: the calls are judged by what this run writes down of them.
     let calls = Arc::new(Calls::new(Arc::clone(&world.agents), Recorder::default()).await?);
     let addresses: Vec<_> = world.ids().map(|id| (id, world.cluster.sip(id))).collect();
-    let mut dice = WorkloadDice::new(seed);
+    let mut rng = SplitMix64::seed_from_u64(seed);
     let (no_more, last) = watch::channel(false);
     let mut billing = JoinSet::new();
     billing.spawn(bill(world.admins(), recorder.clone(), last));
     let mut traffic = JoinSet::new();
-    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, dice.fork()));
+    traffic.spawn(background(Arc::clone(&calls), addresses.clone(), RATE, rng.fork()));
     let key = key_file(world.cluster.folder())?;
     for number in 1..=restores {
         tokio::time::sleep(TRAFFIC).await;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -50,7 +52,7 @@ impl Run<'_> {
         let recorder = self.world.recorder.clone();
         let began = Instant::now();
         salvo.fire(Half::Before).await?;
-        tokio::time::sleep(Duration::from_micros(self.dice.between(0, FLIGHT_US))).await;
+        tokio::time::sleep(Duration::from_micros(self.rng.random_range(0..=FLIGHT_US))).await;
         let (name, targets) = (choice.name.to_owned(), vec![target.node]);
         let inject = Inject { id, fault: name, targets, leader: Some(target.leader) };
         recorder.fact("nemesis", "inject", &inject);
@@ -83,10 +85,10 @@ impl Run<'_> {
         let mut clients = JoinSet::new();
         if self.plan.workload == Workload::Admin && choice.name != "rolling-restart" {
             let keys: Vec<u64> = self.world.ids().filter(|id| *id != target.node).collect();
-            let key = self.dice.pick(&keys).copied().unwrap_or(1);
+            let key = keys.choose(&mut self.rng).copied().unwrap_or(1);
             for _ in 0..CLIENTS {
                 let registers = Arc::clone(&self.registers);
-                clients.spawn(Registers::client(registers, key, self.dice.fork()));
+                clients.spawn(Registers::client(registers, key, self.rng.fork()));
             }
             tokio::time::sleep(CLIENTS_FIRST).await;
         }
@@ -100,8 +102,8 @@ impl Run<'_> {
         let all: Vec<u64> = self.world.ids().collect();
         let node = match aim {
             Aim::Leader => leader,
-            Aim::Follower | Aim::Bystander => *self.dice.pick(&others).unwrap_or(&leader),
-            Aim::Any => *self.dice.pick(&all).unwrap_or(&leader),
+            Aim::Follower | Aim::Bystander => *others.choose(&mut self.rng).unwrap_or(&leader),
+            Aim::Any => *all.choose(&mut self.rng).unwrap_or(&leader),
         };
         Ok(FaultTarget { node, leader })
     }

@@ -10,9 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Admin, AdminError};
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_xoshiro::SplitMix64;
 use tokio::time::Instant;
 
-use super::dice::WorkloadDice;
 use crate::fact::RegisterFact;
 use crate::history::{OpType, Recorder};
 
@@ -42,17 +44,17 @@ impl Registers {
     }
 
     /// One client, until it is dropped. It works on the register `key`.
-    pub async fn client(self: Arc<Self>, key: u64, mut dice: WorkloadDice) {
+    pub async fn client(self: Arc<Self>, key: u64, mut rng: SplitMix64) {
         let mut process = self.process();
         loop {
-            let write = dice.between(0, 2) > 0;
-            let value = write.then(|| dice.between(0, 1) == 1);
-            let Some((via, admin)) = dice.pick(&self.admins).cloned() else { return };
+            let write = rng.random_range(0..=2) > 0;
+            let value = write.then(|| rng.random_range(0..=1) == 1);
+            let Some((via, admin)) = self.admins.choose(&mut rng).cloned() else { return };
             if self.operate(process, key, value, via, &admin).await == OpType::Info {
                 // A process of which nobody knows what it did does nothing more.
                 process = self.process();
             }
-            tokio::time::sleep(Duration::from_millis(dice.between(5, PAUSE_MS))).await;
+            tokio::time::sleep(Duration::from_millis(rng.random_range(5..=PAUSE_MS))).await;
         }
     }
 

@@ -8,10 +8,12 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use holdline_cluster_tests::cluster::Admin;
 use holdline_cluster_tests::webhook::WebhookSink;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_xoshiro::SplitMix64;
 use serde_json::json;
 use tokio::sync::watch;
 
-use super::dice::WorkloadDice;
 use crate::history::Recorder;
 
 /// Works until `last` is true; then waits until nothing is owed, and writes the ledger down.
@@ -22,16 +24,16 @@ pub async fn page(
     at: SocketAddr,
     admins: Vec<(u64, Admin)>,
     recorder: Recorder,
-    mut dice: WorkloadDice,
+    mut rng: SplitMix64,
     last: watch::Receiver<bool>,
 ) -> anyhow::Result<()> {
     let sink = WebhookSink::start(at, None).await?;
     configure(&admins.first().context("no node")?.1, at).await?;
     loop {
-        tokio::time::sleep(Duration::from_millis(dice.between(100, 900))).await;
-        let (_, admin) = dice.pick(&admins).context("no node")?;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(100..=900))).await;
+        let (_, admin) = admins.choose(&mut rng).context("no node")?;
         let is_over = *last.borrow();
-        sink.refuse(!is_over && dice.between(0, 4) == 0);
+        sink.refuse(!is_over && rng.random_range(0..=4) == 0);
         if !is_over {
             // What fails is passed over: the ledger has what was committed.
             let _outcome = operate(admin).await;

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_cluster_tests::ua::{
     AgentError, CalleeScript, CallerPlan, Ledger, Order, Tell, UaRole, When,
 };
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::fact::CallFact;
@@ -160,7 +161,7 @@ impl Calls {
             // Every call is a process of its own: it does one thing, once.
             let process = CALLS_FROM + place;
             self.recorder.invoke(process, "call", &call);
-            self.open().push(Open { process, call, since: Instant::now() });
+            self.open.lock().push(Open { process, call, since: Instant::now() });
             let (hang_up, cancel) = (kind.hang_up, kind.cancel);
             let plan = CallerPlan { hang_up, cancel, ..CallerPlan::hold(number.clone(), to) };
             orders.push(Order::Place(plan));
@@ -207,12 +208,12 @@ impl Calls {
     #[must_use]
     pub fn still_open(&self) -> usize {
         self.look();
-        self.open().len()
+        self.open.lock().len()
     }
 
     /// Gives up all calls that are not over: nobody knows what becomes of them.
     pub fn give_up(&self) {
-        for open in self.open().drain(..) {
+        for open in self.open.lock().drain(..) {
             let error = Some("not over at the end of the run".to_owned());
             self.recorder.end(open.process, OpType::Info, "call", &open.call, error);
         }
@@ -240,14 +241,10 @@ impl Calls {
         }
     }
 
-    fn open(&self) -> MutexGuard<'_, Vec<Open>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn look(&self) {
         let caller = self.agents.caller.ledger();
         let callee = self.agents.callee.ledger();
-        self.open().retain(|open| match outcome(open, &caller, &callee) {
+        self.open.lock().retain(|open| match outcome(open, &caller, &callee) {
             Some((ty, error)) => {
                 self.recorder.end(open.process, ty, "call", &open.call, error);
                 false

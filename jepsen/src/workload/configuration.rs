@@ -6,9 +6,11 @@
 use std::time::Duration;
 
 use holdline_cluster_tests::cluster::{Admin, AdminError};
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_xoshiro::SplitMix64;
 use serde_json::{Value, json};
 
-use super::dice::WorkloadDice;
 use crate::fact::ConfigFact;
 use crate::history::{OpType, Recorder};
 
@@ -27,14 +29,14 @@ pub async fn administer(
     number: u64,
     admins: Vec<(u64, Admin)>,
     recorder: Recorder,
-    mut dice: WorkloadDice,
+    mut rng: SplitMix64,
 ) {
     let (mut base, mut seen) = (String::new(), 0);
     // Each operation is a process of its own.
     for mark in number * EACH.. {
-        let Some((via, admin)) = dice.pick(&admins) else { return };
-        let writes = !base.is_empty() && dice.between(0, 2) == 0;
-        let expected = (writes && dice.between(0, 1) == 0).then_some(seen);
+        let Some((via, admin)) = admins.choose(&mut rng) else { return };
+        let writes = !base.is_empty() && rng.random_range(0..=2) == 0;
+        let expected = (writes && rng.random_range(0..=1) == 0).then_some(seen);
         let mut fact = ConfigFact { via: *via, mark, expected, ..ConfigFact::default() };
         let f = if writes { "config-write" } else { "config-read" };
         recorder.invoke(mark, f, &fact);
@@ -48,7 +50,7 @@ pub async fn administer(
         let (ty, error) =
             outcome.map_or_else(|(ty, error)| (ty, Some(error)), |()| (OpType::Ok, None));
         recorder.end(mark, ty, f, &fact, error);
-        tokio::time::sleep(Duration::from_millis(dice.between(5, 400))).await;
+        tokio::time::sleep(Duration::from_millis(rng.random_range(5..=400))).await;
     }
 }
 

@@ -7,8 +7,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use holdline_cluster_tests::cluster::Cluster;
 use holdline_cluster_tests::ua::{AgentError, CalleeScript, CallerPlan, Order};
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+use rand_xoshiro::SplitMix64;
 
-use super::dice::WorkloadDice;
 use crate::fact::Limit;
 use crate::history::Recorder;
 use crate::world::Agents;
@@ -48,16 +50,16 @@ pub fn limit(cluster: &Cluster, recorder: &Recorder) -> anyhow::Result<()> {
 pub async fn storm(
     agents: Arc<Agents>,
     to: Vec<(u64, SocketAddr)>,
-    mut dice: WorkloadDice,
+    mut rng: SplitMix64,
 ) -> Result<(), AgentError> {
     let script = CalleeScript::answer_after_ms(20);
     agents.callee.order(vec![Order::Script(PREFIX.into(), script)]).await?;
     let apart_us = 1_000_000 / (RATE * TIMES);
     for place in 0_u64.. {
-        let Some((_, to)) = dice.pick(&to).copied() else { break };
+        let Some((_, to)) = to.choose(&mut rng).copied() else { break };
         let plan = CallerPlan::hold(format!("{PREFIX}{place:06}"), to).hang_up_after_ms(200);
         agents.caller.order(vec![Order::Place(plan)]).await?;
-        tokio::time::sleep(Duration::from_micros(dice.between(apart_us / 2, apart_us * 3 / 2)))
+        tokio::time::sleep(Duration::from_micros(rng.random_range(apart_us / 2..=apart_us * 3 / 2)))
             .await;
     }
     Ok(())

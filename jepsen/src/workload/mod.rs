@@ -5,7 +5,6 @@ mod alarms;
 mod calls;
 mod cdrs;
 mod configuration;
-mod dice;
 mod limits;
 mod probe;
 
@@ -14,6 +13,5 @@ pub use alarms::page;
 pub use calls::{Calls, Kind};
 pub use cdrs::consume;
 pub use configuration::{ADMINISTRATORS, administer};
-pub use dice::WorkloadDice;
 pub use limits::{limit, storm};
 pub use probe::{ProbeWorkload, final_states, resources};

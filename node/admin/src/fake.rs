@@ -16,7 +16,7 @@ mod traces;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -31,6 +31,7 @@ use holdline_model::{
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange, Tolerance};
 use holdline_routing::{TrunkState, TrunkHealth, Reachability};
 use holdline_storage::CdrQuery;
+use parking_lot::Mutex;
 
 use holdline_transport::CertificateFacts;
 
@@ -92,19 +93,19 @@ impl Fake {
         }
         fake.alarms.populate();
         let alice = user();
-        fake.users.lock().unwrap().insert(alice.aor.clone(), alice);
+        fake.users.lock().insert(alice.aor.clone(), alice);
         for n in 0..3 {
             let record = cdr(n);
             fake.cdrs.insert(record.id, record);
         }
         let (name, cursor) = ("billing".into(), CdrId { index: 4700, position: 0 });
-        fake.keeping.lock().unwrap().sinks.push(CdrSink { name, cursor, at: START });
+        fake.keeping.lock().sinks.push(CdrSink { name, cursor, at: START });
         let text = config::TEXT.to_owned();
         let (author, comment) = ("ops".to_owned(), "the first".to_owned());
         let confirm_by = Some(START.plus_ms(60_000));
         let first = ConfigVersion { version: 1, text, at: START, author, comment, confirm_by };
-        fake.configs.lock().unwrap().push(first);
-        fake.banned.lock().unwrap().insert("198.51.100.7".parse().unwrap());
+        fake.configs.lock().push(first);
+        fake.banned.lock().insert("198.51.100.7".parse().unwrap());
         fake
     }
 
@@ -128,7 +129,7 @@ impl ClusterApi for Fake {
     async fn cluster(&self) -> Result<ClusterFacts, ClusterApiError> {
         tokio::time::sleep(self.delay).await;
         let mut facts = cluster_facts();
-        let draining = self.draining.lock().unwrap();
+        let draining = self.draining.lock();
         for member in &mut facts.members {
             member.alive = !self.dead.contains(&member.node);
             member.record.as_mut().unwrap().draining = draining.contains(&member.node);
@@ -173,7 +174,7 @@ impl ClusterApi for Fake {
 
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
         self.majority()?;
-        self.hung_up.lock().unwrap().push(call);
+        self.hung_up.lock().push(call);
         Ok(())
     }
 
@@ -186,7 +187,7 @@ impl ClusterApi for Fake {
         after: Option<Aor>,
         limit: usize,
     ) -> Result<Page<UserRecord, Aor>, ClusterApiError> {
-        let users = self.users.lock().unwrap();
+        let users = self.users.lock();
         let mut all = users.values().filter(|user| after.as_ref().is_none_or(|a| user.aor > *a));
         let items: Vec<_> = all.by_ref().take(limit).cloned().collect();
         let more = all.next().is_some();
@@ -195,12 +196,12 @@ impl ClusterApi for Fake {
     }
 
     async fn user(&self, aor: Aor) -> Result<Option<UserRecord>, ClusterApiError> {
-        Ok(self.users.lock().unwrap().get(&aor).cloned())
+        Ok(self.users.lock().get(&aor).cloned())
     }
 
     async fn put_user(&self, record: UserRecord, replace: bool) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let mut users = self.users.lock().unwrap();
+        let mut users = self.users.lock();
         if users.contains_key(&record.aor) && !replace {
             return Err(ClusterApiError::UserExists);
         }
@@ -210,7 +211,7 @@ impl ClusterApi for Fake {
 
     async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let removed = self.users.lock().unwrap().remove(&aor);
+        let removed = self.users.lock().remove(&aor);
         removed.map(|_| LOG_INDEX).ok_or(ClusterApiError::UnknownUser)
     }
 
@@ -219,37 +220,37 @@ impl ClusterApi for Fake {
         _after: Option<Aor>,
         _limit: usize,
     ) -> Result<Page<LocationRecord, Aor>, ClusterApiError> {
-        let items = self.users.lock().unwrap().keys().map(location).collect();
+        let items = self.users.lock().keys().map(location).collect();
         Ok(Page { items, next: None })
     }
 
     async fn registration(&self, aor: Aor) -> Result<Option<LocationRecord>, ClusterApiError> {
-        Ok(self.users.lock().unwrap().get(&aor).map(|user| location(&user.aor)))
+        Ok(self.users.lock().get(&aor).map(|user| location(&user.aor)))
     }
 
     async fn remove_bindings(&self, aor: Aor, key: Option<String>) -> Result<u32, ClusterApiError> {
-        let known = self.users.lock().unwrap().contains_key(&aor);
+        let known = self.users.lock().contains_key(&aor);
         Ok(u32::from(known && key.is_none_or(|key| key == "sip:alice@192.0.2.9")))
     }
 
     async fn limits(&self) -> Result<LimitFacts, ClusterApiError> {
-        if let Some(old) = self.old_limits.lock().unwrap().clone() {
+        if let Some(old) = self.old_limits.lock().clone() {
             return Ok(old);
         }
-        let table = self.limits.lock().unwrap();
+        let table = self.limits.lock();
         Ok(LimitFacts { settings: table.settings().clone(), view: table.view() })
     }
 
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let mut table = self.limits.lock().unwrap();
+        let mut table = self.limits.lock();
         table.reset(class.as_ref()).map_err(ClusterApiError::Refused)?;
         Ok(LOG_INDEX)
     }
 
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let mut nodes = self.draining.lock().unwrap();
+        let mut nodes = self.draining.lock();
         if draining {
             nodes.insert(node)
         } else {
@@ -286,7 +287,7 @@ impl ClusterApi for Fake {
     }
 
     async fn trunks(&self) -> Result<Vec<TrunkFacts>, ClusterApiError> {
-        let disabled = self.disabled.lock().unwrap();
+        let disabled = self.disabled.lock();
         let mut trunks: Vec<_> = ["carrier-a", "carrier-b"].into_iter().map(trunk).collect();
         for trunk in &mut trunks {
             trunk.disabled_since = disabled.contains(&trunk.name).then_some(START);
@@ -323,7 +324,7 @@ impl ClusterApi for Fake {
 
     async fn set_trunk(&self, trunk: &Name, enabled: bool) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let mut disabled = self.disabled.lock().unwrap();
+        let mut disabled = self.disabled.lock();
         if enabled {
             disabled.remove(trunk);
         } else {

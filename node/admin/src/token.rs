@@ -9,7 +9,6 @@ use std::path::Path;
 
 use holdline_config::AdminToken;
 use holdline_config::files;
-use holdline_config::hex::hex;
 
 /// Its name in the data folder.
 pub const TOKEN_FILE: &str = "admin.token";
@@ -37,7 +36,7 @@ pub fn publish(folder: &Path, configured: Option<&AdminToken>) -> io::Result<Adm
 pub(crate) fn fresh() -> io::Result<AdminToken> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
-    AdminToken::try_from(hex(&bytes).as_str()).map_err(io::Error::other)
+    AdminToken::try_from(hex::encode(bytes).as_str()).map_err(io::Error::other)
 }
 
 #[cfg(test)]

@@ -5,16 +5,17 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdline_model::hash::mix;
 use holdline_model::limit::Demand;
 use holdline_model::{
     Admit, CallId, Epoch, Hop, Millis, Name, SlotId, Target, mutant,
 };
-use holdline_routing::dice::mix;
 use holdline_routing::{
     CallOrigin, InboundCall, Routing, Rules, ScreenedCall, TrunkChoice, TrunkRequest, is_number,
     plain, secured,
 };
 use holdline_sip::message::Message;
+use rand::Rng as _;
 
 use crate::await_apply::IdentifiedCall;
 use crate::call::{Call, ReceivedRequest};
@@ -309,7 +310,7 @@ impl CallEngine {
     /// each other's numbers: no two of them own the slot in the same epoch.
     fn new_call_id(&mut self, slot: SlotId, epoch: Epoch) -> Option<CallId> {
         (0..NONCE_DRAWS)
-            .map(|_| CallId { slot, nonce: self.random.draw() ^ mix(epoch.0) })
+            .map(|_| CallId { slot, nonce: self.rng.next_u64() ^ mix(epoch.0) })
             .find(|id| !self.calls.contains(*id))
     }
 }

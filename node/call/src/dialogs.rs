@@ -9,6 +9,7 @@
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
+use holdline_model::hash::{fnv1a, fnv1a_extend};
 use holdline_model::{CallRecord, CseqShift, Dialog, Hop, NewTarget, Target, Transport, limits};
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Uri};
@@ -16,14 +17,13 @@ use holdline_sip::message::{Address, Identity, Message, Uri};
 use crate::reach::{PeerReach, TrunkPlaces, is_private};
 use crate::{USERS, messages};
 use holdline_routing::Names;
-use holdline_routing::dice::{fnv, fnv_from};
 
 /// Our tag in the dialog with the caller that a target's answer makes. Each callee that answers, also one of several
 /// behind the same target, makes one of its own: within one dialog the caller would keep to the first SDP (RFC 3261
 /// section 13.2.1).
 pub(crate) fn caller_tag(record: &CallRecord, attempt: u16, answer: &Message) -> String {
     let theirs = answer.to().tag.unwrap_or_default();
-    let hash = fnv_from(fnv(&attempt.to_be_bytes()), theirs.as_bytes());
+    let hash = fnv1a_extend(fnv1a(&attempt.to_be_bytes()), theirs.as_bytes());
     // Half of it tells the few callees of a call apart.
     record.tokens().dialog_tag(hash >> 32)
 }

@@ -32,9 +32,10 @@ use crate::refused::RefusedInvites;
 use crate::registrar::{Directory, Registrar, RegistrarOptions};
 use crate::room::CallRoom;
 use crate::{CallOptions, DropReason, Emergency, Event, Input, Output, Refusal, Undecided};
-use holdline_routing::Csprng;
 use holdline_routing::{Certificates, Listeners, Names, Routing};
 use holdline_routing::{Selector, Steps};
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha20Rng;
 
 /// All calls of the slots that this shard of this node owns.
 #[derive(Debug)]
@@ -55,7 +56,8 @@ pub struct CallEngine {
     pub(crate) refused: RefusedInvites,
     /// New calls are refused, and this is what Retry-After says; only while one input is handled.
     pub(crate) shedding: Option<Duration>,
-    pub(crate) random: Csprng,
+    /// Generates call identifiers and challenge salts, which a peer must not be able to guess.
+    pub(crate) rng: ChaCha20Rng,
     /// Trunks' messages that could not be read, and were told of.
     unreadable: Meter,
     /// While nothing may be said.
@@ -82,20 +84,20 @@ impl CallEngine {
     /// the system's randomness, anew for each engine and each run.
     #[must_use]
     pub fn new(options: CallOptions, routing: Arc<Routing>, seed: [u8; 32]) -> Self {
-        let mut random = Csprng::new(seed);
+        let mut rng = ChaCha20Rng::from_seed(seed);
         Self {
             env: Environment::new(options, routing),
             calls: CallTable::default(),
             registrar: Registrar::none(),
             slots: BTreeMap::new(),
-            selector: Selector::new(random.draw()),
+            selector: Selector::new(rng.next_u64()),
             steps: Steps::default(),
             allowance: Arc::new(Unlimited),
             held: HeldRequests::default(),
             read_barrier: ReadBarrier::default(),
             refused: RefusedInvites::default(),
             shedding: None,
-            random,
+            rng,
             unreadable: Meter::default(),
             silence: None,
             out: VecDeque::new(),

@@ -11,11 +11,11 @@
 use std::cmp::Reverse;
 use std::num::NonZeroU32;
 
+use holdline_model::hash::mix;
 use holdline_model::{CallId, CallRecord, Epoch, Millis, Phase, SlotId, limits};
 
 use crate::call::Call;
 use crate::{CallEngine, DropReason, Event};
-use holdline_routing::dice::mix;
 
 /// Hands out times for the resends of one slot.
 #[derive(Clone, Debug)]

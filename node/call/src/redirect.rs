@@ -20,6 +20,7 @@
 
 use std::sync::Arc;
 
+use holdline_model::hash::mix;
 use holdline_model::{
     Admission, CallId, CallRecord, HangupBy, Hop, Millis, Name, Phase, Target, Transport,
     limits,
@@ -35,7 +36,6 @@ use crate::registrar::{LocatedUri, thousandths};
 use crate::replaces::unescaped;
 use crate::rewrite::Rewriter;
 use crate::{CallEngine, DropReason, session_timer};
-use holdline_routing::dice::mix;
 use holdline_routing::{Routing, Rules, TrunkChoice, TrunkRequest, is_number, secured};
 
 /// Where a redirection that is followed leads.

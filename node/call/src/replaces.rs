@@ -14,6 +14,7 @@ use std::net::SocketAddr;
 use holdline_model::{CallId, CallRecord, CallToken, Dialog, Phase, Side, TokenKind};
 use holdline_sip::digest::fingerprint;
 use holdline_sip::message::{Address, Uri};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use crate::dialogs;
 
@@ -200,36 +201,32 @@ fn mapped(value: &[u8], there: SocketAddr, here: SocketAddr) -> Option<Vec<u8>> 
     Some(text.replacen(address.uri, &new, 1).into_bytes())
 }
 
-/// Text with `%` escapes taken back; `None` if one is wrong.
+/// Decodes percent escapes. Returns `None` if an escape is malformed or the result is not UTF-8.
 pub(crate) fn unescaped(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((byte, after)) = rest.split_first() {
-        rest = after;
-        if *byte != b'%' {
-            bytes.push(*byte);
-            continue;
-        }
-        let (digits, after) = rest.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
-        rest = after;
+    // The library passes malformed escapes through unchanged.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(bytes).ok()
+    percent_decode_str(text).decode_utf8().ok().map(String::from)
 }
 
-/// As it may stand in the header fields of a URI (RFC 3261 section 25.1).
+/// Percent-encodes the value of a header field in a URI.
 fn escaped(text: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.!~*'()".contains(&byte);
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if is_plain(byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
+
+/// Everything except the `unreserved` characters of RFC 3261 section 25.1.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'!')
+    .remove(b'~')
+    .remove(b'*')
+    .remove(b'\'')
+    .remove(b'(')
+    .remove(b')');
 
 const DEFAULT_PORT: u16 = 5060;
 

@@ -9,9 +9,10 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdline_model::{CallRecord, Name, Phase};
+use parking_lot::Mutex;
 
 /// How much room there is. [`RoomOptions::default`] is the one set of defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +82,7 @@ impl CallRoom {
             CallPlacer::User(_) => true,
             // The last quarter is for the others, if there are any.
             CallPlacer::Trunk(_) => {
-                let placers = self.placers();
+                let placers = self.placers.lock();
                 let used = placers.get(placer).map_or(0, |used| used.bytes);
                 all < self.options.bytes.get() / 4 * 3 || used < all / 2 || placers.len() == 1
             }
@@ -103,7 +104,7 @@ impl CallRoom {
 
     fn fits(&self, placer: &CallPlacer, options: RoomOptions) -> bool {
         let RoomOptions { bytes, user_calls, user_bytes } = options;
-        let used = self.placers().get(placer).copied().unwrap_or_default();
+        let used = self.placers.lock().get(placer).copied().unwrap_or_default();
         let is_user = matches!(placer, CallPlacer::User(_));
         self.bytes() < bytes.get()
             && (!is_user || (used.calls < user_calls.get() && used.bytes < user_bytes.get()))
@@ -114,10 +115,6 @@ impl CallRoom {
         let mut taken = TakenRoom { room: Arc::clone(self), placer, used: UsedRoom::default() };
         taken.follow(record, 0);
         taken
-    }
-
-    fn placers(&self) -> MutexGuard<'_, BTreeMap<CallPlacer, UsedRoom>> {
-        self.placers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -140,7 +137,7 @@ impl TakenRoom {
         }
         self.room.bytes.fetch_add(used.bytes, Ordering::Relaxed);
         self.room.bytes.fetch_sub(before.bytes, Ordering::Relaxed);
-        let mut placers = self.room.placers();
+        let mut placers = self.room.placers.lock();
         let all = placers.entry(self.placer.clone()).or_default();
         all.calls = (all.calls + used.calls).saturating_sub(before.calls);
         all.bytes = (all.bytes + used.bytes).saturating_sub(before.bytes);
@@ -190,7 +187,7 @@ mod tests {
         let room = CallRoom::new(options);
         let alice = CallPlacer::User("alice".into());
         let taken = |calls, bytes| {
-            room.placers().insert(alice.clone(), UsedRoom { calls, bytes });
+            room.placers.lock().insert(alice.clone(), UsedRoom { calls, bytes });
             (room.has_room(&alice), room.has_reserve(&alice))
         };
         assert_eq!(taken(1, 50), (true, true));
@@ -205,12 +202,12 @@ mod tests {
         // One that has taken most of it leaves the rest to the others.
         let has_room = |bytes| {
             room.bytes.store(bytes, Ordering::Relaxed);
-            room.placers().insert(one.clone(), UsedRoom { calls: 1, bytes });
+            room.placers.lock().insert(one.clone(), UsedRoom { calls: 1, bytes });
             [&one, &other].map(|trunk| room.has_room(trunk))
         };
         assert_eq!(has_room(599), [true, true]);
         assert_eq!(has_room(600), [false, true]);
-        room.placers().remove(&alice);
+        room.placers.lock().remove(&alice);
         assert_eq!(has_room(600), [true, true], "there are no others");
     }
 }

@@ -17,7 +17,6 @@ use super::args::DevArgs;
 use super::output::Console;
 use children::ChildNodes;
 pub(super) use error::DevError;
-use holdline_config::hex::hex;
 use plan::DevPlan;
 
 pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> {
@@ -123,7 +122,7 @@ fn folder(wanted: Option<&Path>) -> Result<(PathBuf, bool), DevError> {
 fn key() -> Result<String, DevError> {
     let mut bytes = [0_u8; 32];
     getrandom::fill(&mut bytes).map_err(DevError::Random)?;
-    Ok(hex(&bytes))
+    Ok(hex::encode(bytes))
 }
 
 /// How long the cluster may take until every node is ready.

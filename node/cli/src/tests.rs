@@ -13,7 +13,7 @@ mod status;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
 use clap::Parser as _;
 use holdline_admin::fake::Fake;
@@ -22,6 +22,7 @@ use holdline_config::AdminToken;
 use holdline_model::NodeId;
 use holdline_server::node_runner::NodeContext;
 use metrics_exporter_prometheus::PrometheusBuilder;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -75,7 +76,7 @@ struct Buffer(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
+        self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -86,7 +87,7 @@ impl Write for Buffer {
 
 impl Buffer {
     fn text(&self) -> String {
-        String::from_utf8(self.0.lock().unwrap().clone()).unwrap()
+        String::from_utf8(self.0.lock().clone()).unwrap()
     }
 }
 
@@ -230,7 +231,7 @@ fn cdrs_are_listed() {
         "\
 ID      ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  OWNERS
 4700.0  2026-11-23 00:01:00  default  alice  49690  ANSWERED        57.5s  2>3>2
-4701.0  2026-11-23 00:02:00  default  alice  49691  BUSY              0ms  2>3>2
+4701.0  2026-11-23 00:02:00  default  alice  49691  BUSY               0s  2>3>2
 4702.0  2026-11-23 00:03:00  acme     alice  49692  ANSWERED        57.5s  2>3>2
 "
     );
@@ -372,12 +373,12 @@ fn what_goes_for_good_is_asked_about_at_a_terminal() {
 fn retention_purges_and_sinks_are_told_in_words() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["cdr", "retention", "show"]);
-    assert!(text.starts_with("kept       for 90 d after the call's end\n"), "{text}");
+    assert!(text.starts_with("kept       for 90d after the call's end\n"), "{text}");
     assert!(text.contains("held by    billing\n"), "{text}");
     let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--force"]);
     assert!(text.contains("[retention]: cdrs (not set) → 36h\nversion 2 "), "{text}");
     let text = shown(&served, &["cdr", "retention", "show"]);
-    assert!(text.starts_with("kept       for 36 h after"), "{text}");
+    assert!(text.starts_with("kept       for 1d12h after"), "{text}");
     let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force"];
     assert_eq!(shown(&served, &purge), "3 call detail records are purged\n");
     let text = shown(&served, &["cdr", "sink", "commit", "audit", "4701.0"]);
@@ -512,7 +513,7 @@ fn limits_are_tried_offline() {
     let line = "tenant=acme rate=20/s for=30s, tenant=trial rate=40/s from=30s for=30s";
     let text = holdline(&["limit", "simulate", &limits, "--pattern", line]).out;
     let lines: Vec<&str> = text.lines().collect();
-    assert!(lines[0].starts_with("1800 requests in 1m00s: 6"), "{text}");
+    assert!(lines[0].starts_with("1800 requests in 1m: 6"), "{text}");
     assert_eq!(lines[2], "CLASS  OFFERED  ADMITTED  REFUSED  DELAYED  LONGEST  MARKED");
     assert!(lines[3].starts_with("all       1800       6"), "{text}");
     let chart: Vec<&&str> = lines.iter().filter(|line| line.contains('\u{2502}')).collect();
@@ -549,7 +550,7 @@ fn limits_are_tried_on_exported_records() {
         std::fs::write(&file, records).unwrap();
         let file = file.to_str().unwrap();
         let text = holdline(&["limit", "simulate", limits, "--cdrs", file]).out;
-        assert!(text.starts_with("3 requests in 2m00s: 1 admitted, 2 refused (66.6%)\n"), "{text}");
+        assert!(text.starts_with("3 requests in 2m: 1 admitted, 2 refused (66.6%)\n"), "{text}");
         assert!(text.contains("note: the first call began at 2026-11-23 00:00:00"), "{text}");
         assert!(text.contains("note: \"per-source\" looks at source or pop"), "{text}");
         let json = holdline(&["limit", "simulate", limits, "--cdrs", file, "-o", "json"]).out;

@@ -14,7 +14,6 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use sha2::{Digest, Sha256};
 
 use super::error::ConfigFault;
-use crate::hex::hex;
 
 /// The secrets that all members share. Its debug form hides them. Later ones are greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +59,7 @@ impl ClusterKey {
     #[must_use]
     pub fn id(&self) -> String {
         let digest = Sha256::new().chain_update(b"holdline key id v1").chain_update(self.to_text());
-        hex(digest.finalize().get(..8).unwrap_or_default())
+        hex::encode(digest.finalize().get(..8).unwrap_or_default())
     }
 
     /// Reads the first word of a text.
@@ -82,8 +81,8 @@ impl ClusterKey {
     #[must_use]
     pub fn to_text(self) -> String {
         match self.number {
-            0 => hex(&self.root),
-            number => format!("{number}:{}:{}", hex(&self.link), hex(&self.root)),
+            0 => hex::encode(self.root),
+            number => format!("{number}:{}:{}", hex::encode(self.link), hex::encode(self.root)),
         }
     }
 }
@@ -95,20 +94,12 @@ impl fmt::Debug for ClusterKey {
 }
 
 fn secret(text: &str) -> Result<[u8; 32], ConfigFault> {
-    let bytes = match hexadecimal(text) {
+    let bytes = match hex::decode(text).ok().filter(|bytes| bytes.len() == 32) {
         Some(bytes) => bytes,
         None => BASE64.decode(text).map_err(|error| bad(error.to_string()))?,
     };
     let length = bytes.len();
     <[u8; 32]>::try_from(bytes).map_err(|_| bad(format!("it has {length} bytes")))
-}
-
-fn hexadecimal(text: &str) -> Option<Vec<u8>> {
-    if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    let digits = text.as_bytes().chunks(2);
-    digits.map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok()).collect()
 }
 
 const fn bad(detail: String) -> ConfigFault {

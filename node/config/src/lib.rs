@@ -25,7 +25,6 @@ mod error;
 mod example;
 pub mod files;
 mod floating;
-pub mod hex;
 mod history;
 mod limits;
 mod listener;

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use holdline_storage::seal::{NONCE, SealKey, Sealer};
 
-use super::{ClusterKey, hex::hex, secret};
+use super::{ClusterKey, secret};
 
 /// Seals and opens the secrets of a text.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ impl ConfigSeal {
     #[must_use]
     pub fn replace(&self, text: &str) -> String {
         let Ok(replaced) = secret::rewrite::<Infallible>(text, |place, _| {
-            Ok(secret::of_digits(place, hex(&self.nonces.derive(place.as_bytes()))))
+            Ok(secret::of_digits(place, hex::encode(self.nonces.derive(place.as_bytes()))))
         });
         replaced
     }

@@ -236,13 +236,7 @@ fn hex<const N: usize>(
     key: &'static str,
     raw: &Spanned<String>,
 ) -> Option<[u8; N]> {
-    let text = raw.get_ref().as_bytes();
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let pair = |pair: &[u8]| match pair {
-        [high, low] => Some(digit(*high)? << 4 | digit(*low)?),
-        _ => None,
-    };
-    let bytes: Option<Vec<u8>> = text.chunks(2).map(pair).collect();
+    let bytes = hex::decode(raw.get_ref()).ok();
     let found = bytes.and_then(|bytes| <[u8; N]>::try_from(bytes).ok());
     if found.is_none() {
         check.fault(key, raw.span(), ConfigFault::NotHa1 { digits: 2 * N });

@@ -4,7 +4,7 @@
 //! less than a third of the admin port's connections, and leave room among its requests.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 pub(crate) struct ConsoleBudget {
     streams: Arc<Semaphore>,
     /// Who holds something, and by the count of references how much.
-    shares: std::sync::Mutex<BTreeMap<String, Weak<()>>>,
+    shares: parking_lot::Mutex<BTreeMap<String, Weak<()>>>,
     /// Pages that somebody has just asked for.
     pub(crate) opened: Lane,
     /// Updates over streams.
@@ -48,7 +48,7 @@ impl Default for ConsoleBudget {
     fn default() -> Self {
         Self {
             streams: Arc::new(Semaphore::new(STREAMS)),
-            shares: std::sync::Mutex::default(),
+            shares: parking_lot::Mutex::default(),
             tenants: Lane::new("tenant", 2, 10),
             opened: Lane::new("opened", 3, 20),
             live: Lane::new("live", 4, 20),
@@ -62,7 +62,7 @@ impl Default for ConsoleBudget {
 impl ConsoleBudget {
     /// One of the `most` that a holder may have; dropping it gives it back.
     pub(crate) fn share(&self, holder: String, most: usize) -> Option<Arc<()>> {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.shares.lock();
         shares.retain(|_, held| held.strong_count() > 0);
         let held = shares.entry(holder).or_default();
         let share = held.upgrade().unwrap_or_default();

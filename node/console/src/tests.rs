@@ -103,7 +103,7 @@ async fn each_role_is_offered_what_it_may_and_all_of_that_works() {
             let answer = send(&console, &token, &format!("POST /console/act {action}")).await;
             assert_eq!(answer.status(), if may_act { 200 } else { 403 }, "{role:?}: {action}");
         }
-        assert_eq!(fake.draining.lock().unwrap().len(), usize::from(may_act));
+        assert_eq!(fake.draining.lock().len(), usize::from(may_act));
     }
 }
 
@@ -112,7 +112,7 @@ async fn markup_from_the_network_the_configuration_and_the_address_is_text() {
     const EVIL: &str = "\"><script>\u{202e}\u{1b}";
     let mut fake = Fake::populated();
     fake.cdrs.values_mut().for_each(|cdr| cdr.from = format!("sip:{EVIL}@x"));
-    fake.configs.lock().unwrap()[0].author = EVIL.to_owned();
+    fake.configs.lock()[0].author = EVIL.to_owned();
     let (console, evil) = (console(&fake.shared()), text::encoded(EVIL));
     for page in ["calls", "config", "calls?number=$", "calls/$", "audit?actor=$", "figures?trunk=$"]
     {

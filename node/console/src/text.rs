@@ -1,12 +1,13 @@
 //! Text for people, URLs and shells. Escaping for HTML is maud's.
 
-/// Percent-encoded (RFC 3986, section 2.1).
+pub(crate) use holdline_model::duration::format_approx_ms as duration;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// Percent-encodes a query parameter value or a path segment (RFC 3986 section 2.1).
 pub(crate) fn encoded(text: &str) -> String {
-    let one = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._~*".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(one).collect()
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'*');
+    utf8_percent_encode(text, ESCAPED).to_string()
 }
 
 /// With those parameters that have a value.
@@ -66,14 +67,6 @@ pub(crate) fn grouped(number: u64) -> String {
 /// `1 slot`, `2 slots`.
 pub(crate) fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number as u64), if number == 1 { "" } else { "s" })
-}
-
-/// `0:07`, `2:03:07`.
-pub(crate) fn duration(ms: u64) -> String {
-    match ms / 1_000 {
-        s @ ..3_600 => format!("{}:{:02}", s / 60, s % 60),
-        s => format!("{}:{:02}:{:02}", s / 3_600, s / 60 % 60, s % 60),
-    }
 }
 
 /// With a capital letter first.

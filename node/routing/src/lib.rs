@@ -11,8 +11,6 @@
     clippy::iter_over_hash_type
 )]
 
-mod csprng;
-pub mod dice;
 mod listeners;
 mod names;
 mod ours;
@@ -22,7 +20,6 @@ mod sender;
 mod sips;
 mod trunks;
 
-pub use csprng::Csprng;
 pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};

@@ -11,13 +11,14 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use holdline_model::Millis;
 use holdline_raft::{Timekeeper, offload};
 use holdline_storage::NumberFile;
 use nix::time::{ClockId, clock_gettime};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
@@ -41,7 +42,7 @@ impl Clock {
     /// The time for stamps and deadlines.
     #[must_use]
     pub fn now(&self) -> Millis {
-        Millis(self.lock().read(counted_ms()))
+        Millis(self.shown.lock().read(counted_ms()))
     }
 
     /// Whether it shows the cluster's time. Before, nothing is to be stamped with it.
@@ -66,7 +67,7 @@ impl Clock {
     /// when all nodes started. Machines whose clocks are wrong would remove everything.
     #[must_use]
     pub fn for_removal(&self) -> Millis {
-        let stepped_ms = self.lock().stepped_ms;
+        let stepped_ms = self.shown.lock().stepped_ms;
         Millis(self.now().0.saturating_sub(stepped_ms))
     }
 
@@ -107,11 +108,6 @@ impl Clock {
             }
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, ShownTime> {
-        // The lock guards numbers and a panic in between would abort the process.
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// The clock as Raft follows and sets it, with the time that was kept last.
@@ -145,12 +141,12 @@ impl Timekeeper for SetByCluster {
     }
 
     fn set(&self, now: Millis, stepped_ms: u64) {
-        self.clock.lock().set(now.0, stepped_ms, counted_ms());
+        self.clock.shown.lock().set(now.0, stepped_ms, counted_ms());
         self.clock.is_set.store(true, Ordering::Release);
     }
 
     fn steer(&self, by_ms: i64) {
-        self.clock.lock().ahead_ms += by_ms;
+        self.clock.shown.lock().ahead_ms += by_ms;
     }
 }
 

@@ -1,7 +1,7 @@
 //! The rate tables that this node has in memory: each once, for as long as a configuration or a request uses it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use holdline_config::DeckConfig;
 use holdline_deck::{CorruptRates, Price, RateTable, rates_id};
@@ -9,6 +9,7 @@ use holdline_model::Name;
 use holdline_model::deck::{CHUNK_BYTES, MAX_STORED_RATES, RatesChunk, RatesId, StoredRates};
 use holdline_routing::TrunkDeck;
 use holdline_storage::{StateError, StateReader};
+use parking_lot::Mutex;
 
 /// Loads rate tables from the state, which blocks.
 #[derive(Debug)]
@@ -46,7 +47,7 @@ impl RateCache {
 
     /// The table to use for these rates: this one, unless there is one.
     pub(crate) fn share(&self, id: RatesId, table: Arc<RateTable>) -> Arc<RateTable> {
-        let mut tables = locked(&self.tables);
+        let mut tables = self.tables.lock();
         tables.retain(|_, table| table.strong_count() > 0);
         let table = tables.get(&id).and_then(Weak::upgrade).unwrap_or(table);
         tables.insert(id, Arc::downgrade(&table));
@@ -57,20 +58,20 @@ impl RateCache {
     pub(crate) fn preload(&self, version: u64) -> Result<(), RatesError> {
         for rates in stored_rates(&self.state)?.iter().filter(|rates| rates.pinned_for > version) {
             let table = self.table(rates.id)?;
-            locked(&self.upcoming).insert(rates.id, (rates.pinned_for, table));
+            self.upcoming.lock().insert(rates.id, (rates.pinned_for, table));
         }
         Ok(())
     }
 
     /// Lets go of what was preloaded and is in force now, or has not come.
     pub(crate) fn release(&self, version: u64, decks: &[DeckConfig]) {
-        locked(&self.upcoming).retain(|id, (pinned_for, _)| {
+        self.upcoming.lock().retain(|id, (pinned_for, _)| {
             version < *pinned_for + OVERTAKEN && decks.iter().all(|deck| deck.rates != Some(*id))
         });
     }
 
     fn table(&self, id: RatesId) -> Result<Arc<RateTable>, RatesError> {
-        if let Some(table) = locked(&self.tables).get(&id).and_then(Weak::upgrade) {
+        if let Some(table) = self.tables.lock().get(&id).and_then(Weak::upgrade) {
             return Ok(table);
         }
         let rates: StoredRates = self.state.keyed(&id.0)?.ok_or(RatesError::Missing(id))?;
@@ -101,10 +102,6 @@ pub(crate) fn by_trunk(decks: &[DeckConfig], tables: &DeckTables) -> BTreeMap<Na
 
 pub(crate) fn stored_rates(state: &StateReader) -> Result<Vec<StoredRates>, StateError> {
     Ok(state.scan_keyed(&[], MAX_STORED_RATES)?.into_iter().map(|(_, rates)| rates).collect())
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Versions by other administrators that may come between a pin and its switch.

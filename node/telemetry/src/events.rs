@@ -4,8 +4,8 @@
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -19,7 +19,7 @@ use crate::otlp::OtlpExporter;
 /// The latest named events of this process, oldest first: time, level, name, and the fields that are no text.
 #[must_use]
 pub fn recent_events() -> Vec<String> {
-    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let recent = RECENT.lock();
     let mut lines: Vec<_> = recent.iter().flat_map(|(_, lines)| lines).cloned().collect();
     lines.sort();
     lines
@@ -72,7 +72,7 @@ impl EventFields {
                 let _ = write!(line, " {key}={value}");
             }
         }
-        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = RECENT.lock();
         match recent.iter_mut().find(|(known, _)| known == name) {
             Some((_, lines)) => {
                 lines.push_front(line);

@@ -11,10 +11,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use nix::errno::Errno;
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, Type};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -175,7 +176,7 @@ impl Sockets {
         if addr.ip().is_unspecified() {
             return Err(BindError::Wildcard { addr });
         }
-        let _ordered = self.inner.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ordered = self.inner.change.lock();
         let table = self.inner.table.load();
         if table.contains_key(&addr) {
             return Ok(addr);
@@ -227,7 +228,7 @@ impl Sockets {
     /// Stops receiving on `addr` and sending from it; false if it was not bound. From its return
     /// on, [`Sockets::send`] refuses the address. A batch read before may still be delivered.
     pub fn unbind(&self, addr: SocketAddr) -> bool {
-        let _ordered = self.inner.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ordered = self.inner.change.lock();
         let mut table = HashMap::clone(&self.inner.table.load());
         let Some(bound) = table.remove(&addr) else { return false };
         self.publish(table);

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use holdline_transport::floating::{
     AddressMover, Bind, FloatingAddresses, FloatingOptions, MoveError,
 };
 use holdline_transport::{SocketOptions, Sockets};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -28,8 +29,8 @@ struct Scripted {
 
 impl Scripted {
     fn note(&self, action: &'static str, addr: IpAddr) -> Result<(), MoveError> {
-        self.log.lock().unwrap().push((Instant::now(), action, addr));
-        let mut failures = self.failures.lock().unwrap();
+        self.log.lock().push((Instant::now(), action, addr));
+        let mut failures = self.failures.lock();
         if failures.front() == Some(&action) {
             failures.pop_front();
             return Err(MoveError::NoInterface { interface: "none0".to_owned(), addr });
@@ -38,7 +39,7 @@ impl Scripted {
     }
 
     fn actions(&self) -> Vec<&'static str> {
-        self.log.lock().unwrap().iter().map(|(_, action, _)| *action).collect()
+        self.log.lock().iter().map(|(_, action, _)| *action).collect()
     }
 }
 
@@ -155,7 +156,7 @@ async fn failures_are_repeated_with_growing_pauses_while_it_is_wanted() {
     let wanted = addresses(&["127.0.2.5"]);
     rig.floating.hold(wanted.clone());
     rig.holds(&wanted).await;
-    let log = mover.log.lock().unwrap();
+    let log = mover.log.lock();
     let acquires: Vec<_> = log.iter().filter(|(_, action, _)| *action == "acquire").collect();
     let pauses: Vec<_> = acquires.windows(2).map(|pair| pair[1].0 - pair[0].0).collect();
     assert_eq!(pauses.len(), 5);
@@ -191,7 +192,7 @@ async fn announcements_follow_binding_and_are_repeated_until_it_is_given_up() {
     rig.holds(&wanted).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(mover.actions(), ["acquire", "announce", "announce", "announce"]);
-    let times: Vec<_> = mover.log.lock().unwrap().iter().map(|(at, _, _)| *at).collect();
+    let times: Vec<_> = mover.log.lock().iter().map(|(at, _, _)| *at).collect();
     assert!(times[2] - times[1] >= Duration::from_millis(100));
     assert!(times[3] - times[1] >= Duration::from_millis(400));
     rig.floating.hold(none());
@@ -230,7 +231,7 @@ async fn leftovers_of_a_killed_run_are_released_unless_wanted() {
     rig.floating.hold(wanted.clone());
     rig.holds(&wanted).await;
     tokio::time::sleep(Duration::from_millis(10)).await;
-    let log = mover.log.lock().unwrap();
+    let log = mover.log.lock();
     let of = |ip: IpAddr| {
         log.iter()
             .filter(|(_, _, addr)| *addr == ip)

@@ -365,20 +365,20 @@ async fn stopping_ends_all_receive_tasks() {
 
 /// A network that carries each datagram back to where it came from.
 #[derive(Debug, Default)]
-struct Echo(std::sync::Mutex<std::collections::BTreeMap<SocketAddr, mpsc::Sender<Vec<Datagram>>>>);
+struct Echo(parking_lot::Mutex<std::collections::BTreeMap<SocketAddr, mpsc::Sender<Vec<Datagram>>>>);
 
 impl holdline_transport::Wire for Echo {
     fn bind(&self, addr: SocketAddr, inbox: mpsc::Sender<Vec<Datagram>>) -> std::io::Result<()> {
-        self.0.lock().unwrap().insert(addr, inbox);
+        self.0.lock().insert(addr, inbox);
         Ok(())
     }
 
     fn unbind(&self, addr: SocketAddr) {
-        self.0.lock().unwrap().remove(&addr);
+        self.0.lock().remove(&addr);
     }
 
     fn send(&self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> std::io::Result<()> {
-        let inbox = self.0.lock().unwrap().get(&from).cloned();
+        let inbox = self.0.lock().get(&from).cloned();
         let datagram = Datagram { local: from, peer: to, bytes: Bytes::copy_from_slice(bytes) };
         inbox.ok_or(std::io::ErrorKind::NotConnected)?.try_send(vec![datagram]).unwrap();
         Ok(())
@@ -397,7 +397,7 @@ async fn a_simulated_network_takes_the_kernel_s_place() {
     let echo = next(&mut batches).await;
     assert_eq!((echo.local, echo.peer, &echo.bytes[..]), (here, there, &b"hello"[..]));
     assert!(sockets.unbind(here));
-    assert!(wire.0.lock().unwrap().is_empty());
+    assert!(wire.0.lock().is_empty());
     assert_eq!(sockets.send(here, there, b"hello"), SendOutcome::UnknownFrom);
 }
 

@@ -8,10 +8,11 @@
 //!
 //! Commands are not timestamped with these clocks; see `time`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use nix::time::{ClockId, clock_gettime};
+use parking_lot::Mutex;
 
 /// Returns the current time of the monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "this is the crate's only clock")]
@@ -70,7 +71,7 @@ impl AwakeSince {
     /// Returns the monotonic time since which no pause has occurred. Call it often, because a pause
     /// is dated from when it is detected.
     pub(crate) fn since(&self) -> Instant {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let ahead = ClockOffsets::read();
         if ahead.shows_a_gap_since(known.0) {
             known.1 = now();

@@ -1,9 +1,9 @@
 //! Runs blocking work outside the async worker threads.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 use tokio::task::JoinError;
 use tokio_util::task::TaskTracker;
@@ -74,7 +74,7 @@ pub async fn low_priority<T: Send + 'static>(
 /// Returns the process-wide low-priority pool. Idle threads linger, so periodic work reuses a
 /// thread and its memory.
 fn nice_threads() -> io::Result<Handle> {
-    let mut threads = NICE_THREADS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut threads = NICE_THREADS.lock();
     if let Some(runtime) = &*threads {
         return Ok(runtime.handle().clone());
     }

@@ -14,10 +14,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::NodeId;
+use parking_lot::Mutex;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -53,14 +54,14 @@ impl ProposalOrigins {
     /// Records a member's number of proposals since its last report, and its round-trip time to
     /// this node.
     pub(crate) fn record_proposals(&self, node: NodeId, commands: u64, round_trip: Duration) {
-        let mut origins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut origins = self.0.lock();
         let origin = origins.entry(node).or_default();
         origin.commands = origin.commands.saturating_add(commands);
         origin.round_trip = round_trip;
     }
 
     fn take(&self) -> BTreeMap<NodeId, ProposalOrigin> {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.0.lock())
     }
 }
 

@@ -8,10 +8,11 @@
 //! of a quorum round. The age of its state is the time since the last such request whose index it
 //! has applied. On a partitioned node, the age keeps growing.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::raft::ReadPolicy;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -136,12 +137,12 @@ pub(crate) async fn watch_freshness(
 
 impl Freshness {
     fn at_least(&self, at: Instant) {
-        let mut fresh = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fresh = self.0.lock();
         *fresh = (*fresh).max(Some(at));
     }
 
     fn get(&self) -> Option<Instant> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 }
 

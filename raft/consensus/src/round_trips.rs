@@ -5,11 +5,12 @@
 //! that `time` uses.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use holdline_model::NodeId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -54,29 +55,25 @@ impl LatestRoundTrips {
 impl RoundTrips {
     /// Returns the minimum recent round-trip time to each member that has responded.
     pub(crate) fn best(&self) -> BTreeMap<NodeId, Duration> {
-        let all = self.lock();
+        let all = self.0.lock();
         all.iter().filter_map(|(node, known)| Some((*node, known.latest.best()?))).collect()
     }
 
     /// Returns when each member last responded, omitting those that never have.
     pub(crate) fn last_response(&self) -> BTreeMap<NodeId, Instant> {
-        let all = self.lock();
+        let all = self.0.lock();
         all.iter().filter_map(|(node, known)| Some((*node, known.last_response?))).collect()
     }
 
     fn took(&self, node: NodeId, time: Duration) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let known = all.entry(node).or_default();
         known.latest.took(time);
         known.last_response = Some(clock::now());
     }
 
     fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
-        self.lock().retain(|node, _| is_member(*node));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|node, _| is_member(*node));
     }
 }
 

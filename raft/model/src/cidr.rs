@@ -1,82 +1,82 @@
-//! A block of addresses, `192.0.2.0/24` or a single address.
+//! CIDR prefixes such as `192.0.2.0/24`.
 
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-/// A block of IPv4 or IPv6 addresses. The bits below the prefix are zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Cidr {
-    network: IpAddr,
-    prefix: u8,
-}
+use ipnet::IpNet;
 
-/// The text is not a block of addresses.
+/// An IPv4 or IPv6 prefix whose host bits are zero.
+///
+/// Unlike [`IpNet`], it parses a bare address as a single host, rejects host bits, and matches
+/// IPv4-mapped IPv6 addresses (as reported by dual-stack sockets) against IPv4 prefixes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Cidr(IpNet);
+
+/// The text is not a valid CIDR prefix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCidr {
     /// The part before the slash is not an IP address.
     #[error("{text:?}: expected an IP address, or one with a prefix length such as 192.0.2.0/24")]
     Address {
-        /// The text as given.
+        /// The rejected input.
         text: String,
     },
-    /// The prefix is not a number, or longer than the address.
+    /// The prefix length is not a number, or exceeds the length of the address.
     #[error("{text:?}: the prefix length must be a number from 0 to {max}")]
     Prefix {
-        /// The text as given.
+        /// The rejected input.
         text: String,
-        /// The longest prefix of this kind of address.
+        /// The maximum prefix length of the address family.
         max: u8,
     },
-    /// The address has bits set below the prefix: one of the two is a typing mistake.
+    /// The address has host bits set, so either the address or the prefix length is mistyped.
     #[error("{text:?}: the address has bits set below the prefix; did you mean {meant}?")]
     HostBits {
-        /// The text as given.
+        /// The rejected input.
         text: String,
-        /// The block that contains the address.
+        /// The prefix with the host bits cleared.
         meant: Cidr,
     },
 }
 
 impl Cidr {
-    /// The block of just one address.
+    /// Returns the prefix that contains only `address`.
     #[must_use]
-    pub const fn host(address: IpAddr) -> Self {
-        Self { network: address, prefix: width(address) }
+    pub fn host(address: IpAddr) -> Self {
+        Self(address.into())
     }
 
-    /// Whether the address lies in the block. IPv4 addresses mapped into IPv6 count as IPv4.
+    /// Returns whether the prefix contains `address`. An IPv4-mapped address counts as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
-        let address = address.to_canonical();
-        width(address) == width(self.network) && masked(address, self.prefix) == self.network
+        self.0.contains(&address.to_canonical())
     }
 
-    /// The block of the first `prefix` bits of an address, which is taken as IPv4 if it is IPv4 mapped
-    /// into IPv6; a prefix longer than the address is cut to it.
+    /// Returns the prefix of length `prefix` that contains `address`, or the single host if the
+    /// address is shorter than that. An IPv4-mapped address counts as IPv4.
     #[must_use]
     pub fn around(address: IpAddr, prefix: u8) -> Self {
         let address = address.to_canonical();
-        let prefix = prefix.min(width(address));
-        Self { network: masked(address, prefix), prefix }
+        IpNet::new(address, prefix).map_or_else(|_| Self::host(address), |net| Self(net.trunc()))
     }
 
-    /// The first address of the block.
+    /// Returns the first address of the prefix.
     #[must_use]
-    pub const fn network(&self) -> IpAddr {
-        self.network
+    pub fn network(&self) -> IpAddr {
+        self.0.addr()
     }
 
-    /// Whether the blocks have an address in common.
+    /// Returns whether the two prefixes have an address in common.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.contains(other.network) || other.contains(self.network)
+        self.contains(other.network()) || other.contains(self.network())
     }
 
-    /// How many leading bits are fixed; a longer prefix is a smaller block.
+    /// Returns the prefix length in bits.
     #[must_use]
-    pub const fn prefix(&self) -> u8 {
-        self.prefix
+    pub fn prefix(&self) -> u8 {
+        self.0.prefix_len()
     }
 }
 
@@ -85,50 +85,21 @@ impl FromStr for Cidr {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (address, prefix) = text.split_once('/').map_or((text, None), |(a, p)| (a, Some(p)));
-        let address: IpAddr =
-            address.parse().map_err(|_| InvalidCidr::Address { text: text.to_owned() })?;
-        let max = width(address);
-        let prefix = match prefix {
-            None => max,
-            Some(digits) => digits
-                .parse()
-                .ok()
-                .filter(|prefix| *prefix <= max)
-                .ok_or_else(|| InvalidCidr::Prefix { text: text.to_owned(), max })?,
-        };
-        let network = masked(address, prefix);
-        if network != address {
-            let meant = Self { network, prefix };
-            return Err(InvalidCidr::HostBits { text: text.to_owned(), meant });
+        let address = address.parse().map_err(|_| InvalidCidr::Address { text: text.into() })?;
+        let host = Self::host(address);
+        let Some(prefix) = prefix else { return Ok(host) };
+        let net = prefix.parse().ok().and_then(|prefix| IpNet::new(address, prefix).ok());
+        let net = net.ok_or_else(|| InvalidCidr::Prefix { text: text.into(), max: host.prefix() })?;
+        if net != net.trunc() {
+            return Err(InvalidCidr::HostBits { text: text.into(), meant: Self(net.trunc()) });
         }
-        Ok(Self { network, prefix })
+        Ok(Self(net))
     }
 }
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.network, self.prefix)
-    }
-}
-
-const fn width(address: IpAddr) -> u8 {
-    match address {
-        IpAddr::V4(_) => 32,
-        IpAddr::V6(_) => 128,
-    }
-}
-
-/// The address with all bits below the prefix cleared.
-fn masked(address: IpAddr, prefix: u8) -> IpAddr {
-    match address {
-        IpAddr::V4(v4) => {
-            let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
-            IpAddr::V4((v4.to_bits() & mask).into())
-        }
-        IpAddr::V6(v6) => {
-            let mask = u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
-            IpAddr::V6((v6.to_bits() & mask).into())
-        }
+        self.0.fmt(f)
     }
 }
 

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::rdata::{A, AAAA, NAPTR, SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use parking_lot::Mutex;
 use tokio::net::UdpSocket;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -89,17 +90,17 @@ impl NameServer {
 
     /// Whether it says nothing any more, or says something again.
     pub fn be_silent(&self, silent: bool) {
-        lock(&self.zone).silent = silent;
+        self.zone.lock().silent = silent;
     }
 
     /// What it was asked so far, such as `SRV _sip._udp.example.com`.
     #[must_use]
     pub fn asked(&self) -> Vec<String> {
-        lock(&self.zone).asked.clone()
+        self.zone.lock().asked.clone()
     }
 
     fn set(&self, name: &str, kind: RecordType, records: Vec<RData>) {
-        lock(&self.zone).records.insert((name.to_ascii_lowercase(), kind), records);
+        self.zone.lock().records.insert((name.to_ascii_lowercase(), kind), records);
     }
 }
 
@@ -111,7 +112,7 @@ async fn serve(socket: UdpSocket, zone: Arc<Mutex<Zone>>) {
         else {
             continue;
         };
-        let answer = lock(&zone).answer(&query).and_then(|answer| answer.to_vec().ok());
+        let answer = zone.lock().answer(&query).and_then(|answer| answer.to_vec().ok());
         if let Some(answer) = answer {
             // A client that is gone does not matter.
             let _sent = socket.send_to(&answer, peer).await;
@@ -148,10 +149,6 @@ impl Zone {
         }
         Some(answer)
     }
-}
-
-fn lock(zone: &Mutex<Zone>) -> MutexGuard<'_, Zone> {
-    zone.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// An empty text is the root.

@@ -6,10 +6,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -157,7 +158,7 @@ impl Agent {
 
     /// The ledger, locked: do not hold it across an await.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.ledger.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ledger.lock()
     }
 
     /// Waits until the ledger meets a condition.
@@ -235,7 +236,7 @@ impl Run {
     }
 
     fn tick(&mut self) {
-        let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ledger = self.ledger.lock();
         self.endpoint.tick(Instant::now(), &mut ledger);
     }
 
@@ -248,7 +249,7 @@ impl Run {
         {
             self.give(from, &message);
         }
-        let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ledger = self.ledger.lock();
         for order in orders {
             self.endpoint.order(Instant::now(), &mut ledger, order);
         }
@@ -270,7 +271,7 @@ impl Run {
     }
 
     fn give(&mut self, from: SocketAddr, datagram: &Bytes) {
-        let mut ledger = self.ledger.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ledger = self.ledger.lock();
         self.endpoint.receive(Instant::now(), &mut ledger, from, datagram);
     }
 

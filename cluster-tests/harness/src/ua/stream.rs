@@ -10,9 +10,10 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -106,13 +107,13 @@ impl UaStreams {
 
     /// From now on no request is said twice, not even when its connection broke.
     pub(super) fn say_once(&self) {
-        self.inner.said.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_default();
+        self.inner.said.lock().get_or_insert_default();
     }
 
     /// Sends over the connection to `to`, opening one if there is none. What cannot be sent is lost.
     pub(super) fn send(&self, to: SocketAddr, datagram: &Bytes) {
         let bytes = self.inner.written_for(datagram);
-        let mut table = self.inner.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.inner.table.lock();
         let said = request_hash(&bytes);
         if let Some(known) = table.get_mut(&to).filter(|known| !known.queue.is_closed()) {
             if said.is_some_and(|said| !known.said.insert(said)) {
@@ -219,12 +220,12 @@ impl Inner {
 
     /// Said is what was written, not what waited for a connection that was refused.
     fn may_say(&self, bytes: &Bytes) -> bool {
-        let mut ever = self.said.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ever = self.said.lock();
         ever.as_mut().zip(request_hash(bytes)).is_none_or(|(ever, said)| ever.insert(said))
     }
 
     fn forget(&self, name: SocketAddr, queue: &mpsc::Sender<Bytes>) {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         if table.get(&name).is_some_and(|known| known.queue.same_channel(queue)) {
             table.remove(&name);
         }
@@ -245,7 +246,6 @@ async fn accept(inner: Arc<Inner>, listener: TcpListener) {
                 let (queue, queued) = mpsc::channel(MESSAGES);
                 this.table
                     .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
                     .insert(name, Known::new(queue.clone(), HashSet::new()));
                 this.run(wire, name, queue, queued).await;
             }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{fs, io};
 
 use axum::extract::{Form, Query, State};
@@ -15,6 +15,7 @@ use axum::{Json, Router};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use parking_lot::Mutex;
 use rcgen::KeyPair;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
@@ -93,7 +94,7 @@ impl Provider {
         );
         let code = format!("code-{}", asked["state"]);
         let back = format!("{}?code={code}&state={}", asked["redirect_uri"], asked["state"]);
-        self.codes.lock().unwrap().insert(code.clone(), asked);
+        self.codes.lock().insert(code.clone(), asked);
         (code, back)
     }
 
@@ -102,7 +103,7 @@ impl Provider {
             "iss": self.issuer, "aud": "holdline", "sub": "u-1", "exp": jsonwebtoken::get_current_timestamp() + 300,
             "nonce": nonce, "email": "ann@example.com", "email_verified": true, "groups": ["staff", "noc"],
         });
-        for (name, lie) in self.lies.lock().unwrap().as_object().into_iter().flatten() {
+        for (name, lie) in self.lies.lock().as_object().into_iter().flatten() {
             claims[name] = lie.clone();
         }
         let of = |key: &KeyPair| EncodingKey::from_ec_der(&key.serialize_der());
@@ -141,7 +142,7 @@ async fn token(
         format!("Basic {}", STANDARD.encode("holdline:s3%3Acret"))
     );
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&form["code_verifier"]));
-    let asked = provider.codes.lock().unwrap().remove(&form["code"]);
+    let asked = provider.codes.lock().remove(&form["code"]);
     match asked.filter(|it| {
         it["code_challenge"] == challenge && it["redirect_uri"] == form["redirect_uri"]
     }) {

@@ -4,7 +4,6 @@
 //! Invariant: after healing every event is delivered, and exactly those alarms last whose cause does.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,6 +12,7 @@ use holdline_config::AlarmReceiver;
 use holdline_model::Millis;
 use holdline_model::alarm::{AlarmEvent, AlarmTable};
 use holdline_server::bootstrap::AlarmSender;
+use parking_lot::Mutex;
 
 use crate::judge::Judge;
 
@@ -51,7 +51,7 @@ impl Pager {
             return Ok(None);
         };
         let table: AlarmTable = state.keyed(&[])?.unwrap_or_default();
-        let (_, taken) = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, taken) = *self.heard.lock();
         // Healing sets no clock, and only calls tell that a far end is back.
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
         let keys =
@@ -74,7 +74,7 @@ impl Pager {
         if event.is_none_or(|it| Notification::of("sim", to.format, &it) != *notification) {
             self.judge.fault(format!("alarms: this is not committed: {notification:?}"));
         }
-        let (posts, taken) = &mut *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let (posts, taken) = &mut *self.heard.lock();
         // It is not owed what had ended before it was configured.
         let table = self.judge.state().keyed::<AlarmTable>(&[]).ok().flatten().unwrap_or_default();
         let added_after = table.receivers.get(&to.name).map_or(0, |it| it.added_after);

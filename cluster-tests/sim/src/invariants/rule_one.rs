@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdline_cluster_tests::ua::{UaMessage, UaMethod, UaStartLine};
+use holdline_model::hash::fnv1a;
 use holdline_model::{CallChange, CallCommand, Command};
 
-use crate::trace::{FNV_OFFSET, fnv};
 
 /// What is committed, and what was said.
 #[derive(Debug, Default)]
@@ -106,7 +106,7 @@ impl RuleOne {
         if let Some(missing) = self.missing(&message) {
             return Some(format!("rule one: spoke before {missing}: {}", brief(&message)));
         }
-        let hash = fnv(FNV_OFFSET, bytes);
+        let hash = fnv1a(bytes);
         let first = *self.sent.entry(identity(&message)).or_insert(hash);
         (first != hash).then(|| format!("rule one: not resent the same: {}", brief(&message)))
     }
@@ -194,7 +194,7 @@ fn identity(message: &UaMessage) -> String {
         UaStartLine::Response { status } => status.to_string(),
     };
     // Provisional answers with and without SDP are different things to say.
-    let body = if message.has_sdp() { fnv(FNV_OFFSET, &message.body) } else { 0 };
+    let body = if message.has_sdp() { fnv1a(&message.body) } else { 0 };
     let provisional = matches!(message.start, UaStartLine::Response { status: 100..=199 });
     let body = if provisional { body } else { 0 };
     let (id, branch) = (message.call_id(), message.branch());

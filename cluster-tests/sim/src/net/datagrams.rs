@@ -5,11 +5,11 @@ use std::io;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use holdline_model::hash::fnv1a;
 use holdline_transport::Datagram;
 use tokio::sync::mpsc;
 
 use super::{Arrived, HostId, Later, Net, NetEvent, NetState};
-use crate::trace::{FNV_OFFSET, fnv};
 
 /// Who takes what arrives at an address.
 #[derive(Clone, Debug)]
@@ -109,10 +109,10 @@ impl NetState {
             return;
         };
         let link = self.link(host, holder);
-        let copies = 1 + u64::from(self.random.chance(link.double));
+        let copies = 1 + u64::from(self.rng.chance(link.double));
         self.counts.doubled += copies - 1;
         for _ in 0..copies {
-            match link.datagram(&mut self.random) {
+            match link.datagram(&mut self.rng) {
                 Some(takes) => {
                     let bytes = bytes.clone();
                     let event = NetEvent::Datagram { from_host: host, from, to, bytes, sip };
@@ -147,7 +147,7 @@ impl NetState {
             return None;
         }
         // Gossip is sealed with a nonce that comes from the kernel past every seam.
-        let said = if sip { fnv(FNV_OFFSET, &bytes) } else { 0 };
+        let said = if sip { fnv1a(&bytes) } else { 0 };
         let length = bytes.len();
         let first = if sip { first_line(&bytes) } else { "gossip" };
         self.trace.note(

@@ -1,6 +1,6 @@
 //! What a link does to what is sent over it.
 
-use crate::random::Random;
+use crate::rng::SimRng;
 
 /// One direction between two machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,19 +28,19 @@ impl Default for Link {
 
 impl Link {
     /// How long a datagram takes, in microseconds; `None` if it is lost.
-    pub(super) fn datagram(&self, random: &mut Random) -> Option<u64> {
-        if self.cut || random.chance(self.loss) {
+    pub(super) fn datagram(&self, rng: &mut SimRng) -> Option<u64> {
+        if self.cut || rng.chance(self.loss) {
             return None;
         }
         let late =
-            if random.chance(self.reorder) { random.between(1_000, OVERTAKEN_US) } else { 0 };
-        Some(self.delay_us + random.between(0, self.jitter_us) + late)
+            if rng.chance(self.reorder) { rng.between(1_000, OVERTAKEN_US) } else { 0 };
+        Some(self.delay_us + rng.between(0, self.jitter_us) + late)
     }
 
     /// How long a segment of a stream takes, in microseconds.
-    pub(super) fn segment(&self, random: &mut Random) -> u64 {
-        let again = if random.chance(self.loss) { RESEND_US } else { 0 };
-        self.delay_us + random.between(0, self.jitter_us) + again
+    pub(super) fn segment(&self, rng: &mut SimRng) -> u64 {
+        let again = if rng.chance(self.loss) { RESEND_US } else { 0 };
+        self.delay_us + rng.between(0, self.jitter_us) + again
     }
 }
 

@@ -21,17 +21,18 @@ mod streams;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 pub use datagrams::{SimInbox, Tap};
 pub use link::Link;
 pub use place::Place;
 pub use streams::{Acceptor, SimStream};
 
-use crate::random::Random;
+use crate::rng::SimRng;
 use crate::trace::Trace;
 use datagrams::SimBinding;
 use streams::SimStreams;
@@ -53,7 +54,7 @@ pub struct Net(Arc<Mutex<NetState>>);
 #[derive(Debug)]
 struct NetState {
     now_us: u64,
-    random: Random,
+    rng: SimRng,
     trace: Trace,
     queue: BTreeMap<(u64, u64), NetEvent>,
     sequence: u64,
@@ -110,10 +111,10 @@ pub struct Arrived {
 impl Net {
     /// A network without faults.
     #[must_use]
-    pub fn new(random: Random, trace: Trace) -> Self {
+    pub fn new(rng: SimRng, trace: Trace) -> Self {
         let state = NetState {
             now_us: 0,
-            random,
+            rng,
             trace,
             queue: BTreeMap::new(),
             sequence: 0,
@@ -225,7 +226,7 @@ impl Net {
     }
 
     fn lock(&self) -> MutexGuard<'_, NetState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Unlocks, then does what had to wait for that.

@@ -112,7 +112,7 @@ impl NetState {
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
         let hosts = [it.ends[0].host, it.ends[1].host];
         let link = self.link(hosts[from], hosts[1 - from]);
-        let takes = link.segment(&mut self.random);
+        let takes = link.segment(&mut self.rng);
         let Some(it) = self.streams.connections.get_mut(&connection) else { return };
         let way = &mut it.ways[from];
         let at_us = (self.now_us + takes).max(way.last_at_us);

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use holdline_model::access::{AccessRole, ApiToken};
 use holdline_model::{Millis, Name};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -57,7 +58,7 @@ impl Caller {
 
     /// Tells the audit log what was changed, a sentence each. No secrets.
     pub(crate) fn did(&self, changes: impl IntoIterator<Item = String>) {
-        self.difference.lock().unwrap_or_else(PoisonError::into_inner).extend(changes);
+        self.difference.lock().extend(changes);
     }
 
     /// The same for the fields in which two views of a thing differ; `None` or `()` is no such thing.
@@ -73,7 +74,7 @@ impl Caller {
     }
 
     pub(super) fn take_difference(&self) -> Vec<String> {
-        std::mem::take(&mut self.difference.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.difference.lock())
     }
 }
 

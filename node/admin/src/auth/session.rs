@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
-use holdline_config::hex::hex;
 use holdline_model::Name;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, AuditKind};
 use sha2::{Digest as _, Sha256};
@@ -55,13 +54,13 @@ impl Sessions<'_> {
             |it: char| if it.is_ascii_alphanumeric() || ".@-".contains(it) { it } else { '_' };
         let name: String = person.name.chars().map(plain).take(56).collect();
         let token = ApiToken {
-            name: format!("{name}~{}", hex(&digest[..3])).into(),
+            name: format!("{name}~{}", hex::encode(&digest[..3])).into(),
             role: person.role,
             tenant: person.tenant,
             digest: digest.into(),
             is_certificate: false,
             created_at: now,
-            created_by: format!("{MAKER}{}", hex(&Sha256::digest(&person.subject)[..8])).into(),
+            created_by: format!("{MAKER}{}", hex::encode(&Sha256::digest(&person.subject)[..8])).into(),
             expires_at: Some(now.plus_ms(lasts.as_secs() * 1_000)),
         };
         let caller = Caller::from(token.clone());

@@ -1,6 +1,5 @@
 //! Tokens and the audit log: the real apply, over maps.
 
-use std::sync::Mutex;
 
 use async_trait::async_trait;
 use holdline_apply::testing::MapState;
@@ -11,6 +10,7 @@ use holdline_model::access::{
 };
 use holdline_model::{Command, NodeId, State as _};
 use holdline_storage::ScanOrder;
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use super::{Fake, START};
@@ -41,7 +41,7 @@ impl FakeAccess {
     fn apply(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {
         let (at, command) =
             (LogPosition { index: 1, position: 0 }, Command::Access(command.into()));
-        let reply = apply(&mut *self.0.lock().unwrap(), at, &command, &mut Vec::new()).unwrap();
+        let reply = apply(&mut *self.0.lock(), at, &command, &mut Vec::new()).unwrap();
         reply.entry().unwrap().map_err(ClusterApiError::Refused)
     }
 }
@@ -57,16 +57,16 @@ impl Default for FakeAccess {
 #[async_trait]
 impl AccessApi for Fake {
     async fn token(&self, digest: Sha256Hash) -> Result<Option<ApiToken>, ClusterApiError> {
-        Ok(self.access.0.lock().unwrap().keyed(&digest).unwrap())
+        Ok(self.access.0.lock().keyed(&digest).unwrap())
     }
 
     async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError> {
-        let all = self.access.0.lock().unwrap().scan_keyed(&[], usize::MAX).unwrap();
+        let all = self.access.0.lock().scan_keyed(&[], usize::MAX).unwrap();
         Ok(all.into_iter().map(|(_, token)| token).collect())
     }
 
     async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError> {
-        Ok(self.access.0.lock().unwrap().keyed(&key).unwrap())
+        Ok(self.access.0.lock().keyed(&key).unwrap())
     }
 
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {
@@ -85,7 +85,7 @@ impl AccessApi for Fake {
     }
 
     async fn audit_log(&self) -> Result<AuditLog, ClusterApiError> {
-        Ok(self.access.0.lock().unwrap().keyed(&[]).unwrap().unwrap_or_default())
+        Ok(self.access.0.lock().keyed(&[]).unwrap().unwrap_or_default())
     }
 
     async fn audit_entries(
@@ -94,7 +94,7 @@ impl AccessApi for Fake {
         order: ScanOrder,
         limit: usize,
     ) -> Result<Vec<AuditEntry>, ClusterApiError> {
-        let all = self.access.0.lock().unwrap().scan_keyed(&[], usize::MAX).unwrap();
+        let all = self.access.0.lock().scan_keyed(&[], usize::MAX).unwrap();
         let (mut before, later): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|(key, _)| *key < AuditEntry::key(kind, seq));
         before.reverse();

@@ -1,12 +1,12 @@
 //! Alarms: the real apply, over maps.
 
-use std::sync::Mutex;
 
 use async_trait::async_trait;
 use holdline_apply::testing::MapState;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmReview, AlarmTable, Silence};
 use holdline_model::{Command, Reply, State as _};
+use parking_lot::Mutex;
 
 use super::{Fake, START};
 use crate::alarm::{AlarmKind, NodeReport};
@@ -33,16 +33,16 @@ impl FakeAlarms {
 
     pub fn apply(&self, command: AlarmCommand) -> Reply {
         let (at, command) = (LogPosition { index: 1, position: 0 }, Command::Alarm(command.into()));
-        apply(&mut *self.0.lock().unwrap(), at, &command, &mut Vec::new()).unwrap()
+        apply(&mut *self.0.lock(), at, &command, &mut Vec::new()).unwrap()
     }
 
     pub fn table(&self) -> AlarmTable {
-        self.0.lock().unwrap().keyed(&[]).unwrap().unwrap_or_default()
+        self.0.lock().keyed(&[]).unwrap().unwrap_or_default()
     }
 
     /// Those after this one.
     pub fn events(&self, after: u64) -> Vec<AlarmEvent> {
-        let all = self.0.lock().unwrap().scan_keyed(&(after + 1).to_be_bytes(), usize::MAX);
+        let all = self.0.lock().scan_keyed(&(after + 1).to_be_bytes(), usize::MAX);
         all.unwrap().into_iter().map(|(_, event)| event).collect()
     }
 }

@@ -17,7 +17,7 @@ impl CdrApi for Fake {
     }
 
     async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError> {
-        Ok(self.keeping.lock().unwrap().clone())
+        Ok(self.keeping.lock().clone())
     }
 
     async fn set_cdr_cursor(
@@ -26,7 +26,7 @@ impl CdrApi for Fake {
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let mut keeping = self.keeping.lock().unwrap();
+        let mut keeping = self.keeping.lock();
         if let (Some(known), Some(named)) = (keeping.sink(&sink), cursor)
             && named < known.cursor
         {
@@ -42,7 +42,7 @@ impl CdrApi for Fake {
     }
 
     async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
-        let held = self.keeping.lock().unwrap().slowest().map(|sink| sink.cursor);
+        let held = self.keeping.lock().slowest().map(|sink| sink.cursor);
         let old = self.cdrs.values().filter(|cdr| {
             cdr.ended_at < before && (forced || held.is_none_or(|held| cdr.id <= held))
         });
@@ -72,7 +72,7 @@ impl KeyApi for Fake {
 impl BackupApi for Fake {
     async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
         self.majority()?;
-        let backup = self.backup.lock().unwrap();
+        let backup = self.backup.lock();
         let (send, chunks) = tokio::sync::mpsc::channel(backup.len() / CHUNK + 1);
         for chunk in backup.chunks(CHUNK) {
             // A stream that nobody reads to its end is cut off there.
@@ -89,7 +89,7 @@ const CHUNK: usize = 1_000;
 impl ConsistencyApi for Fake {
     async fn linearize(&self) -> Result<(), ClusterApiError> {
         self.majority().map_err(|error| ClusterApiError::NotCurrent(Box::new(error)))?;
-        *self.old_limits.lock().unwrap() = None;
+        *self.old_limits.lock() = None;
         Ok(())
     }
 

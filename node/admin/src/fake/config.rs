@@ -10,7 +10,7 @@ use crate::cluster_api::{ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, 
 impl Fake {
     fn history(&self) -> ConfigHistory {
         ConfigHistory {
-            versions: self.configs.lock().unwrap().iter().cloned().map(Into::into).collect(),
+            versions: self.configs.lock().iter().cloned().map(Into::into).collect(),
             seal: ConfigSeal::new(&ClusterKey::first([1; 32])),
         }
     }
@@ -56,14 +56,14 @@ impl ConfigApi for Fake {
                 limits.set(&plan.command.limits, START).map_err(ClusterApiError::Refused)?;
             }
             self.keeping.lock().unwrap().keep_ms = plan.command.cdr_keep_ms;
-            self.configs.lock().unwrap().push(plan.command.config);
+            self.configs.lock().push(plan.command.config);
         }
         Ok(outcome)
     }
 
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {
         self.majority()?;
-        let mut configs = self.configs.lock().unwrap();
+        let mut configs = self.configs.lock();
         let current = configs.last().map_or(0, |config| config.version);
         match configs.last_mut().filter(|config| config.version == version) {
             Some(config) => {

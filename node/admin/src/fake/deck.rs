@@ -19,7 +19,7 @@ impl DeckApi for Fake {
         let newest = self.config().await?.config;
         let (shared, _) = SharedConfig::from_toml(&newest.text, Path::new("")).unwrap();
         let decks = shared.decks.into_iter().map(|config| {
-            let table = config.rates.map(|id| Arc::clone(&self.rates.lock().unwrap()[&id]));
+            let table = config.rates.map(|id| Arc::clone(&self.rates.lock()[&id]));
             DeckFacts { config, table: table.unwrap_or_default() }
         });
         Ok(ActiveDecks { version: newest.version, now: START, decks: decks.collect() })
@@ -34,7 +34,7 @@ impl DeckApi for Fake {
 
     async fn stage_rates(&self, _deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError> {
         self.majority()?;
-        self.rates.lock().unwrap().insert(rates.id, Arc::clone(&rates.table));
+        self.rates.lock().insert(rates.id, Arc::clone(&rates.table));
         Ok(())
     }
 }

@@ -49,7 +49,7 @@ impl ProtectionApi for Fake {
             calls: GateCounts { admitted: 1_000, rejected: 20, emergencies: 1 },
             sources: 12,
             max_sources: 65_536,
-            bans: self.banned.lock().unwrap().len(),
+            bans: self.banned.lock().len(),
             leases: vec![LeaseStatus { class: "phones".into(), counts: counts(), is_valid: true }],
         }
     }
@@ -59,7 +59,7 @@ impl ProtectionApi for Fake {
             let class = "operators".into();
             holdline_call::Throttled { class, status: 503, retry_after_ms }
         };
-        let mut tokens = self.tokens.lock().unwrap();
+        let mut tokens = self.tokens.lock();
         match tokens.pop_front() {
             None | Some(FakeTokens::Here) => Allowed::Pass,
             Some(FakeTokens::Asked) => Allowed::Wait(throttled(1_000)),
@@ -81,7 +81,7 @@ impl ProtectionApi for Fake {
     }
 
     fn bans(&self) -> Vec<Ban> {
-        let blocks = self.banned.lock().unwrap();
+        let blocks = self.banned.lock();
         blocks.iter().map(|block| ban(*block, 60_000, BanScope::New)).collect()
     }
 
@@ -91,12 +91,12 @@ impl ProtectionApi for Fake {
         if allowed.overlaps(&block) {
             return Err(BanError::Allowed { block, allowed }.into());
         }
-        self.banned.lock().unwrap().insert(block);
+        self.banned.lock().insert(block);
         Ok(ban(block, for_ms, scope))
     }
 
     async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError> {
-        let known = self.banned.lock().unwrap().remove(&block);
+        let known = self.banned.lock().remove(&block);
         if known { Ok(()) } else { Err(BanError::Unknown { block }.into()) }
     }
 }

@@ -10,7 +10,7 @@
 //! runs beside the threads that serve calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
@@ -22,6 +22,7 @@ use futures::stream;
 use holdline_model::{Cdr, CdrId};
 use holdline_raft::generation_of;
 use holdline_storage::CdrQuery;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
@@ -59,7 +60,7 @@ impl Exports {
     }
 
     fn begin(&self) -> Result<ExportPlace, Problem> {
-        let mut running = self.lock();
+        let mut running = self.running.lock();
         if running.taken_at.len() >= self.limits.exports {
             let idle = running.taken_at.iter().min_by_key(|(_, at)| **at);
             let idle = idle.filter(|(_, at)| at.elapsed() >= IDLE).map(|(number, _)| *number);
@@ -77,16 +78,12 @@ impl Exports {
         let detail = format!("{} exports are running at this node", self.limits.exports);
         NotAvailable::problem(detail, "wait for one to end, or ask another node")
     }
-
-    fn lock(&self) -> MutexGuard<'_, RunningExports> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl ExportPlace {
     /// The client has taken what there was.
     fn take(&self) -> Result<(), ClusterApiError> {
-        let mut running = self.exports.lock();
+        let mut running = self.exports.running.lock();
         let taken_at =
             running.taken_at.get_mut(&self.number).ok_or(ClusterApiError::TookTooLong)?;
         *taken_at = Instant::now();
@@ -96,7 +93,7 @@ impl ExportPlace {
 
 impl Drop for ExportPlace {
     fn drop(&mut self) {
-        self.exports.lock().taken_at.remove(&self.number);
+        self.exports.running.lock().taken_at.remove(&self.number);
     }
 }
 

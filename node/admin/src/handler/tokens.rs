@@ -3,7 +3,6 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderName, Method, StatusCode, header};
-use holdline_config::hex::hex;
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
 use holdline_transport::CertificateFacts;
@@ -294,7 +293,7 @@ impl TokenView {
             expired: token.has_expired(now),
             created_at: time::format(token.created_at),
             created_by: token.created_by.to_string(),
-            certificate: token.is_certificate.then(|| hex(&token.digest)),
+            certificate: token.is_certificate.then(|| hex::encode(token.digest)),
             secret: None,
             identity: Caller::from(token).into(),
         }

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use holdline_config::hex::unhex;
+use hex::FromHex;
 use holdline_model::{Aor, Ha1, Millis, UserRecord};
 use holdline_sip::digest::ha1;
 use serde::Deserialize;
@@ -168,7 +168,7 @@ impl WrittenUser {
             }
             (Some(password), None, None) => ha1(aor.user(), aor.domain(), password),
             (None, Some(md5), Some(sha256)) => {
-                let (Some(md5), Some(sha256)) = (unhex(md5), unhex(sha256)) else {
+                let (Some(md5), Some(sha256)) = (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok()) else {
                     let detail = "ha1_md5 or ha1_sha256 is not as many hexadecimal digits";
                     return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
                 };

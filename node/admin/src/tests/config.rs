@@ -72,7 +72,7 @@ async fn what_waits_for_its_confirmation_keeps_its_way_back() {
     let refused = put(&fake, "/v1/tenants/last", "{}").await.problem();
     assert!(refused.detail.contains("too many versions"), "{refused:?}");
     // Version 1 cannot await confirmation, because there is no version to roll back to.
-    fake.configs.lock().unwrap().clear();
+    fake.configs.lock().clear();
     let body = json!({"text": "[retention]\ncdrs = \"1d\"\n", "confirm_within_s": 60});
     let refused = put(&fake, "/v1/config", &body.to_string()).await.problem();
     assert!(refused.detail.contains("has no configuration yet"), "{refused:?}");

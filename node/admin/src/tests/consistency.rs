@@ -60,9 +60,9 @@ async fn every_change_goes_by_what_was_committed_before() {
     let passed_on = ["/v1/members", "/v1/leader", "/v1/key", "/v1/bans", "/v1/nodes/{id}/test"];
     for operation in document::operations().iter().filter(|it| it.0 != Method::GET) {
         let fake = document::populated(false).await;
-        *fake.old_limits.lock().unwrap() = Some(fake.limits().await.unwrap());
+        *fake.old_limits.lock() = Some(fake.limits().await.unwrap());
         send(options(&fake), document::example(operation, None)).await;
-        let has_caught_up = fake.old_limits.lock().unwrap().is_none();
+        let has_caught_up = fake.old_limits.lock().is_none();
         let is_passed_on = passed_on.iter().any(|path| operation.1.starts_with(path));
         assert_eq!(has_caught_up, !is_passed_on, "{} {}", operation.0, operation.1);
     }

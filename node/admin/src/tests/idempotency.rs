@@ -19,7 +19,7 @@ async fn a_repetition_does_nothing_and_gets_the_first_answer() {
     let fake = Fake::populated().shared();
     let first = post(&fake, TOKEN, DRAIN, "").await;
     assert_eq!(first.headers["holdline-version"], env!("CARGO_PKG_VERSION"));
-    fake.draining.lock().unwrap().pop_first().unwrap();
+    fake.draining.lock().pop_first().unwrap();
     let mut again = post(&fake, TOKEN, DRAIN, "").await;
     assert_eq!(again.headers.remove("idempotent-replayed").unwrap(), "true");
     assert_eq!(
@@ -27,9 +27,9 @@ async fn a_repetition_does_nothing_and_gets_the_first_answer() {
         (first.status, first.headers, first.body)
     );
     assert_eq!(post(&fake, TOKEN, "/v1/nodes/3/drain", "").await.problem().status, 422);
-    assert!(fake.draining.lock().unwrap().is_empty());
+    assert!(fake.draining.lock().is_empty());
     post(&fake, &fake.access.grant("ann", AccessRole::Admin, None), DRAIN, "").await;
-    assert_eq!(fake.draining.lock().unwrap().len(), 1, "each token has keys of its own");
+    assert_eq!(fake.draining.lock().len(), 1, "each token has keys of its own");
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,6 +48,6 @@ async fn a_secret_is_neither_stored_nor_shown_again() {
     let make = || post(&fake, TOKEN, "/v1/tokens", r#"{"name": "ann", "role": "viewer"}"#);
     assert!(make().await.body.contains("hlt_"));
     assert!(make().await.problem().detail.contains("was answered 201"));
-    let state = fake.access.0.lock().unwrap();
+    let state = fake.access.0.lock();
     assert!(!state.keyed.values().any(|value| String::from_utf8_lossy(value).contains("hlt_")));
 }

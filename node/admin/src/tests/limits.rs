@@ -24,7 +24,7 @@ pub(super) static LIMITS: LazyLock<Value> = LazyLock::new(|| {
 
 /// A call is asked for, and one is up.
 pub(super) fn use_them(fake: &Fake) {
-    let mut table = fake.limits.lock().unwrap();
+    let mut table = fake.limits.lock();
     let asked = Asked {
         operation: Operation::Invite,
         pop: "fra",
@@ -155,7 +155,7 @@ async fn the_largest_trees_fit_and_what_is_larger_still_is_413() {
 #[tokio::test]
 async fn a_request_without_a_token_is_429_with_retry_after() {
     let fake = Fake::default().shared();
-    fake.tokens.lock().unwrap().push_back(FakeTokens::Spent);
+    fake.tokens.lock().push_back(FakeTokens::Spent);
     let answer = get(&fake, "/v1/nodes").await;
     assert_eq!(answer.headers["retry-after"], "3");
     let problem = answer.problem();
@@ -166,10 +166,10 @@ async fn a_request_without_a_token_is_429_with_retry_after() {
 #[tokio::test]
 async fn a_token_that_is_being_leased_is_waited_for_but_not_for_ever() {
     let fake = Fake::default().shared();
-    fake.tokens.lock().unwrap().extend([FakeTokens::Asked, FakeTokens::Asked, FakeTokens::Here]);
+    fake.tokens.lock().extend([FakeTokens::Asked, FakeTokens::Asked, FakeTokens::Here]);
     assert_eq!(get(&fake, "/v1/nodes").await.status, 200);
-    assert!(fake.tokens.lock().unwrap().is_empty());
-    fake.tokens.lock().unwrap().extend(std::iter::repeat_n(FakeTokens::Asked, 100));
+    assert!(fake.tokens.lock().is_empty());
+    fake.tokens.lock().extend(std::iter::repeat_n(FakeTokens::Asked, 100));
     let answer = get(&fake, "/v1/nodes").await;
     assert_eq!(
         (answer.status.as_u16(), &answer.headers["retry-after"]),
@@ -181,9 +181,9 @@ async fn a_token_that_is_being_leased_is_waited_for_but_not_for_ever() {
 async fn what_shows_and_mends_the_limits_costs_nothing() {
     let fake = Fake::populated().shared();
     for path in ["/livez", "/metrics", "/v1/limits", "/v1/config", "/v1/protection"] {
-        fake.tokens.lock().unwrap().push_back(FakeTokens::Spent);
+        fake.tokens.lock().push_back(FakeTokens::Spent);
         assert_eq!(get(&fake, path).await.status, 200, "{path}");
     }
     assert_eq!(put(&fake, "/v1/limits", &LIMITS.to_string()).await.status, 200);
-    assert_eq!(fake.tokens.lock().unwrap().len(), 5, "none was taken");
+    assert_eq!(fake.tokens.lock().len(), 5, "none was taken");
 }

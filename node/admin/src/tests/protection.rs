@@ -41,7 +41,7 @@ async fn mistakes_in_bans_are_named() {
         let problem = ask(&fake, Method::POST, path).await.problem();
         assert!(problem.status == 400 && problem.detail.contains(part), "{path}: {problem:?}");
     }
-    assert!(fake.banned.lock().unwrap().is_empty());
+    assert!(fake.banned.lock().is_empty());
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ async fn hanging_up_tells_the_owner_once_and_says_when_it_is_over() {
     assert_eq!(delete("000100c0ffee00000001").await.status, 202);
     assert_eq!(delete("000500c0ffee00000005").await.status, 204, "it was over already");
     assert_eq!(delete("0001000000000000dead").await.problem().status, 404);
-    let hung_up: Vec<_> = fake.hung_up.lock().unwrap().iter().map(ToString::to_string).collect();
+    let hung_up: Vec<_> = fake.hung_up.lock().iter().map(ToString::to_string).collect();
     assert_eq!(hung_up, ["000100c0ffee00000001"]);
 }
 
@@ -26,10 +26,10 @@ async fn a_node_is_drained_and_undrained() {
     let drained = ask(&fake, Method::POST, "/v1/nodes/2/drain").await;
     assert_eq!((drained.status.as_u16(), &drained.json()["draining"]), (202, &true.into()));
     assert_eq!(drained.headers["holdline-log-index"], LOG_INDEX.to_string());
-    assert_eq!(*fake.draining.lock().unwrap(), [NodeId(2)].into());
+    assert_eq!(*fake.draining.lock(), [NodeId(2)].into());
     let undrained = ask(&fake, Method::DELETE, "/v1/nodes/2/drain").await;
     assert_eq!((undrained.status.as_u16(), &undrained.json()["draining"]), (202, &false.into()));
-    assert!(fake.draining.lock().unwrap().is_empty());
+    assert!(fake.draining.lock().is_empty());
     assert_eq!(ask(&fake, Method::POST, "/v1/nodes/9/drain").await.problem().status, 404);
     assert_eq!(ask(&fake, Method::POST, "/v1/nodes/two/drain").await.problem().status, 400);
 }
@@ -43,7 +43,7 @@ async fn the_last_node_that_could_take_over_is_not_drained() {
         (last.status.as_u16(), last.problem().kind.as_str()),
         (409, "urn:holdline:problem:no-heir")
     );
-    assert_eq!(*fake.draining.lock().unwrap(), [NodeId(2)].into());
+    assert_eq!(*fake.draining.lock(), [NodeId(2)].into());
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn without_a_majority_changes_are_refused_and_reads_go_on() {
     assert_eq!(refused.headers["retry-after"], "1");
     assert!(refused.problem().detail.contains("no leader"), "{}", refused.body);
     assert_eq!(ask_delete(&fake, "000100c0ffee00000001").await.problem().status, 503);
-    assert!(fake.hung_up.lock().unwrap().is_empty());
+    assert!(fake.hung_up.lock().is_empty());
     assert_eq!(get(&fake, "/v1/cluster/health").await.json()["status"], "red");
     assert_eq!(get(&fake, "/v1/calls?consistency=stale").await.status, 200);
 }
@@ -70,7 +70,7 @@ async fn a_user_is_added_replaced_on_demand_and_removed_without_showing_what_it_
     for secret in ["horse", "ha1"] {
         assert!(!answer.body.contains(secret), "{}", answer.body);
     }
-    let stored = fake.users.lock().unwrap().values().next().unwrap().clone();
+    let stored = fake.users.lock().values().next().unwrap().clone();
     assert_eq!(stored.ha1, holdline_sip::digest::ha1("bob", "example.com", "correct horse"));
     let again = super::put(&fake, path, body).await;
     assert_eq!(again.problem().status, 409);
@@ -97,7 +97,7 @@ async fn a_user_that_cannot_be_is_refused_without_repeating_the_password() {
     }
     let answer = super::put(&fake, "/v1/users/bob", r#"{"password": "correct horse"}"#).await;
     assert_eq!(answer.problem().status, 400);
-    assert!(fake.users.lock().unwrap().is_empty());
+    assert!(fake.users.lock().is_empty());
 }
 
 #[tokio::test]
@@ -120,10 +120,10 @@ async fn a_trunk_is_disabled_and_enabled() {
     let disabled = ask(&fake, Method::POST, "/v1/trunks/carrier-a/disable").await;
     assert_eq!((disabled.status.as_u16(), &disabled.json()["state"]), (202, &"disabled".into()));
     assert_eq!(disabled.headers["holdline-log-index"], LOG_INDEX.to_string());
-    assert_eq!(fake.disabled.lock().unwrap().len(), 1);
+    assert_eq!(fake.disabled.lock().len(), 1);
     let enabled = ask(&fake, Method::DELETE, "/v1/trunks/carrier-a/disable").await;
     assert_eq!((enabled.status.as_u16(), &enabled.json()["state"]), (202, &"up".into()));
-    assert!(fake.disabled.lock().unwrap().is_empty());
+    assert!(fake.disabled.lock().is_empty());
     assert_eq!(get(&fake, "/v1/trunks/nobody").await.problem().status, 404);
     assert_eq!(ask(&fake, Method::POST, "/v1/trunks/nobody/disable").await.problem().status, 404);
 }

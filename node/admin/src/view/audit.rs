@@ -1,6 +1,6 @@
 //! The audit log. An entry has all that its hash is made of, so that an export can be verified elsewhere.
 
-use holdline_config::hex::{hex, unhex};
+use hex::FromHex;
 use holdline_model::NodeId;
 use holdline_model::access::{AuditEntry, AuditEvent, AuditKind, AuditLog};
 use serde::{Deserialize, Serialize};
@@ -51,7 +51,7 @@ impl AuditEntryView {
             kind: self.kind,
             at: time::parse(&self.at)?,
             node: self.node.map(NodeId),
-            request: u64::from_be_bytes(unhex(&self.request)?),
+            request: u64::from_be_bytes(FromHex::from_hex(&self.request).ok()?),
             actor: self.actor.clone().unwrap_or_default(),
             tenant: self.tenant.clone().unwrap_or_default(),
             source: self.source.clone().unwrap_or_default(),
@@ -60,7 +60,7 @@ impl AuditEntryView {
             count: self.count,
             details: self.details.clone(),
         };
-        Some(hex(&event.hash(self.seq, &unhex(&self.previous)?)))
+        Some(hex::encode(event.hash(self.seq, &FromHex::from_hex(&self.previous).ok()?)))
     }
 }
 
@@ -79,9 +79,9 @@ impl From<AuditEntry> for AuditEntryView {
             status: event.status,
             count: event.count,
             details: event.details,
-            request: hex(&event.request.to_be_bytes()),
-            previous: hex(&previous),
-            hash: hex(&hash),
+            request: hex::encode(event.request.to_be_bytes()),
+            previous: hex::encode(previous),
+            hash: hex::encode(hash),
         }
     }
 }
@@ -128,8 +128,8 @@ impl From<AuditLog> for AuditLogView {
                 bytes: chain.bytes,
                 evicted: chain.evicted,
                 purged: chain.purged,
-                anchor: hex(&chain.anchor),
-                head: hex(&chain.head),
+                anchor: hex::encode(chain.anchor),
+                head: hex::encode(chain.head),
             });
         let (keep_s, max_mib) = (log.retention.keep_ms / 1_000, log.retention.max_bytes >> 20);
         Self { keep_s, max_mib, last: log.last, chains: chains.collect() }

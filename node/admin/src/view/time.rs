@@ -58,13 +58,11 @@ pub fn parse(text: &str) -> Option<Millis> {
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok().map(Millis)
 }
 
-/// Reads `90d`, `36h`, `30m` or `10s` as seconds.
+/// Parses a duration such as `90d` or `1h30m`. Returns `None` unless it is whole seconds.
 #[must_use]
 pub fn seconds(text: &str) -> Option<u64> {
-    let read = |(unit, seconds)| {
-        text.strip_suffix::<char>(unit)?.parse::<u64>().ok()?.checked_mul(seconds)
-    };
-    [('d', 86_400), ('h', 3_600), ('m', 60), ('s', 1)].into_iter().find_map(read)
+    let duration = holdline_model::duration::parse(text).ok()?;
+    (duration.subsec_nanos() == 0).then_some(duration.as_secs())
 }
 
 #[cfg(test)]

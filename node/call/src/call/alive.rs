@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use holdline_model::hash::mix;
 use holdline_model::{Asked, CallChange, Millis, Phase, Side, Updated};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{NonInviteClient, NonInviteClientInput, ResponseClass};
@@ -17,7 +18,6 @@ use super::transact::drain_request;
 use super::{Call, Ctx};
 use crate::messages::{self, AliveQuestion, status_of};
 use crate::{DropReason, dialogs, session_timer};
-use holdline_routing::dice::mix;
 
 /// How a side is asked.
 #[derive(Clone, Copy, Debug)]

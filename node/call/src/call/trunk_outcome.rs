@@ -4,13 +4,13 @@
 //! does not know when its predecessor sent it first, so it measures no latency.
 
 use holdline_model::Millis;
+use holdline_model::hash::fnv1a;
 use holdline_sip::message::{HeaderName, Message};
 
 use super::{Call, Ctx};
 use crate::dialogs::without_parameters;
 use crate::messages::status_of;
 use crate::{Event, USERS};
-use holdline_routing::dice::fnv;
 use holdline_routing::{InviteOutcome, CallOutcome};
 
 /// What is still to be told.
@@ -90,7 +90,7 @@ impl Call {
         let (trunk, peer) = (target.trunk.clone(), target.hop.peer);
         let admission = &self.record.admission;
         let is_users = admission.trunk.as_str() == USERS;
-        let user = is_users.then(|| fnv(without_parameters(&admission.from).as_bytes()));
+        let user = is_users.then(|| fnv1a(without_parameters(&admission.from).as_bytes()));
         ctx.event(Event::Trunk(CallOutcome { trunk, tried_at, peer, user, result }));
     }
 }

@@ -40,7 +40,7 @@ use holdline_model::{Hop, Side};
 /// The branches of our requests, apart from the mark and the call.
 mod suffix {
     use super::Side;
-    use holdline_routing::dice::fnv;
+    use holdline_model::hash::fnv1a;
 
     pub(super) fn invite(attempt: u16) -> String {
         format!("i{attempt}")
@@ -92,7 +92,7 @@ mod suffix {
     /// Of requests to a fork that is not the call's: they differ by the fork's tag.
     pub(super) fn fork(kind: char, attempt: u16, tag: &str) -> String {
         // A SIP token whatever the tag is.
-        let hash = fnv(tag.as_bytes());
+        let hash = fnv1a(tag.as_bytes());
         format!("{kind}{attempt}.{hash:016x}")
     }
 }

@@ -7,6 +7,7 @@ use holdline_model::{
 };
 use holdline_sip::digest::{NonceUse, fingerprint};
 use holdline_sip::message::HeaderName;
+use rand::Rng as _;
 
 use super::authenticate::print_of;
 use super::request::{self, RegisterFault, RegisterRequest};
@@ -121,7 +122,7 @@ impl CallEngine {
         why: Authentication,
     ) {
         let stale = matches!(why, Authentication::Stale | Authentication::Replayed);
-        let mark = (self.random.draw(), request.hop.peer.ip());
+        let mark = (self.rng.next_u64(), request.hop.peer.ip());
         let fields = self.registrar.challenge(now, question, mark, stale);
         let bytes = messages::challenge(&request.message, request.hop, question.status(), &fields);
         let to = messages::reply_hop(&request.message, request.hop);

@@ -1,9 +1,10 @@
 //! Requests that spend leased tokens: REGISTER, OPTIONS, MESSAGE, SUBSCRIBE outside of dialogs.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use holdline_model::limit::{LimitRequest, Operation};
+use parking_lot::Mutex;
 
 use super::driver;
 use super::registrar_world::{Decide, Device, World};
@@ -20,8 +21,8 @@ struct Script {
 impl Allowance for Script {
     fn take(&self, request: &LimitRequest<'_>, again: bool) -> Allowed {
         let (tenant, trunk) = (request.tenant.to_owned(), request.trunk.to_owned());
-        self.asked.lock().unwrap().push((request.operation, tenant, trunk, again));
-        self.says.lock().unwrap().pop_front().unwrap_or(Allowed::Pass)
+        self.asked.lock().push((request.operation, tenant, trunk, again));
+        self.says.lock().pop_front().unwrap_or(Allowed::Pass)
     }
 }
 
@@ -31,7 +32,7 @@ impl Script {
     }
 
     fn asked(&self) -> Vec<(Operation, String, String, bool)> {
-        std::mem::take(&mut self.asked.lock().unwrap())
+        std::mem::take(&mut self.asked.lock())
     }
 }
 
@@ -203,7 +204,7 @@ fn options_message_subscribe_and_publish_cost_tokens_and_nothing_else_outside_of
             operation.map(|operation| (operation, "acme".into(), "carrier".into(), false));
         assert_eq!(asked, expected.into_iter().collect::<Vec<_>>(), "{method}");
         if operation.is_some() {
-            script.says.lock().unwrap().push_back(Allowed::Refused(throttled()));
+            script.says.lock().push_back(Allowed::Refused(throttled()));
             assert_eq!(world.receive_at(0, trunk, &text)[0].status(), Some(429), "{method}");
             script.asked();
             let stranger = "203.0.113.5:5062";

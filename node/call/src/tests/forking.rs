@@ -58,7 +58,7 @@ impl ForkedCall {
             requests: Vec::new(),
             former: Vec::new(),
         };
-        world.state.0.lock().unwrap().locations.insert(aor, location);
+        world.state.0.lock().locations.insert(aor, location);
         let mut call = Self { world, invites: Vec::new() };
         call.receive(CARRIER, invite(fields));
         call.invites = call.take_invites();
@@ -125,11 +125,11 @@ impl ForkedCall {
     }
 
     fn record(&self) -> CallRecord {
-        self.world.state.0.lock().unwrap().calls.values().next().unwrap().clone()
+        self.world.state.0.lock().calls.values().next().unwrap().clone()
     }
 
     fn bill(&self) -> (Disposition, u16) {
-        let state = self.world.state.0.lock().unwrap();
+        let state = self.world.state.0.lock();
         let cdr = state.cdrs.first().unwrap();
         (cdr.disposition, cdr.cause.status)
     }
@@ -227,7 +227,7 @@ fn a_2xx_that_crosses_the_cancel_is_hung_up_and_acknowledged() {
     assert_eq!(bye.to().tag, Some("t203011315060"));
     call.receive(DESK, response(&bye, DESK, 200, ""));
     assert_eq!(call.sent(), ["ACK > desk"]);
-    assert!(call.world.state.0.lock().unwrap().cdrs.is_empty(), "the call is up");
+    assert!(call.world.state.0.lock().cdrs.is_empty(), "the call is up");
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn a_refresh_that_the_committed_end_covers_is_not_committed() {
         assert_eq!(answer.status(), Some(200));
         assert_eq!(contact_of(&answer), ["<sip:alice@203.0.113.5:5062>;expires=600"]);
         commits.push(world.commits);
-        let state = world.state.0.lock().unwrap();
+        let state = world.state.0.lock();
         let until = state.locations[&aor("alice")].bindings[0].until;
         assert!(until >= Millis(world.now + 600_000), "no promise beyond what is committed");
     }
@@ -332,7 +332,7 @@ fn the_table_of_nonces_is_not_filled_by_strangers() {
         device.sign_in(&mut world);
     }
     assert_eq!(world.commits, 0);
-    assert!(world.state.0.lock().unwrap().locations.is_empty());
+    assert!(world.state.0.lock().locations.is_empty());
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn a_users_call_is_challenged_with_407_and_is_its_tenants() {
     let summary: Vec<_> = sent.iter().map(|m| (m.status(), m.request_uri())).collect();
     assert_eq!(summary, [(Some(100), None), (None, Some("sip:+4930123@198.51.100.1:5060"))]);
     assert!(sent[1].header(HeaderName::ProxyAuthorization).is_none(), "it ends here");
-    let state = world.state.0.lock().unwrap();
+    let state = world.state.0.lock();
     let call = state.calls.values().next().unwrap();
     assert_eq!((call.admission.tenant.as_str(), call.admission.trunk.as_str()), ("acme", "users"));
 }

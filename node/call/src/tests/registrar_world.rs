@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_apply::{LogPosition, apply};
@@ -13,6 +13,7 @@ use holdline_model::{
 };
 use holdline_sip::digest::{Challenge, DigestAnswer, NonceKey, ha1};
 use holdline_sip::message::{HeaderName, Message};
+use parking_lot::Mutex;
 
 use crate::{
     CallEngine, CallOptions, Directory, Event, Input, Output, RegistrarOptions, Undecided,
@@ -41,15 +42,15 @@ impl Directory for Shared {
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {
-        Ok(self.0.lock().unwrap().users.get(aor).cloned())
+        Ok(self.0.lock().users.get(aor).cloned())
     }
 
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable> {
-        Ok(self.0.lock().unwrap().calls.get(&call).cloned())
+        Ok(self.0.lock().calls.get(&call).cloned())
     }
 
     fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable> {
-        Ok(self.0.lock().unwrap().locations.get(aor).cloned())
+        Ok(self.0.lock().locations.get(aor).cloned())
     }
 }
 
@@ -181,12 +182,12 @@ impl World {
     pub(super) fn apply(&mut self, command: &Command) -> Reply {
         self.index += 1;
         let position = LogPosition { index: self.index, position: 0 };
-        let mut state = self.state.0.lock().unwrap();
+        let mut state = self.state.0.lock();
         apply(&mut *state, position, command, &mut Vec::new()).unwrap()
     }
 
     pub(super) fn gain(&mut self) {
-        let calls = self.state.0.lock().unwrap().calls.values().cloned().collect();
+        let calls = self.state.0.lock().calls.values().cloned().collect();
         self.input(Input::Gained { slot: SLOT, epoch: Epoch(self.epoch), calls });
     }
 
@@ -270,7 +271,7 @@ impl World {
     }
 
     pub(super) fn contacts(&self) -> Vec<String> {
-        let state = self.state.0.lock().unwrap();
+        let state = self.state.0.lock();
         let bindings = state.locations.get(&aor("alice")).map(|known| known.bindings.clone());
         bindings.unwrap_or_default().into_iter().map(|binding| binding.contact).collect()
     }

@@ -1,42 +1,37 @@
-//! How long a datagram takes, and whether it arrives. Deterministic: a function of a seed.
+//! Delay, loss and duplication of datagrams, determined by a seed.
+
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 
 const DELAY_MS: u64 = 5;
 const JITTER_MS: u64 = 20;
 
 #[derive(Debug)]
 pub(crate) struct LossyNetwork {
-    state: u64,
+    /// `None` for a perfect network.
+    rng: Option<SplitMix64>,
     loss: u64,
 }
 
 impl LossyNetwork {
-    /// Of 1,000 datagrams `loss` are lost and half as many come twice. Seed 0: none is and none does,
-    /// and all take the same time.
+    /// Creates a network that drops `loss` of 1,000 datagrams and duplicates half as many. Seed 0
+    /// selects a perfect network with a constant delay.
     pub(crate) fn new(seed: u64, loss: u64) -> Self {
-        Self { state: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15), loss }
+        // The seed is inverted so that this stream differs from the one that chose the faults.
+        Self { rng: (seed != 0).then(|| SplitMix64::seed_from_u64(!seed)), loss }
     }
 
-    /// When each copy of the next datagram arrives; none, if it is lost.
+    /// Returns the delay of each copy of the next datagram. The list is empty if it is lost.
     pub(crate) fn delays_ms(&mut self) -> Vec<u64> {
-        if self.state == 0 {
-            return vec![DELAY_MS];
-        }
-        let drawn = self.draw() % 1_000;
-        let copies = if drawn < self.loss {
+        let Some(rng) = &mut self.rng else { return vec![DELAY_MS] };
+        let sample = rng.random_range(0..1_000_u64);
+        let copies = if sample < self.loss {
             0
-        } else if drawn < self.loss + self.loss / 2 {
+        } else if sample < self.loss + self.loss / 2 {
             2
         } else {
             1
         };
-        (0..copies).map(|_| DELAY_MS + self.draw() % JITTER_MS).collect()
-    }
-
-    /// Marsaglia's xorshift.
-    fn draw(&mut self) -> u64 {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        self.state >> 11
+        (0..copies).map(|_| DELAY_MS + rng.random_range(0..JITTER_MS)).collect()
     }
 }

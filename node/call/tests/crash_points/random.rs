@@ -2,6 +2,9 @@
 //! commits and slow takeovers together. Too much may happen to foresee the result, but whatever it
 //! is must be consistent: one bill that agrees with both far ends, nobody left up, rule one kept.
 
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
+
 use super::point::{Fault, InFlight, Point};
 use super::script::{FLAVOURS, SCRIPTS};
 use super::sweep::Found;
@@ -25,40 +28,28 @@ fn whatever_happens_the_result_is_consistent() {
 
 /// The point that a seed stands for.
 fn point(seed: u64) -> Point {
-    let mut draw = Draw(seed);
-    let script = &SCRIPTS[draw.below(SCRIPTS.len())];
-    let mut point = Point::new(script, FLAVOURS[draw.below(FLAVOURS.len())]);
-    point.faults = (0..draw.below(3)).map(|_| fault(&mut draw)).collect();
-    point.in_flight = if draw.below(2) == 0 { InFlight::Kept } else { InFlight::Lost };
-    point.commit_ms = [1, 3, 20, 150, 700][draw.below(5)];
-    point.takeover_ms = [300, 600, 1_500][draw.below(3)];
-    point.loss = [0, 20, 60][draw.below(3)];
+    let mut rng = SplitMix64::seed_from_u64(seed);
+    let script = &SCRIPTS[rng.random_range(0..SCRIPTS.len())];
+    let mut point = Point::new(script, FLAVOURS[rng.random_range(0..FLAVOURS.len())]);
+    point.faults = (0..rng.random_range(0..3_usize)).map(|_| fault(&mut rng)).collect();
+    point.in_flight = if rng.random_range(0..2_usize) == 0 { InFlight::Kept } else { InFlight::Lost };
+    point.commit_ms = [1, 3, 20, 150, 700][rng.random_range(0..5_usize)];
+    point.takeover_ms = [300, 600, 1_500][rng.random_range(0..3_usize)];
+    point.loss = [0, 20, 60][rng.random_range(0..3_usize)];
     point.seed = seed;
     point
 }
 
-fn fault(draw: &mut Draw) -> Fault {
-    let k = draw.below(14) + 1;
-    match draw.below(8) {
+fn fault(rng: &mut SplitMix64) -> Fault {
+    let k = rng.random_range(1..=14);
+    match rng.random_range(0..8_usize) {
         0 => Fault::BeforeInput(k),
-        1 => Fault::BeforeDecision(draw.below(5) + 1),
+        1 => Fault::BeforeDecision(rng.random_range(1..=5)),
         2 => Fault::AfterSend(k),
         3 => Fault::Handover(k),
         4 => Fault::Suspended(k),
         5 => Fault::CutOff(k),
-        6 => Fault::UnknownCommitted(draw.below(5) + 1),
-        _ => Fault::UnknownLost(draw.below(5) + 1),
-    }
-}
-
-/// SplitMix64.
-struct Draw(u64);
-
-impl Draw {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((mixed ^ (mixed >> 31)) >> 33).expect("31 bits") % limit
+        6 => Fault::UnknownCommitted(rng.random_range(1..=5)),
+        _ => Fault::UnknownLost(rng.random_range(1..=5)),
     }
 }

@@ -8,15 +8,15 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-#[path = "../../../sip/tests/fuzz/dice.rs"]
-mod dice;
+#[path = "../../../sip/tests/fuzz/rng.rs"]
+mod rng;
 #[path = "../../../sip/tests/fuzz/grammar.rs"]
 mod grammar;
 #[path = "../../../sip/tests/fuzz/mutation.rs"]
 mod mutation;
 mod world;
 
-use dice::{Case, FuzzDice, first_seed, seeds};
+use rng::{Case, FuzzRng, first_seed, seeds};
 use world::World;
 
 /// Happenings of one run.
@@ -37,9 +37,9 @@ fn whatever_arrives_the_engine_stays_bounded_and_forgets() {
 #[test]
 fn a_flood_of_calls_is_held_at_the_limit() {
     let mut world = World::new(first_seed());
-    let mut dice = FuzzDice::new(1);
+    let mut rng = FuzzRng::new(1);
     for _ in 0..2_000 {
-        world.invite(&mut dice);
+        world.invite(&mut rng);
     }
     assert_eq!(world.live_calls(), world::MAX_CALLS);
     world.come_to_rest();

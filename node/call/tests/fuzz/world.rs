@@ -18,7 +18,7 @@ use holdline_routing::{
 };
 use holdline_sip::message::{Builder, Message, Method};
 
-use super::dice::FuzzDice;
+use super::rng::FuzzRng;
 use super::{grammar, mutation};
 use holdline_apply::testing::MapState;
 
@@ -39,7 +39,7 @@ pub(crate) struct World {
     owner: NodeId,
     epoch: Epoch,
     now: Millis,
-    dice: FuzzDice,
+    rng: FuzzRng,
     /// Proposals that are decided later.
     held: Vec<CallCommand>,
     /// What the engine said lately, and to whom.
@@ -104,7 +104,7 @@ impl World {
             owner: NodeId(1),
             epoch: Epoch(0),
             now: Millis(1_000_000),
-            dice: FuzzDice::new(seed),
+            rng: FuzzRng::new(seed),
             held: Vec::new(),
             said: Vec::new(),
         };
@@ -157,7 +157,7 @@ impl World {
                 outputs += 1;
                 assert!(outputs < MAX_OUTPUTS, "it does not stop talking: {output:?}");
                 match output {
-                    Output::Propose(command) if self.dice.once_in(8) => self.held.push(command),
+                    Output::Propose(command) if self.rng.once_in(8) => self.held.push(command),
                     Output::Propose(command) => inputs.push(self.decide(command)),
                     Output::Send { hop, bytes } => {
                         // A refusal of what could not be read says back what could be.
@@ -196,8 +196,8 @@ impl World {
     }
 
     /// A call that the engine takes if it has room.
-    pub(crate) fn invite(&mut self, dice: &mut FuzzDice) {
-        let id = dice.draw();
+    pub(crate) fn invite(&mut self, rng: &mut FuzzRng) {
+        let id = rng.draw();
         let text = format!(
             "INVITE sip:+49{id}@10.1.0.1 SIP/2.0\r\nVia: SIP/2.0/UDP 10.2.0.1;branch=z9hG4bK{id};rport\r\n\
              From: <sip:a@10.2.0.1>;tag={id}\r\nTo: <sip:+49@10.1.0.1>\r\nCall-ID: {id}\r\n\
@@ -208,53 +208,53 @@ impl World {
 
     /// Something happens.
     pub(crate) fn happen(&mut self) {
-        let mut dice = self.dice.clone();
-        match dice.below(12) {
-            0 | 1 => self.invite(&mut dice),
+        let mut rng = self.rng.clone();
+        match rng.below(12) {
+            0 | 1 => self.invite(&mut rng),
             2 => {
-                let made = grammar::message(&mut dice).text;
-                self.receive(peer(dice.below(4)), made.into_bytes());
+                let made = grammar::message(&mut rng).text;
+                self.receive(peer(rng.below(4)), made.into_bytes());
             }
-            3 | 4 => self.answer(&mut dice),
-            5 | 6 => self.request(&mut dice),
-            7 => self.echo(&mut dice),
-            8 => self.decide_held(&mut dice),
-            9 if dice.once_in(4) => self.take_over(),
-            9 if dice.once_in(4) => {
+            3 | 4 => self.answer(&mut rng),
+            5 | 6 => self.request(&mut rng),
+            7 => self.echo(&mut rng),
+            8 => self.decide_held(&mut rng),
+            9 if rng.once_in(4) => self.take_over(),
+            9 if rng.once_in(4) => {
                 self.input(Input::Suspended(true));
-                self.pass(dice.below(2_000));
+                self.pass(rng.below(2_000));
                 self.input(Input::Suspended(false));
             }
-            _ => self.pass(dice.below(40_000)),
+            _ => self.pass(rng.below(40_000)),
         }
-        self.dice = FuzzDice::new(dice.draw());
+        self.rng = FuzzRng::new(rng.draw());
     }
 
     /// An answer to a request of the engine's, or something like one.
-    fn answer(&mut self, dice: &mut FuzzDice) {
-        let Some((to, request)) = self.heard(dice, Message::is_request) else { return };
-        let status = [100, 180, 183, 200, 202, 302, 404, 486, 487, 491, 503, 603][dice.below(12)];
+    fn answer(&mut self, rng: &mut FuzzRng) {
+        let Some((to, request)) = self.heard(rng, Message::is_request) else { return };
+        let status = [100, 180, 183, 200, 202, 302, 404, 486, 487, 491, 503, 603][rng.below(12)];
         let mut answer = Builder::response_to(&request, status, "").to_tag("far");
-        if dice.once_in(2) {
+        if rng.once_in(2) {
             answer = answer.header_named("Contact", "<sip:b@10.2.0.2>");
         }
-        if dice.once_in(4) {
+        if rng.once_in(4) {
             answer = answer.header_named("Require", "100rel").header_named("RSeq", "7");
         }
-        let body: &[u8] = if dice.once_in(2) { b"v=0\r\n" } else { b"" };
+        let body: &[u8] = if rng.once_in(2) { b"v=0\r\n" } else { b"" };
         let answer = if body.is_empty() {
             answer.finish()
         } else {
             answer.header_named("Content-Type", "application/sdp").body(body)
         };
-        self.send(dice, to, answer.to_vec());
+        self.send(rng, to, answer.to_vec());
     }
 
     /// A request within a dialog that the engine has spoken in, or something like one.
-    fn request(&mut self, dice: &mut FuzzDice) {
-        let Some((from, heard)) = self.heard(dice, |_| true) else { return };
+    fn request(&mut self, rng: &mut FuzzRng) {
+        let Some((from, heard)) = self.heard(rng, |_| true) else { return };
         let methods = grammar::METHODS;
-        let method = Method::from_bytes(methods[dice.below(methods.len())].as_bytes()).unwrap();
+        let method = Method::from_bytes(methods[rng.below(methods.len())].as_bytes()).unwrap();
         // What it sent: its To is theirs. What it answered: its To is ours.
         let (ours, theirs) = if heard.is_request() {
             (heard.from().text().into_owned(), heard.to().text().into_owned())
@@ -262,36 +262,36 @@ impl World {
             (heard.to().text().into_owned(), heard.from().text().into_owned())
         };
         let theirs = if theirs.contains("tag=") { theirs } else { format!("{theirs};tag=far") };
-        let branch = dice.text("abc", 1, 4);
+        let branch = rng.text("abc", 1, 4);
         let request = Builder::request(&method, "sip:x@10.1.0.1")
             .header_named("Via", format!("SIP/2.0/UDP {from};branch=z9hG4bK{branch}"))
             .header_named("From", theirs)
             .header_named("To", ours)
             .header_named("Call-ID", heard.call_id())
-            .header_named("CSeq", format!("{} {method}", dice.below(6)))
-            .header_named("Max-Forwards", dice.below(80).to_string())
+            .header_named("CSeq", format!("{} {method}", rng.below(6)))
+            .header_named("Max-Forwards", rng.below(80).to_string())
             .header_named("Contact", "<sip:x@10.2.0.1>")
             .finish();
-        self.send(dice, from, request.to_vec());
+        self.send(rng, from, request.to_vec());
     }
 
     /// What it said comes back.
-    fn echo(&mut self, dice: &mut FuzzDice) {
-        let Some((to, message)) = self.heard(dice, |_| true) else { return };
-        self.send(dice, to, message.bytes().to_vec());
+    fn echo(&mut self, rng: &mut FuzzRng) {
+        let Some((to, message)) = self.heard(rng, |_| true) else { return };
+        self.send(rng, to, message.bytes().to_vec());
     }
 
     /// Sends as it is, or mutated.
-    fn send(&mut self, dice: &mut FuzzDice, from: SocketAddr, mut bytes: Vec<u8>) {
-        if dice.once_in(4) {
-            mutation::mutate(dice, &mut bytes, &[]);
+    fn send(&mut self, rng: &mut FuzzRng, from: SocketAddr, mut bytes: Vec<u8>) {
+        if rng.once_in(4) {
+            mutation::mutate(rng, &mut bytes, &[]);
         }
         self.receive(from, bytes);
     }
 
     fn heard(
         &self,
-        dice: &mut FuzzDice,
+        rng: &mut FuzzRng,
         of: impl Fn(&Message) -> bool,
     ) -> Option<(SocketAddr, Message)> {
         let said = self
@@ -299,13 +299,13 @@ impl World {
             .iter()
             .filter_map(|(to, bytes)| Some((*to, Message::parse(bytes.clone()).ok().filter(&of)?)));
         let said: Vec<_> = said.collect();
-        said.get(dice.below(said.len())).cloned()
+        said.get(rng.below(said.len())).cloned()
     }
 
-    fn decide_held(&mut self, dice: &mut FuzzDice) {
+    fn decide_held(&mut self, rng: &mut FuzzRng) {
         for command in std::mem::take(&mut self.held) {
             let (call, step) = (command.call, command.step);
-            let decided = match dice.below(3) {
+            let decided = match rng.below(3) {
                 // Lost, and nobody can tell.
                 0 => Input::Decided { call, step, outcome: Err(Undecided) },
                 // Committed, and nobody can tell.
@@ -325,7 +325,7 @@ impl World {
         let moves = vec![SlotMove { slot: SLOT, expected: self.epoch, to }];
         let reason = TransferReason::Failure;
         self.run(&Command::TransferSlots(TransferSlots { moves, reason, at: self.now }));
-        self.engine = engine(self.dice.draw());
+        self.engine = engine(self.rng.draw());
         self.held.clear();
         self.gain();
     }
@@ -346,10 +346,10 @@ impl World {
 
     /// Everything is decided, all calls end, and nothing is left.
     pub(crate) fn come_to_rest(&mut self) {
-        let mut dice = FuzzDice::new(0);
+        let mut rng = FuzzRng::new(0);
         for _ in 0..20 {
             while !self.held.is_empty() {
-                self.decide_held(&mut dice);
+                self.decide_held(&mut rng);
             }
             self.pass(usize::try_from(LONG_MS / 20).unwrap());
         }

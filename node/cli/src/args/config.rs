@@ -87,7 +87,7 @@ pub(crate) struct ApplyArgs {
 }
 
 fn confirm_time(text: &str) -> Result<u64, String> {
-    let time = crate::human::seconds(text).ok().or_else(|| text.strip_suffix('s')?.parse().ok());
+    let time = crate::human::seconds(text).ok();
     time.filter(|time| (1..=86_400).contains(time))
         .ok_or_else(|| "expected a duration from 1s to 1d, such as 30s or 5m".to_owned())
 }

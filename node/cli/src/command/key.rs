@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use holdline_admin::view::KeyView;
 use holdline_config::files;
-use holdline_config::hex::hex;
 use holdline_config::read_secret;
 use holdline_storage::seal::SealKey;
 
@@ -106,7 +105,7 @@ fn aside(file: &Path) -> PathBuf {
 fn fresh() -> Result<String, CliError> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| CliError::Output(io::Error::other(error)))?;
-    Ok(hex(&bytes))
+    Ok(hex::encode(bytes))
 }
 
 fn id(key: &str) -> Result<String, CliError> {

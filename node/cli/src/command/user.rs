@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use holdline_admin::view::UserView;
-use holdline_config::hex::hex;
 use holdline_model::Aor;
 use holdline_sip::digest::ha1;
 use serde_json::json;
@@ -83,8 +82,8 @@ impl UserAnswer<'_> {
         }
         let ha1 = ha1(aor.user(), aor.domain(), self.password);
         let mut body = json!({
-            "ha1_md5": hex(&ha1.md5),
-            "ha1_sha256": hex(&ha1.sha256),
+            "ha1_md5": hex::encode(ha1.md5),
+            "ha1_sha256": hex::encode(ha1.sha256),
             "replace": self.replace,
         });
         if let Some(tenant) = self.tenant {

@@ -193,18 +193,10 @@ fn read(table: toml::Table) -> Result<Flow, String> {
     Ok(Flow { like, sources, rate, for_ms })
 }
 
-/// A time such as `90s`; at most a year.
+/// Parses a duration of at most one year, such as `90s`, into milliseconds.
 fn span_ms(text: &str) -> Option<u64> {
-    let digits = text.find(|c: char| !c.is_ascii_digit())?;
-    let (number, unit) = text.split_at(digits);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" | "min" => 60_000,
-        "h" => 3_600_000,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(unit_ms).filter(|ms| *ms <= YEAR_MS)
+    let duration = holdline_model::duration::parse(text).ok()?;
+    u64::try_from(duration.as_millis()).ok().filter(|ms| *ms <= YEAR_MS)
 }
 
 /// The address that follows `first` after so many.

@@ -22,7 +22,7 @@ fn an_entry_that_a_node_lacks_is_found_at_the_start_in_the_middle_and_at_the_end
         let (fake, served) = audited();
         assert!(shown(&served, &["audit", "verify"]).contains("4 entries, none altered, no gap"));
         let key = AuditEntry::key(AuditKind::Change, seq);
-        fake.access.0.lock().unwrap().delete_keyed::<AuditEntry>(&key).unwrap();
+        fake.access.0.lock().delete_keyed::<AuditEntry>(&key).unwrap();
         let (code, error) = holdline(&["audit", "verify", "--url", &served.url]).error();
         assert!(code == 1 && error.contains(told), "{error}");
     }

@@ -68,7 +68,7 @@ fn doctor_names_an_address_that_is_on_two_hosts() {
 #[test]
 fn version_1_cannot_be_rolled_back() {
     let fake = Fake::populated().shared();
-    fake.configs.lock().unwrap().truncate(1);
+    fake.configs.lock().truncate(1);
     let served = serve_shared(&fake);
     let (_, text) = holdline(&["config", "rollback", "--url", &served.url]).error();
     assert!(text.starts_with("there is no earlier version"), "{text}");

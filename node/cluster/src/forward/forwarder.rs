@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use holdline_model::{CallId, Hop, NodeId};
 use holdline_metrics::Counter;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -112,7 +113,7 @@ impl Forwarder {
     /// Replaces the set of peers, ignoring this node itself. Streams to removed peers are closed,
     /// and streams to peers with a new address are reopened. Must be called within a tokio runtime.
     pub fn set_peers(&self, peers: &BTreeMap<NodeId, ForwardPeer>) {
-        let _ordered = self.inner.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ordered = self.inner.change.lock();
         let old = self.inner.links.load();
         let mut links = BTreeMap::new();
         for (node, peer) in peers {

@@ -5,11 +5,12 @@
 //! Datagrams that the stream had accepted when it failed are lost. They count as sent, as with UDP.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_rpc::RpcCredentials;
 use holdline_metrics::Counter;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -71,7 +72,7 @@ impl PeerChannels {
 
     /// Returns a client for the peer at `rpc`, without connecting.
     pub(super) fn client(&self, rpc: SocketAddr) -> PeerClient {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let channel = match &*current {
             Some((addr, channel)) if *addr == rpc => channel.clone(),
             Some(_) | None => {

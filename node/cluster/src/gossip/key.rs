@@ -70,7 +70,7 @@ mod tests {
     fn derivation_is_hkdf_sha256() {
         // The first output block of RFC 5869, test case 3, which has no salt and no info.
         let key = GossipKey { secret: vec![0x0b; 22].into() };
-        let hex: String = key.derive(b"").iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = hex::encode(key.derive(b""));
         assert_eq!(hex, "8da4e775a563c18f715f802a063c5a31b8a11f5c5ee1879ec3454e5f3c738d2d");
     }
 

@@ -9,6 +9,7 @@
 //! resist callers who choose Call-IDs to fill one slot; that affects only the balance.
 
 use holdline_model::SlotId;
+use holdline_model::hash::{fnv1a, mix};
 
 /// Returns the slot for a call with this Call-ID, or `None` if `slots` is empty. The order of
 /// `slots` does not matter.
@@ -19,21 +20,11 @@ pub fn slot_of(call_id: &[u8], slots: &[SlotId]) -> Option<SlotId> {
     slots.iter().copied().max_by_key(|slot| (weight(key, *slot), *slot))
 }
 
-/// FNV-1a, 64 bits.
-fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(FNV_OFFSET, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME))
-}
-
-/// Mixes key and slot with the finalizer of `SplitMix64`, so that all bits matter.
+/// Returns the rendezvous weight of a slot for the call with hash `key`.
 fn weight(key: u64, slot: SlotId) -> u64 {
-    let mut mixed = key ^ (u64::from(slot.0) + 1).wrapping_mul(GOLDEN);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
+    mix(key ^ (u64::from(slot.0) + 1).wrapping_mul(GOLDEN))
 }
 
-const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
 const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[cfg(test)]
@@ -48,9 +39,6 @@ mod tests {
 
     #[test]
     fn the_hash_is_pinned() {
-        assert_eq!(fnv1a(b""), 0xcbf2_9ce4_8422_2325);
-        assert_eq!(fnv1a(b"a"), 0xaf63_dc4c_8601_ec8c);
-        assert_eq!(fnv1a(b"foobar"), 0x8594_4171_f739_67e8);
         let all = slots(0..64);
         let got = ["", "a84b4c76e66710@pc33.atlanta.example", "1-2345@127.0.0.1", "x"]
             .map(|call_id| slot_of(call_id.as_bytes(), &all));

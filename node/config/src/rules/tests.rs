@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use holdline_routing::dice::Dice;
 use holdline_routing::{CallOrigin, InboundCall, Steps, parse_time};
+use rand::{Rng as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 
 use crate::SharedConfig;
 
@@ -109,8 +110,8 @@ fn a_route_that_another_hides_is_warned_of() {
 #[test]
 fn fuzzed_values_are_refused_or_route_without_a_panic() {
     let pieces = ["", "$", "*", "é", "{", "(", "-", ":", " ", ",", "%", "99999", "0", "+", "|"];
-    let (text, mut dice, mut taken) = (manual(), Dice::new(22), 0);
-    let mut draw = |below: usize| usize::try_from(dice.draw() >> 40).unwrap() % below;
+    let (text, mut rng, mut taken) = (manual(), SplitMix64::seed_from_u64(22), 0);
+    let mut draw = |below: usize| usize::try_from(rng.next_u64() >> 40).unwrap() % below;
     let quotes: Vec<usize> = text.match_indices(['"', '\'']).map(|(at, _)| at).collect();
     for _ in 0..600 {
         let value = quotes.chunks_exact(2).nth(draw(quotes.len() / 2)).unwrap();

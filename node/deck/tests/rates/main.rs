@@ -11,6 +11,8 @@ use std::fmt::Write as _;
 use holdline_deck::Jurisdiction::{Indeterminate, Interstate, Intrastate};
 use holdline_deck::*;
 use holdline_model::Millis;
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -140,11 +142,8 @@ fn the_encoding_is_stable() {
 #[ignore = "needs a release build: make chaos"]
 #[expect(clippy::disallowed_methods, reason = "this test measures elapsed time")]
 fn a_million_prefixes_are_looked_up_within_a_microsecond_and_100_mib() {
-    let mut seed = 1_u64;
-    let mut number = || {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        format!("{}{:09}", 30 + (seed >> 20) % 20, (seed >> 30) % 1_000_000_000)
-    };
+    let mut rng = SplitMix64::seed_from_u64(1);
+    let mut number = || rng.random_range(30_000_000_000..50_000_000_000_u64).to_string();
     let mut codes: std::collections::BTreeSet<_> = (30..50).map(|code| code.to_string()).collect();
     let mut lengths = [5, 6, 7, 8, 8, 9].into_iter().cycle();
     while codes.len() < 1_000_000 {

@@ -1,5 +1,8 @@
 use std::collections::VecDeque;
 
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
+
 use super::*;
 use crate::AdmissionGate;
 
@@ -344,11 +347,9 @@ fn the_rate_never_falls_below_the_floor() {
 
 /// Simulates disks that become slow: a commit takes between one and two syncs, and another process
 /// sometimes takes the CPU. Returns the percentage of calls rejected in the last second.
-fn slow_disks(sync_ms: u64, target_ms: u64, per_second: u64, mut seed: u64) -> u64 {
-    let mut random = |below: u64| {
-        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (seed >> 33) % below
-    };
+fn slow_disks(sync_ms: u64, target_ms: u64, per_second: u64, seed: u64) -> u64 {
+    let mut rng = SplitMix64::seed_from_u64(seed);
+    let mut random = |below: u64| rng.random_range(0..below);
     let options =
         OverloadOptions { commit_target_ns: target_ms * MS, ..OverloadOptions::default() };
     let (gate, mut control) = (AdmissionGate::new(2, 3), OverloadController::new(options));

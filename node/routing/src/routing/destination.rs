@@ -6,10 +6,10 @@
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use holdline_model::hash::mix;
 use holdline_model::{Cdr, Name};
 
 use super::{FoundRoute, InboundCall, Policy, Routing, Selector, Trunk, TrunkChoice, TrunkRequest};
-use crate::dice::mix;
 use crate::{CallOrigin, Rules, Steps};
 
 /// The first destination of a call.

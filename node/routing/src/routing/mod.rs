@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
 
 use holdline_model::{CallRecord, Name, Target, Transport, TrunkTerms, limits};
+use rand::SeedableRng as _;
+use rand_xoshiro::SplitMix64;
 
 pub use cost::TrunkDeck;
 pub use destination::Destination;
@@ -40,7 +42,6 @@ pub use select::{Selector, TrunkChoice, TrunkRequest};
 pub(crate) use trunk::ServerSelection;
 pub use trunk::{Trunk, TrunkAddress, TrunkProxy};
 
-use crate::dice::Dice;
 use crate::sender::Sender;
 use crate::{Barring, CallOrigin, Names, Rules};
 use dialled::Dialled;
@@ -285,8 +286,8 @@ impl Routing {
         let members = found.group.tiers.iter().flatten();
         let user = dialled.stripped(found.route.strip);
         let trunks = members.filter_map(|member| self.trunks.get(member.trunk));
-        let (mut dice, avoid) = (Dice::new(0), |_| false);
-        let mut draw = ServerSelection { names: &crate::NoNames, avoid: &avoid, dice: &mut dice };
+        let (mut rng, avoid) = (SplitMix64::seed_from_u64(0), |_| false);
+        let mut draw = ServerSelection { names: &crate::NoNames, avoid: &avoid, rng: &mut rng };
         let targets = trunks.flat_map(|trunk| trunk.targets(&user, local, &mut draw, 1));
         targets.take(limits::MAX_TARGETS).collect()
     }

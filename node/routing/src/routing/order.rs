@@ -1,9 +1,9 @@
 //! Load-balancing policies. Each orders the trunks of one priority for one call.
 
 use holdline_deck::Price;
+use holdline_model::hash::{fnv1a, fnv1a_extend, mix};
 
 use super::{HashOver, Policy};
-use crate::dice::{fnv, fnv_from, mix};
 
 /// The properties of a trunk that policies compare.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,7 +132,7 @@ fn share(of: &TrunkCandidate<'_>, other: &TrunkCandidate<'_>) -> u64 {
 /// Weighted rendezvous hashing (Thaler and Ravishankar). A trunk's score is the highest of `weight`
 /// hashes of the key and the trunk's name.
 fn score(key: &[u8], trunk: &TrunkCandidate<'_>) -> u64 {
-    let seed = fnv_from(fnv(trunk.name.as_bytes()), key);
+    let seed = fnv1a_extend(fnv1a(trunk.name.as_bytes()), key);
     (0..u64::from(trunk.weight))
         .map(|draw| mix(seed.wrapping_add(mix(draw + 1))))
         .max()

@@ -10,13 +10,14 @@ use std::sync::Arc;
 
 use holdline_deck::Price;
 use holdline_model::{Cause, Millis, Name, Target, limits};
+use rand::SeedableRng as _;
+use rand_xoshiro::SplitMix64;
 
 use super::order::{PolicyMemory, TrunkCandidate};
 use super::outbound::Exclusion;
 use super::{
     FoundRoute, HashOver, ServerSelection, Policy, ResolvedMember, Routing, Trunk, Trust, WhenDown,
 };
-use crate::dice::Dice;
 use crate::sips::{as_dialled, secured};
 use crate::trunks::{TrunkState, TrunksView};
 use crate::{CallOrigin, Names};
@@ -70,7 +71,7 @@ pub struct Selector {
     /// Policy state by group and tier. Its size is bounded by the configuration.
     turns: BTreeMap<(usize, usize), PolicyMemory>,
     /// Randomizes the order of SRV targets.
-    dice: Dice,
+    rng: SplitMix64,
 }
 
 /// The eligible trunks of a call, split by health.
@@ -89,8 +90,8 @@ impl Selector {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let view = Arc::default();
-        let dice = Dice::new(seed.rotate_left(32));
-        Self { seed, view, given: BTreeMap::new(), turns: BTreeMap::new(), dice }
+        let rng = SplitMix64::seed_from_u64(seed.rotate_left(32));
+        Self { seed, view, given: BTreeMap::new(), turns: BTreeMap::new(), rng }
     }
 
     /// Replaces the trunk health used for selection.
@@ -206,7 +207,7 @@ impl Selector {
         let each = (limits::MAX_TARGETS / trunks.len().max(1)).clamp(1, MAX_TARGETS_OF_TRUNK);
         let view = Arc::clone(&self.view);
         let avoid = |address: SocketAddr| view.avoid.contains(&address);
-        let mut draw = ServerSelection { names, avoid: &avoid, dice: &mut self.dice };
+        let mut draw = ServerSelection { names, avoid: &avoid, rng: &mut self.rng };
         let targets = trunks.iter().flat_map(|trunk| trunk.targets(user, local, &mut draw, each));
         targets.take(limits::MAX_TARGETS).collect()
     }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use holdline_model::{Hop, Name, Target, Transport, TrunkTerms, limits};
 use holdline_sip::locate::{InvalidHost, LocateRequest, Location, ServerAddress};
+use rand::RngExt as _;
+use rand_xoshiro::SplitMix64;
 
 use crate::Names;
-use crate::dice::Dice;
 use crate::routing::{Cidr, RedirectPolicy, TrunkPolicy, TrunkAuth, Trust};
 use crate::sender::Sender;
 
@@ -205,7 +206,7 @@ pub(crate) struct ServerSelection<'a> {
     pub(crate) names: &'a dyn Names,
     /// Returns true for an address that failed recently.
     pub(crate) avoid: &'a dyn Fn(SocketAddr) -> bool,
-    pub(crate) dice: &'a mut Dice,
+    pub(crate) rng: &'a mut SplitMix64,
 }
 
 impl ServerSelection<'_> {
@@ -214,10 +215,7 @@ impl ServerSelection<'_> {
             Some(location) => location,
             None => return Vec::new(),
         };
-        let mut roll = |most: u32| {
-            let faces = u64::from(most).saturating_add(1);
-            u32::try_from(self.dice.draw() % faces).unwrap_or(0)
-        };
+        let mut roll = |most: u32| self.rng.random_range(0..=most);
         let mut servers = location.draw(limits::MAX_TARGETS, &mut roll);
         servers.sort_by_key(|server| (self.avoid)(server.address));
         servers

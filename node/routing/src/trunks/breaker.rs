@@ -13,10 +13,11 @@
 use std::time::Duration;
 
 use holdline_model::Millis;
+use rand::RngExt as _;
+use rand_xoshiro::SplitMix64;
 
 use super::view::TrunkState;
 use super::{BreakerOptions, InviteOutcome, CallOutcome, TrunkTrials};
-use crate::dice::Dice;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Breaker {
@@ -62,7 +63,7 @@ impl Breaker {
         now: Millis,
         options: &BreakerOptions,
         outcome: &CallOutcome,
-        dice: &mut Dice,
+        rng: &mut SplitMix64,
     ) -> bool {
         let CallOutcome { tried_at, user, result, .. } = *outcome;
         match result {
@@ -76,13 +77,13 @@ impl Breaker {
                     // calls.
                     Some(_) if self.is_single_user(options, user) => false,
                     Some(seconds) => self.apply_retry_after(now, options, seconds),
-                    None => self.failed(now, options, (tried_at, user), dice),
+                    None => self.failed(now, options, (tried_at, user), rng),
                 }
             }
             // The trunk works: the callee is busy, unavailable or unknown.
             InviteOutcome::Failed { .. } => self.worked(tried_at),
             InviteOutcome::TimedOut | InviteOutcome::Unreachable => {
-                self.failed(now, options, (tried_at, None), dice)
+                self.failed(now, options, (tried_at, None), rng)
             }
         }
     }
@@ -124,7 +125,7 @@ impl Breaker {
         now: Millis,
         options: &BreakerOptions,
         (tried_at, user): (Millis, Option<u64>),
-        dice: &mut Dice,
+        rng: &mut SplitMix64,
     ) -> bool {
         if !options.is_on {
             return false;
@@ -143,7 +144,7 @@ impl Breaker {
         let wait = Millis::from(options.open).0.saturating_mul(1 << doublings);
         let wait = wait.min(Millis::from(options.open_max).0);
         // Add ±20 % jitter, so that nodes and trunks do not all retry at the same moment.
-        let wait = wait - wait / 5 + dice.draw() % (wait * 2 / 5 + 1);
+        let wait = wait - wait / 5 + rng.random_range(0..=wait * 2 / 5);
         self.open(now, now.plus_ms(wait), false);
         true
     }
@@ -230,6 +231,8 @@ const SINGLE_USER_FACTOR: u32 = 10;
 
 #[cfg(test)]
 mod tests {
+    use rand::SeedableRng as _;
+
     use super::*;
 
     const FAILED: InviteOutcome = InviteOutcome::Failed { status: 503, retry_after_s: None };
@@ -238,14 +241,14 @@ mod tests {
     struct Bench {
         breaker: Breaker,
         options: BreakerOptions,
-        dice: Dice,
+        rng: SplitMix64,
         now: Millis,
     }
 
     impl Bench {
         fn new() -> Self {
             let options = BreakerOptions::default();
-            Self { breaker: Breaker::default(), options, dice: Dice::new(7), now: Millis(1_000) }
+            Self { breaker: Breaker::default(), options, rng: SplitMix64::seed_from_u64(7), now: Millis(1_000) }
         }
 
         fn record(&mut self, result: InviteOutcome) -> bool {
@@ -259,7 +262,7 @@ mod tests {
         fn record_for_user(&mut self, user: Option<u64>, tried_at: Millis, result: InviteOutcome) -> bool {
             let peer = ([192, 0, 2, 7], 5060).into();
             let outcome = CallOutcome { trunk: "a".into(), tried_at, peer, user, result };
-            self.breaker.record(self.now, &self.options, &outcome, &mut self.dice)
+            self.breaker.record(self.now, &self.options, &outcome, &mut self.rng)
         }
 
         fn open(&mut self) -> u64 {

@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 use std::net::IpAddr;
 
+use holdline_model::hash::{fnv1a, mix};
 use holdline_model::{Millis, Name, NodeId};
 use holdline_sip::locate::ServerAddress;
+use rand_xoshiro::SplitMix64;
 
 use super::breaker::Breaker;
 use super::latency::Latency;
@@ -15,7 +17,6 @@ use super::{
     TrunkReport, Reachability, WatchedTrunk,
 };
 use crate::TrunkAddress;
-use crate::dice::{Dice, fnv, mix};
 
 #[derive(Debug)]
 pub(super) struct TrunkEntry {
@@ -128,13 +129,13 @@ impl TrunkEntry {
         me: NodeId,
         cluster: &ClusterReports,
         options: &TrunkOptions,
-        dice: &mut Dice,
+        rng: &mut SplitMix64,
     ) {
         self.prober = self.watched.is_probed.then(|| elected(name, cluster)).flatten();
         match self.prober {
             Some(prober) if prober == me => {
                 self.latency_there = None;
-                self.probe.begin(now, &options.probe, dice);
+                self.probe.begin(now, &options.probe, rng);
             }
             Some(prober) => {
                 self.probe.stop();
@@ -224,7 +225,7 @@ impl TrunkEntry {
 /// Elects the node that probes a trunk. Rendezvous hashing ensures that, when a node leaves, only
 /// its own trunks get a new prober.
 fn elected(name: &Name, cluster: &ClusterReports) -> Option<NodeId> {
-    let trunk = fnv(name.as_bytes());
+    let trunk = fnv1a(name.as_bytes());
     cluster.probers.iter().copied().max_by_key(|node| mix(trunk ^ mix(node.0)))
 }
 

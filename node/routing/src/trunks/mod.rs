@@ -35,9 +35,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_model::{Hop, Millis, Name, NodeId, Transport};
 use holdline_sip::locate::ServerAddress;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha20Rng;
+use rand_xoshiro::SplitMix64;
 
-use crate::csprng::Csprng;
-use crate::dice::Dice;
 use crate::{Cidr, Listeners, TrunkAddress};
 use avoided::AvoidedAddresses;
 use entry::TrunkEntry;
@@ -160,8 +161,10 @@ pub struct Trunks {
     listeners: Listeners,
     cluster: ClusterReports,
     avoided: AvoidedAddresses,
-    dice: Dice,
-    random: Csprng,
+    /// Adds jitter to timers.
+    rng: SplitMix64,
+    /// Generates probe identifiers, which a peer must not be able to guess.
+    id_rng: ChaCha20Rng,
     view: Arc<TrunksView>,
     /// Earliest time to publish new latencies and call counts. State changes are published at once.
     publish_at: Millis,
@@ -178,7 +181,7 @@ impl Trunks {
         trunks: Vec<WatchedTrunk>,
         seed: [u8; 32],
     ) -> Self {
-        let mut random = Csprng::new(seed);
+        let mut id_rng = ChaCha20Rng::from_seed(seed);
         let entries = trunks.into_iter().map(|trunk| (trunk.name.clone(), TrunkEntry::new(trunk)));
         Self {
             me,
@@ -188,8 +191,8 @@ impl Trunks {
             listeners: Listeners::default(),
             cluster: ClusterReports::default(),
             avoided: AvoidedAddresses::default(),
-            dice: Dice::new(random.draw()),
-            random,
+            rng: SplitMix64::from_rng(&mut id_rng),
+            id_rng,
             view: Arc::default(),
             publish_at: Millis::default(),
             out: VecDeque::new(),
@@ -277,7 +280,7 @@ impl Trunks {
             entry.latency.measured(after_ms);
         }
         let options = &self.options.breaker;
-        entry.breaker.record(now, options, outcome, &mut self.dice);
+        entry.breaker.record(now, options, outcome, &mut self.rng);
         let counts = match outcome.result {
             InviteOutcome::Failed { status, .. } => options.statuses.contains(&status),
             InviteOutcome::TimedOut | InviteOutcome::Unreachable | InviteOutcome::AddressFailed => true,
@@ -292,7 +295,7 @@ impl Trunks {
     fn response(&mut self, now: Millis, number: u64, status: u16, from: IpAddr) {
         let options = &self.options.probe;
         for (name, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_at(from)) {
-            let outcome = entry.probe.response(now, options, number, status, &mut self.dice);
+            let outcome = entry.probe.response(now, options, number, status, &mut self.rng);
             if let Some(outcome) = outcome {
                 entry.probed(now, name, outcome, &self.options.breaker, &mut self.out);
                 return;
@@ -303,7 +306,7 @@ impl Trunks {
     /// Elects each trunk's prober and adopts the other nodes' reports.
     fn follow_cluster(&mut self, now: Millis) {
         for (name, entry) in &mut self.entries {
-            entry.follow(now, name, self.me, &self.cluster, &self.options, &mut self.dice);
+            entry.follow(now, name, self.me, &self.cluster, &self.options, &mut self.rng);
         }
     }
 
@@ -311,7 +314,7 @@ impl Trunks {
         let TrunkOptions { probe, breaker, timers } = &self.options;
         for (name, entry) in &mut self.entries {
             entry.breaker.tick(now, breaker);
-            if let Some(outcome) = entry.probe.tick(now, probe, &mut self.dice) {
+            if let Some(outcome) = entry.probe.tick(now, probe, &mut self.rng) {
                 entry.probed(now, name, outcome, breaker, &mut self.out);
             }
             if entry.probe.is_due(now) {
@@ -327,7 +330,7 @@ impl Trunks {
                 continue;
             };
             if entry.probe.is_due(now) {
-                let id = ProbeId { node: self.me, number: self.random.draw() };
+                let id = ProbeId { node: self.me, number: self.id_rng.next_u64() };
                 let seen = self.listeners.seen(transport, local);
                 let hop = Hop { transport, local: seen, peer };
                 let message = probe_message::probe(id, hop, &entry.host);

@@ -13,9 +13,10 @@ use holdline_model::Millis;
 use holdline_sip::transaction::{
     NonInviteClient, NonInviteClientInput, NonInviteClientOutput, ResponseClass, TimerConfig,
 };
+use rand::RngExt as _;
+use rand_xoshiro::SplitMix64;
 
 use super::{ProbeOptions, Reachability};
-use crate::dice::Dice;
 
 /// The probe state of one trunk.
 #[derive(Clone, Debug, Default)]
@@ -57,10 +58,10 @@ impl TrunkProbe {
     }
 
     /// Starts probing from this node. The first probe is delayed at random, to spread the trunks.
-    pub(super) fn begin(&mut self, now: Millis, options: &ProbeOptions, dice: &mut Dice) {
+    pub(super) fn begin(&mut self, now: Millis, options: &ProbeOptions, rng: &mut SplitMix64) {
         if self.next_at.is_none() && self.flight.is_none() {
             let spread = Millis::from(options.doubt_interval).0.max(1);
-            self.next_at = Some(now.plus_ms(dice.draw() % spread));
+            self.next_at = Some(now.plus_ms(rng.random_range(0..spread)));
         }
     }
 
@@ -120,7 +121,7 @@ impl TrunkProbe {
         options: &ProbeOptions,
         number: u64,
         status: u16,
-        dice: &mut Dice,
+        rng: &mut SplitMix64,
     ) -> Option<ProbeResult> {
         let flight = self.flight.as_mut().filter(|flight| flight.number == number)?;
         let class = ResponseClass::of(status);
@@ -133,7 +134,7 @@ impl TrunkProbe {
         } else {
             ProbeResult::Responded { after_ms: now.since(flight.sent_at) }
         };
-        self.settle(now, options, outcome, dice);
+        self.settle(now, options, outcome, rng);
         Some(outcome)
     }
 
@@ -142,11 +143,11 @@ impl TrunkProbe {
         &mut self,
         now: Millis,
         options: &ProbeOptions,
-        dice: &mut Dice,
+        rng: &mut SplitMix64,
     ) -> Option<ProbeResult> {
         let flight = self.flight.as_mut()?;
         if flight.give_up_at <= now {
-            self.settle(now, options, ProbeResult::Missed, dice);
+            self.settle(now, options, ProbeResult::Missed, rng);
             return Some(ProbeResult::Missed);
         }
         if flight.client.next_timer().is_some_and(|at| at <= now) {
@@ -167,7 +168,7 @@ impl TrunkProbe {
         }
     }
 
-    fn settle(&mut self, now: Millis, options: &ProbeOptions, of: ProbeResult, dice: &mut Dice) {
+    fn settle(&mut self, now: Millis, options: &ProbeOptions, of: ProbeResult, rng: &mut SplitMix64) {
         self.flight = None;
         match of {
             ProbeResult::Responded { .. } => {
@@ -190,7 +191,7 @@ impl TrunkProbe {
         }
         let pause = self.pause(options);
         // Add ±10 % jitter, so that the probes of different trunks do not stay synchronized.
-        self.next_at = Some(now.plus_ms(pause - pause / 10 + dice.draw() % (pause / 5 + 1)));
+        self.next_at = Some(now.plus_ms(pause - pause / 10 + rng.random_range(0..=pause / 5)));
     }
 
     fn pause(&self, options: &ProbeOptions) -> u64 {
@@ -211,12 +212,14 @@ impl TrunkProbe {
 
 #[cfg(test)]
 mod tests {
+    use rand::SeedableRng as _;
+
     use super::*;
 
     struct Bench {
         probe: TrunkProbe,
         options: ProbeOptions,
-        dice: Dice,
+        rng: SplitMix64,
         now: Millis,
         number: u64,
     }
@@ -226,11 +229,11 @@ mod tests {
             let mut bench = Self {
                 probe: TrunkProbe::default(),
                 options: ProbeOptions::default(),
-                dice: Dice::new(3),
+                rng: SplitMix64::seed_from_u64(3),
                 now: Millis(10_000),
                 number: 0,
             };
-            bench.probe.begin(bench.now, &bench.options, &mut bench.dice);
+            bench.probe.begin(bench.now, &bench.options, &mut bench.rng);
             bench
         }
 
@@ -252,7 +255,7 @@ mod tests {
             let waited = self.send();
             self.now = self.now.plus_ms(20);
             self.probe
-                .response(self.now, &self.options, self.number, status, &mut self.dice)
+                .response(self.now, &self.options, self.number, status, &mut self.rng)
                 .unwrap();
             waited
         }
@@ -263,7 +266,7 @@ mod tests {
             let mut resent = 0;
             loop {
                 self.now = self.probe.next_timer().unwrap();
-                let outcome = self.probe.tick(self.now, &self.options, &mut self.dice);
+                let outcome = self.probe.tick(self.now, &self.options, &mut self.rng);
                 resent += std::iter::from_fn(|| self.probe.poll()).count();
                 if outcome.is_some() {
                     return (waited, resent);
@@ -331,10 +334,10 @@ mod tests {
         let mut bench = Bench::new();
         bench.missed();
         let number = bench.number;
-        let late = bench.probe.response(bench.now, &bench.options, number, 200, &mut bench.dice);
+        let late = bench.probe.response(bench.now, &bench.options, number, 200, &mut bench.rng);
         assert_eq!(late, None);
         bench.send();
-        let other = bench.probe.response(bench.now, &bench.options, 99, 200, &mut bench.dice);
+        let other = bench.probe.response(bench.now, &bench.options, 99, 200, &mut bench.rng);
         assert_eq!(other, None);
         assert_eq!(bench.probe.reachability(), Reachability::Suspect);
     }

@@ -1,11 +1,12 @@
 //! What became of the changes of the members that this node was asked for: whoever did not hear the answer asks again.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use holdline_admin::cluster_api::ChangeFacts;
 use holdline_model::Millis;
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange};
+use parking_lot::Mutex;
 
 /// The latest of them. Clones share them. A field lock.
 #[derive(Clone, Debug, Default)]
@@ -14,7 +15,7 @@ pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, ChangeFacts)>>>);
 impl MemberChanges {
     /// Notes that a change was asked for; its number.
     pub(crate) fn asked(&self, at: Millis, change: &MemberChange) -> u64 {
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         let number = known.back().map_or(1, |(last, _)| last + 1);
         if known.len() >= REMEMBERED {
             known.pop_front();
@@ -26,7 +27,7 @@ impl MemberChanges {
 
     /// Notes how it went.
     pub(crate) fn answered(&self, number: u64, outcome: &Result<ChangedMembership, ChangeError>) {
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         if let Some((_, facts)) = known.iter_mut().find(|(other, _)| *other == number) {
             facts.outcome = match outcome {
                 Ok(_) => "made".to_owned(),
@@ -37,11 +38,7 @@ impl MemberChanges {
     }
 
     pub(crate) fn all(&self) -> Vec<ChangeFacts> {
-        self.lock().iter().map(|(_, facts)| facts.clone()).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(u64, ChangeFacts)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter().map(|(_, facts)| facts.clone()).collect()
     }
 }
 

@@ -6,7 +6,7 @@
 
 mod repeats;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_admin::cluster_api::ClusterApiError;
@@ -14,6 +14,7 @@ use holdline_model::access::{AccessCommand, AuditEntry, AuditEvent, AuditKind, A
 use holdline_model::{Command, NodeId, Reply};
 use holdline_raft::{RaftHandle, offload};
 use holdline_storage::{AuditSpool, StateError};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -73,7 +74,7 @@ impl AuditTrail {
     pub(crate) async fn record(self: &Arc<Self>, event: AuditEvent) -> Result<(), ClusterApiError> {
         let event = AuditEvent { node: Some(self.me), ..event };
         self.on_disk(move |this| {
-            let (spool, repeats) = &mut *this.lock();
+            let (spool, repeats) = &mut *this.spool.lock();
             repeats.record(event, |event| this.push(spool, event))
         })
         .await
@@ -107,7 +108,7 @@ impl AuditTrail {
     }
 
     fn close_window(&self) -> Result<(), ClusterApiError> {
-        let (spool, repeats) = &mut *self.lock();
+        let (spool, repeats) = &mut *self.spool.lock();
         repeats.close().map(|event| self.push(spool, event)).fold(Ok(()), Result::and)
     }
 
@@ -144,14 +145,14 @@ impl AuditTrail {
             // Sent again they would hold up all others, and with them every change.
             tracing::error!(event = "audit.lost", %rejection, count, "audit events were lost");
         }
-        let popped = self.on_disk(move |this| Ok(this.lock().0.pop(count)?)).await;
+        let popped = self.on_disk(move |this| Ok(this.spool.lock().0.pop(count)?)).await;
         self.progress.send_modify(|progress| progress.committed += count);
         popped.map(|()| true)
     }
 
     /// The oldest events; on the leader none will do if there is something to purge.
     fn next(&self) -> Result<Option<Vec<AuditEvent>>, ClusterApiError> {
-        let events: Vec<_> = self.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
+        let events: Vec<_> = self.spool.lock().0.waiting().take(AuditLog::MAX_APPEND).cloned().collect();
         let is_due =
             !events.is_empty() || (self.is_purge_due()? && self.raft.leadership().borrow().is_me);
         Ok(is_due.then_some(events))
@@ -177,10 +178,6 @@ impl AuditTrail {
     ) -> Result<T, ClusterApiError> {
         let this = Arc::clone(self);
         offload(&self.tasks, move || work(&this)).await.map_err(|_| ClusterApiError::Stopping)?
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (AuditSpool, AuditRepeats)> {
-        self.spool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

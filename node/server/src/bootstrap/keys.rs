@@ -3,18 +3,17 @@
 
 use hmac::{Hmac, Mac};
 use holdline_config::ClusterKey;
-use holdline_config::hex::hex;
 use holdline_sip::digest::NonceKey;
 use sha2::Sha256;
 
 /// The bearer token of calls between nodes, as 64 hexadecimal digits.
 pub(super) fn rpc_token(key: &ClusterKey) -> String {
-    hex(&mac(key.bytes(), b"holdline rpc token v1"))
+    hex::encode(mac(key.bytes(), b"holdline rpc token v1"))
 }
 
 /// The secret of gossip, as 64 hexadecimal digits.
 pub(super) fn gossip_key(key: &ClusterKey) -> String {
-    hex(&mac(key.link(), b"holdline gossip key v1"))
+    hex::encode(mac(key.link(), b"holdline gossip key v1"))
 }
 
 /// The key that digest nonces are signed with.

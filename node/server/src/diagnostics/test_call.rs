@@ -3,7 +3,7 @@
 //! The INVITE is handed to its shard, which is what spares it credentials. All else goes through the sockets.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_admin::cluster_api::{CdrApi as _, DiagnosticsError, TestCallOrder};
@@ -12,6 +12,7 @@ use holdline_call::{TestInvite, USERS};
 use holdline_model::{CallToken, Cdr, TokenKind, Transport};
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, reason_phrase};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
@@ -41,7 +42,7 @@ impl TestCalls {
         name: &str,
         order: Option<TestCallOrder>,
     ) -> Result<TestCallView, DiagnosticsError> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if let Some(known) = all.iter().find(|known| known.name == name) {
             let is_another = order.is_some_and(|order| order.call != known.call);
             return if is_another {

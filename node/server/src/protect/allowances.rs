@@ -6,7 +6,7 @@
 //! when it comes back after it was gone, so that what it holds is always accounted for.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdline_call::{Allowance, Allowed, Throttled};
@@ -15,6 +15,7 @@ use holdline_limit::{LimitPlan, LimitTable};
 use holdline_model::Name;
 use holdline_model::limit::LimitRequest;
 use holdline_model::limit::Tokens;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Protection;
@@ -67,7 +68,7 @@ impl Allowances {
             return;
         }
         let plan = Arc::clone(table.plan());
-        let mut leased_tokens = self.leased_tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut leased_tokens = self.leased_tokens.lock();
         let classes: Vec<ClassTokens> = plan
             .leasable_classes()
             .map(|lending| ClassTokens {

@@ -2,10 +2,11 @@
 
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use holdline_guard::{Ban, BanReason, BanScope, SourceLimitCause};
 use holdline_model::{Cidr, Millis, NodeId};
+use parking_lot::Mutex;
 use regex::Regex;
 use tracing_subscriber::fmt;
 
@@ -18,7 +19,7 @@ struct LogLines(Arc<Mutex<Vec<u8>>>);
 
 impl Write for LogLines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(bytes);
+        self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
     }
 
@@ -80,7 +81,7 @@ fn logged(json: bool, source: &str, reason: BanReason) -> String {
     } else {
         tracing::subscriber::with_default(builder.with_ansi(false).finish(), log);
     }
-    String::from_utf8(lines.0.lock().unwrap().clone()).unwrap()
+    String::from_utf8(lines.0.lock().clone()).unwrap()
 }
 
 #[test]

@@ -8,12 +8,12 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 
 use holdline_guard::{HashSeed, Meter, MeterRate, SourceLimiter, SourceLimitOptions, SourceVerdict, Traffic};
 use holdline_model::{Aor, Millis};
 use holdline_sip::message::Uri;
 use holdline_storage::StateReader;
+use parking_lot::Mutex;
 
 /// Who is registered.
 pub(crate) trait RegisteredSources: fmt::Debug + Send + Sync {
@@ -60,14 +60,14 @@ impl EmergencyCeiling {
     }
 
     pub(super) fn replace(&self, other: Self) {
-        let other = other.taken.into_inner().unwrap_or_else(PoisonError::into_inner);
-        *self.taken.lock().unwrap_or_else(PoisonError::into_inner) = other;
+        let other = other.taken.into_inner();
+        *self.taken.lock() = other;
     }
 
     /// Takes one, if there is one left for its source and for all.
     pub(super) fn take(&self, now_ns: u64, source: IpAddr) -> bool {
         // A panic in between would abort the process.
-        let mut taken = self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = self.taken.lock();
         let (each, all, rate) = &mut *taken;
         each.datagram(now_ns, source, Traffic::Other) == SourceVerdict::Pass
             && all.take(now_ns, *rate)

@@ -38,7 +38,7 @@ pub(crate) mod tops;
 
 use std::net::IpAddr;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use allowances::Allowances;
 use arc_swap::ArcSwap;
@@ -52,6 +52,7 @@ use holdline_guard::{
 use holdline_model::{Cidr, NodeId, TokenKey};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
+use parking_lot::Mutex;
 use pressure::Pressure;
 use shields::Shields;
 use tokio::sync::mpsc;
@@ -174,7 +175,7 @@ impl Protection {
         let before = self.config.swap(Arc::new(config.clone()));
         if before.shield != config.shield {
             let shields = config.shield.map(|it| Shields::new(it, HashSeed::new(self.seed)));
-            *self.lock_shields() = shields;
+            *self.shields.lock() = shields;
         }
         if before.emergencies != config.emergencies {
             for (ceiling, n) in self.help.iter().zip(1..) {
@@ -199,7 +200,7 @@ impl Protection {
 
     /// Whether one more emergency call may be read, to see whose it is.
     fn may_look(&self, now_ns: u64) -> bool {
-        self.looks.lock().unwrap_or_else(PoisonError::into_inner).take(now_ns, LOOKS)
+        self.looks.lock().take(now_ns, LOOKS)
     }
 
     /// Whoever heard a challenge at `source` has answered it with wrong credentials. For whoever checks
@@ -210,7 +211,7 @@ impl Protection {
             return;
         }
         let now_ns = self.clock.elapsed_ns();
-        let verdict = self.lock_shields().as_mut().map(|it| it.auth_failed(now_ns, source));
+        let verdict = self.shields.lock().as_mut().map(|it| it.auth_failed(now_ns, source));
         if let Some(SourceVerdict::Ban(cause)) = verdict {
             self.tell(BanNews::Offender { source, cause });
         }
@@ -218,21 +219,16 @@ impl Protection {
 
     /// How many sources the shield remembers, and how many it could.
     pub(crate) fn sources(&self) -> (usize, usize) {
-        self.lock_shields().as_ref().map_or((0, 0), Shields::sources)
+        self.shields.lock().as_ref().map_or((0, 0), Shields::sources)
     }
 
     /// What the gate does, and the delays by which that was decided.
     pub(crate) fn overload(&self) -> (OverloadState, MinDelays) {
-        *self.overload.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.overload.lock()
     }
 
     fn set_overload(&self, state: OverloadState, load: MinDelays) {
-        *self.overload.lock().unwrap_or_else(PoisonError::into_inner) = (state, load);
-    }
-
-    fn lock_shields(&self) -> MutexGuard<'_, Option<Shields>> {
-        // A panic in between would abort the process.
-        self.shields.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.overload.lock() = (state, load);
     }
 
     /// Tells the keeper; an offender that finds no room will offend again.

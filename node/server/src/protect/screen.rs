@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_guard::{
@@ -10,6 +10,7 @@ use holdline_guard::{
 };
 use holdline_model::{Millis, Transport};
 use holdline_sip::message::Message;
+use parking_lot::MutexGuard;
 
 use super::ban_sync::BanNews;
 use super::shields::Shields;
@@ -38,7 +39,7 @@ impl Protection {
             allow: self.allow.load_full(),
             bans: self.bans.load_full(),
             emergency: self.emergency.load_full(),
-            shields: self.lock_shields(),
+            shields: self.shields.lock(),
             sources: self.tops.sources(),
         }
     }

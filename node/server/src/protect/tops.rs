@@ -5,12 +5,12 @@
 //! stand neither in logs nor in metrics.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdline_cluster::gossip::NodeTexts;
 use holdline_guard::{
     HashSeed, HeavyHitter, HeavyHitters, TopDimension, TopList, TopOptions, merge,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 /// The counts of this node.
 #[derive(Debug)]
@@ -37,12 +37,12 @@ impl TopTalkers {
     }
 
     pub(super) fn sources(&self) -> SourcesGuard<'_> {
-        SourcesGuard(self.sources.lock().unwrap_or_else(PoisonError::into_inner))
+        SourcesGuard(self.sources.lock())
     }
 
     /// A new call came, whether it is admitted or not.
     pub(crate) fn call(&self, now_ns: u64, tenant: &str, from_uri: &str, request_uri: &str) {
-        let mut tops = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tops = self.calls.lock();
         for (top, key) in tops.iter_mut().zip([tenant, user(from_uri), user(request_uri)]) {
             if !key.is_empty() {
                 top.observe(now_ns, key, |key: &str| key.into());
@@ -54,14 +54,14 @@ impl TopTalkers {
     pub(crate) fn local(&self, dimension: TopDimension, now_ns: u64, limit: usize) -> TopList {
         let at = match dimension {
             TopDimension::Sources => {
-                let mut top = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut top = self.sources.lock();
                 return listed(&mut top, now_ns, limit);
             }
             TopDimension::Tenants => 0,
             TopDimension::Callers => 1,
             TopDimension::Destinations => 2,
         };
-        let mut tops = self.calls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tops = self.calls.lock();
         tops.get_mut(at).map_or_else(TopList::empty, |top| listed(top, now_ns, limit))
     }
 

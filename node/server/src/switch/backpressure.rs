@@ -3,9 +3,9 @@
 //! A datagram is sent again if it is dropped; what came over a connection is not (RFC 3261 section 17).
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use holdline_call::Input;
+use parking_lot::Mutex;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::mpsc::{Permit, Sender};
 
@@ -36,7 +36,7 @@ impl BackpressureQueue {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.0.lock().is_empty()
     }
 
     /// Waits until the shard of what waits first has room; `None` if there is none. Cancel-safe.
@@ -44,14 +44,14 @@ impl BackpressureQueue {
         &self,
         shards: &'a [Sender<ToShard>],
     ) -> Option<(usize, Permit<'a, ToShard>)> {
-        let shard = self.lock().front().map(|(shard, _)| *shard)?;
+        let shard = self.0.lock().front().map(|(shard, _)| *shard)?;
         let permit = shards.get(shard)?.reserve().await.ok()?;
         Some((shard, permit))
     }
 
     /// Gives what waits first to its shard.
     pub(crate) fn give(&self, shard: usize, permit: Permit<'_, ToShard>) {
-        let mut held = self.lock();
+        let mut held = self.0.lock();
         if held.front().is_some_and(|(of, _)| *of == shard)
             && let Some((_, input)) = held.pop_front()
         {
@@ -64,11 +64,7 @@ impl BackpressureQueue {
     fn wait(&self, shard: usize, input: Input) {
         holdline_metrics::sip_backpressure_total().increment(1);
         holdline_metrics::sip_queued_messages("shard").increment(1.0);
-        self.lock().push_back((shard, input));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(usize, Input)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().push_back((shard, input));
     }
 }
 

@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::{Hop, Millis, Transport};
+use parking_lot::Mutex;
 
 use super::report;
 
@@ -34,7 +35,7 @@ struct RestingLine {
 impl RestingSends {
     /// Keeps a message; false if there is no room.
     pub(crate) fn put(&self, hop: Hop, bytes: Bytes) -> bool {
-        let mut lines = self.lock();
+        let mut lines = self.lines.lock();
         let messages = &mut lines.entry((hop.transport, hop.local)).or_default().messages;
         let has_room = messages.len() < MOST;
         if has_room {
@@ -47,13 +48,13 @@ impl RestingSends {
     /// Sends what has waited for a listener, in order; what `send` refuses waits on. Whoever comes meanwhile returns
     /// only after that, so that his message overtakes none.
     pub(crate) fn wake(&self, listener: Listener, mut send: impl FnMut(Hop, &Bytes) -> bool) {
-        let _turn = self.waking.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(mut line) = self.lock().remove(&listener) else { return };
+        let _turn = self.waking.lock();
+        let Some(mut line) = self.lines.lock().remove(&listener) else { return };
         let sent = line.messages.iter().take_while(|(hop, bytes)| send(*hop, bytes)).count();
         line.messages.drain(..sent);
         report::waiting(REASON, sent, 0);
         if !line.messages.is_empty() {
-            let mut lines = self.lock();
+            let mut lines = self.lines.lock();
             line.messages.extend(lines.remove(&listener).unwrap_or_default().messages);
             lines.insert(listener, line);
         }
@@ -61,7 +62,7 @@ impl RestingSends {
 
     /// Gives up what is too old or at another node's address; the listeners that are still waited for.
     pub(crate) fn look(&self, now: Millis, is_ours: impl Fn(SocketAddr) -> bool) -> Vec<Listener> {
-        let mut lines = self.lock();
+        let mut lines = self.lines.lock();
         lines.retain(|(_, address), RestingLine { since, messages }| {
             let stays = is_ours(*address) && now.since(*since.get_or_insert(now)) < LONGEST_MS;
             if !stays {
@@ -71,10 +72,6 @@ impl RestingSends {
             stays
         });
         lines.keys().copied().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Listener, RestingLine>> {
-        self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     NonInviteClient, NonInviteClientInput, NonInviteClientOutput, NonInviteClientState, TimerConfig,
 };
+use parking_lot::Mutex;
 
 /// What is not answered. Clones share it; a field lock.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +48,7 @@ impl UnansweredRequests {
             return;
         }
         let (key, bytes) = (self.key(message), message.bytes().len());
-        let mut requests = self.lock();
+        let mut requests = self.requests.lock();
         let is_full =
             requests.by_transaction.len() >= MAX_REQUESTS || requests.bytes + bytes > MAX_BYTES;
         if is_full || requests.by_transaction.contains_key(&key) {
@@ -70,7 +71,7 @@ impl UnansweredRequests {
         let is_final = answer.status().is_some_and(|status| status >= 200);
         if is_final || *answer.method() == Method::Invite {
             let key = self.key(&answer);
-            let mut requests = self.lock();
+            let mut requests = self.requests.lock();
             if let Some(request) = requests.by_transaction.remove(&key) {
                 requests.bytes -= request.bytes;
             }
@@ -79,7 +80,7 @@ impl UnansweredRequests {
 
     /// What is to be said again now; what was given up is forgotten.
     pub(crate) fn due(&self, now: Millis) -> Vec<(Hop, Bytes)> {
-        let mut requests = self.lock();
+        let mut requests = self.requests.lock();
         let UnansweredTable { by_transaction, bytes } = &mut *requests;
         let mut due = Vec::new();
         by_transaction.retain(|_, UnansweredRequest { hop, bytes: own, client }| {
@@ -103,7 +104,7 @@ impl UnansweredRequests {
 
     /// Whether all were answered.
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().by_transaction.is_empty()
+        self.requests.lock().by_transaction.is_empty()
     }
 
     /// An answer has the branch, the Call-ID and the CSeq of its request (section 17.1.3).
@@ -111,10 +112,6 @@ impl UnansweredRequests {
         let branch = message.top_via().branch;
         let cseq = message.cseq();
         self.keys.hash_one((branch, message.call_id(), cseq.number, cseq.method.as_str()))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, UnansweredTable> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -157,7 +154,7 @@ mod tests {
         requests.came(now, hop(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
         assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
         assert!(requests.is_empty());
-        assert_eq!(requests.lock().bytes, 0);
+        assert_eq!(requests.requests.lock().bytes, 0);
     }
 
     #[test]

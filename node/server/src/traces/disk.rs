@@ -9,7 +9,7 @@ use holdline_trace::{TraceBatch, TraceLoss, TraceReader, TraceWriter, count_drop
 use tokio::sync::oneshot;
 use tracing::{error, warn};
 
-use super::{UnwrittenLoss, lock};
+use super::UnwrittenLoss;
 
 pub(super) struct RingThread {
     jobs: mpsc::SyncSender<RingJob>,
@@ -84,7 +84,7 @@ fn write(
     loss: &UnwrittenLoss,
 ) -> io::Result<()> {
     writer.write(now, batch).inspect_err(|_| dropped(loss, now, batch))?;
-    let Some(lost) = lock(&loss.0).take() else { return Ok(()) };
+    let Some(lost) = loss.0.lock().take() else { return Ok(()) };
     writer.write_loss(now.max(lost.until), lost).inspect_err(|_| loss.add(lost))
 }
 

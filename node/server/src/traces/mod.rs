@@ -17,7 +17,7 @@ mod recording;
 pub(crate) mod tap;
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,6 +30,7 @@ use holdline_trace::{
     NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceQuestion, TraceReader,
     count_dropped,
 };
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -110,7 +111,7 @@ impl Traces {
             self.flush.send(done).await.map_err(io::Error::other)?;
             let _or_dropped = written.await;
             let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
-            let loss = *lock(&self.loss.0);
+            let loss = *self.loss.0.lock();
             let answer =
                 move || (reader.answer(&question, oldest, || clock.monotonic() > until), permit).0;
             let mut found = holdline_raft::offload(&self.tasks, answer).await??;
@@ -130,7 +131,7 @@ impl Traces {
     fn offer(&self, turn: &mut Vec<(Millis, Observation)>) {
         let Some(&(at, _)) = turn.last() else { return };
         let bytes: usize = turn.iter().map(|(_, it)| it.bytes()).sum();
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.bytes < QUEUE_BYTES {
             queue.bytes += bytes;
             queue.items.append(turn);
@@ -153,7 +154,7 @@ impl Traces {
 
 impl UnwrittenLoss {
     fn add(&self, more: TraceLoss) {
-        let mut loss = lock(&self.0);
+        let mut loss = self.0.lock();
         let TraceLoss { from, until } = loss.unwrap_or(more);
         *loss = Some(TraceLoss { from: from.min(more.from), until: until.max(more.until) });
     }
@@ -165,10 +166,6 @@ fn keys(config: &Config) -> TraceKeys {
     let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
     let keys = config.storage.keys.iter().chain([&root]);
     TraceKeys { hashing, sealing: keys.map(|key| key.derive(b"holdline trace ring v1")).collect() }
-}
-
-fn lock<T>(field: &Mutex<T>) -> MutexGuard<'_, T> {
-    field.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const QUEUE_BYTES: usize = 32 << 20;

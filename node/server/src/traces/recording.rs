@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::collector::CollectorLink;
 use super::disk::{RingJob, RingThread};
-use super::{Traces, lock};
+use super::Traces;
 use crate::protect::disk::DiskFill;
 
 pub(super) struct Recording {
@@ -68,7 +68,7 @@ impl Recording {
         mut recorder: Box<Recorder>,
         done: Option<oneshot::Sender<()>>,
     ) -> Option<Box<Recorder>> {
-        let observed = std::mem::take(&mut *lock(&self.traces.queue)).items;
+        let observed = std::mem::take(&mut *self.traces.queue.lock()).items;
         let now = self.traces.clock.now();
         self.bound(now, &recorder.options);
         if !observed.is_empty() || !recorder.is_idle() {

@@ -9,7 +9,6 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use holdline_config::files;
-use holdline_config::hex::hex;
 use holdline_model::{ClusterId, NodeId};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -144,9 +143,9 @@ impl CertificateAuthority {
         let certificate = params.signed_by(&key, &issuer)?;
         let issued = IssuedCertificate {
             node,
-            serial: hex(&serial),
+            serial: hex::encode(serial),
             not_after: rfc3339(params.not_after),
-            fingerprint: hex(&Sha256::digest(certificate.der())),
+            fingerprint: hex::encode(Sha256::digest(certificate.der())),
         };
         // The key first: a node that reads the files in between finds the old pair or no pair.
         write(&self.folder.join(format!("node-{node}.key")), &key.serialize_pem(), 0o600)?;

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdline_config::files;
 use holdline_config::{ClusterKey, read_secret};
 use holdline_model::{ClusterId, NodeId};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{ClusterKeys, NodeTls, kin};
@@ -77,7 +78,7 @@ impl ClusterKeyring {
 
     /// Tells somebody the keys, now and whenever they change.
     pub(crate) fn tell(&self, user: impl Fn(&ClusterKeys) + Send + 'static) {
-        let mut users = self.shared.users.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.shared.users.lock();
         user(&self.shared.ring.borrow());
         users.push(Box::new(user));
     }
@@ -87,7 +88,7 @@ impl ClusterKeyring {
     /// # Errors
     /// It cannot be written; then nothing has changed.
     pub(crate) fn change(&self, act: impl FnOnce(&mut ClusterKeys)) -> io::Result<()> {
-        let users = self.shared.users.lock().unwrap_or_else(PoisonError::into_inner);
+        let users = self.shared.users.lock();
         let mut ring = self.ring();
         act(&mut ring);
         if ring == *self.shared.ring.borrow() {

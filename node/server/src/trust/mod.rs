@@ -34,11 +34,12 @@ mod ring;
 mod tests;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::ClusterId;
 use holdline_transport::Tls;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use accept::{ConnectionInspector, secure};
@@ -113,7 +114,7 @@ impl NodeTls {
         let reason = stranger.as_str();
         holdline_metrics::peer_connections_rejected_total(reason).increment(1);
         let now = Instant::now();
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         if told.is_some_and(|at| now < at + Duration::from_secs(1)) {
             return;
         }

@@ -122,39 +122,32 @@ const MOST: usize = 8;
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt as _, SeedableRng as _};
+    use rand_xoshiro::SplitMix64;
+
     use super::*;
 
     fn key() -> ClusterKey {
         ClusterKey::first([1; 32])
     }
 
-    /// A small generator, so that each run is the same.
-    struct RingDice(u64);
-
-    impl RingDice {
-        fn below(&mut self, limit: usize) -> usize {
-            self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            usize::try_from(self.0 >> 33).unwrap() % limit
-        }
-    }
-
     #[test]
     fn all_take_what_any_speaks_whatever_comes_late_and_whoever_begins() {
         let times = std::env::var("HOLDLINE_FUZZ").map_or(1, |times| times.parse().unwrap());
         for seed in 0..30 * times {
-            let mut dice = RingDice(seed);
-            let members = 2 + dice.below(4);
+            let mut rng = SplitMix64::seed_from_u64(seed);
+            let members = rng.random_range(2..6_usize);
             let mut rings = vec![ClusterKeys::new(key()); members];
             // What each has heard of each, which may be from long ago.
             let mut heard = vec![vec![Some(ClusterKeys::new(key()).said()); members]; members];
             let mut begun = 0;
             let quiet = 300;
             for round in 0..quiet * 2 {
-                let (me, other) = (dice.below(members), dice.below(members));
-                match dice.below(8) {
+                let (me, other) = (rng.random_range(0..members), rng.random_range(0..members));
+                match rng.random_range(0..8) {
                     0 if round < quiet && begun < 4 => {
                         begun += 1;
-                        let mut random = [u8::try_from(dice.below(250)).unwrap(); 32];
+                        let mut random = [rng.random_range(0..250); 32];
                         random[0] = 100 + begun;
                         rings[me].begin(random);
                     }

@@ -35,16 +35,16 @@ impl Algorithm {
     /// The digest of the parts with colons between them, in lower-case hexadecimal digits.
     pub(super) fn hex(self, parts: &[&[u8]]) -> String {
         match self {
-            Self::Md5 => hex(&joined::<Md5>(parts)),
-            Self::Sha256 => hex(&joined::<Sha256>(parts)),
+            Self::Md5 => hex::encode(joined::<Md5>(parts)),
+            Self::Sha256 => hex::encode(joined::<Sha256>(parts)),
         }
     }
 
     /// What the record holds for this algorithm, in hexadecimal digits.
     pub(super) fn of(self, ha1: &Ha1) -> String {
         match self {
-            Self::Md5 => hex(&ha1.md5),
-            Self::Sha256 => hex(&ha1.sha256),
+            Self::Md5 => hex::encode(ha1.md5),
+            Self::Sha256 => hex::encode(ha1.sha256),
         }
     }
 }
@@ -83,9 +83,4 @@ fn joined<D: Digest>(parts: &[&[u8]]) -> Vec<u8> {
         digest.update(part);
     }
     digest.finalize().to_vec()
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(if value < 10 { b'0' + value } else { b'a' + value - 10 });
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 0xf)]).collect()
 }

@@ -19,7 +19,6 @@ use holdline_model::{Cidr, Epoch, Ha1, Millis, SlotId};
 use sha2::Sha256;
 
 use super::Credentials;
-use super::algorithm::hex;
 use crate::message::{HeaderName, Message};
 
 /// The key that nonces are signed with: the same on all nodes.
@@ -60,8 +59,8 @@ impl NonceKey {
     #[must_use]
     pub fn sign(&self, nonce: &Nonce, realm: &str) -> String {
         let facts = self.masked(nonce.facts());
-        let mut text = hex(&facts);
-        text.push_str(&hex(&self.mac(&facts, realm).finalize().into_bytes()[..SIGNATURE]));
+        let mut text = hex::encode(facts);
+        text.push_str(&hex::encode(&self.mac(&facts, realm).finalize().into_bytes()[..SIGNATURE]));
         text
     }
 
@@ -69,7 +68,11 @@ impl NonceKey {
     /// the caller to say.
     #[must_use]
     pub fn read(&self, text: &str, realm: &str) -> Option<Nonce> {
-        let bytes = unhex(text)?;
+        // Accept only the exact text that was issued, so that each nonce has one spelling.
+        if text.bytes().any(|digit| digit.is_ascii_uppercase()) {
+            return None;
+        }
+        let bytes = hex::decode(text).ok()?;
         let (facts, rest) = bytes.split_first_chunk::<FACTS>()?;
         let signature: &[u8; SIGNATURE] = rest.try_into().ok()?;
         self.mac(facts, realm).verify_truncated_left(signature).ok()?;
@@ -157,19 +160,6 @@ impl Nonce {
             given_to: Ipv6Addr::from(address).to_canonical(),
         }
     }
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * (FACTS + SIGNATURE) {
-        return None;
-    }
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    digits.chunks_exact(2).map(|pair| Some(digit(pair[0])? << 4 | digit(pair[1])?)).collect()
 }
 
 /// Shows nothing.

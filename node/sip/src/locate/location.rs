@@ -47,16 +47,16 @@ impl Location {
 
     /// The order of trying for one call, at most `limit` places: groups in order, within a group by
     /// weight and chance (RFC 2782), then the addresses of each server, beginning with one by chance.
-    /// `dice(n)` is a number from 0 to n, each as likely.
-    pub fn draw(&self, limit: usize, dice: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
+    /// `rng(n)` is a number from 0 to n, each as likely.
+    pub fn draw(&self, limit: usize, rng: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
         let mut places = Vec::new();
         for group in &self.groups {
             let mut left: Vec<&LocatedServer> = group.iter().collect();
             // Those without weight stand first: they are chosen by the roll of 0 alone.
             left.sort_by_key(|server| server.weight > 0);
             while !left.is_empty() && places.len() < limit {
-                let chosen = left.remove(chosen(&left, dice));
-                places.extend(chosen.places(dice));
+                let chosen = left.remove(chosen(&left, rng));
+                places.extend(chosen.places(rng));
             }
         }
         places.truncate(limit);
@@ -77,9 +77,9 @@ impl Location {
 }
 
 /// RFC 2782: the first of the servers whose running sum of weights reaches the roll.
-fn chosen(left: &[&LocatedServer], dice: &mut impl FnMut(u32) -> u32) -> usize {
+fn chosen(left: &[&LocatedServer], rng: &mut impl FnMut(u32) -> u32) -> usize {
     let total: u32 = left.iter().map(|server| u32::from(server.weight)).sum();
-    let roll = dice(total);
+    let roll = rng(total);
     let mut sum = 0;
     let reaches = |server: &&LocatedServer| {
         sum += u32::from(server.weight);
@@ -96,11 +96,11 @@ impl LocatedServer {
             .map(move |ip| ServerAddress { transport, address: SocketAddr::new(*ip, port) })
     }
 
-    fn places(&self, dice: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
+    fn places(&self, rng: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
         let mut places: Vec<ServerAddress> = self.all().collect();
         let last = u32::try_from(places.len().saturating_sub(1)).unwrap_or(0);
         if last > 0 {
-            let first = usize::try_from(dice(last)).unwrap_or(0).min(places.len());
+            let first = usize::try_from(rng(last)).unwrap_or(0).min(places.len());
             places.rotate_left(first);
         }
         places

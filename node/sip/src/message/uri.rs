@@ -3,6 +3,8 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use percent_encoding::percent_decode_str;
+
 use super::text::{is_forbidden_in_uri, is_host_byte, is_token_byte, is_uri_mark, number};
 
 /// A URI, taken apart.
@@ -67,7 +69,7 @@ impl<'a> Uri<'a> {
     /// one has no port, their ports are.
     #[must_use]
     pub fn names_the_same(&self, other: &Self) -> bool {
-        let user = |uri: &Self| unescaped(uri.user.unwrap_or_default());
+        let user = |uri: &Self| percent_decode_str(uri.user.unwrap_or_default()).collect::<Vec<_>>();
         let same_port = self.port.zip(other.port).is_none_or(|(one, other)| one == other);
         self.is_sip()
             && other.is_sip()
@@ -244,27 +246,6 @@ fn split_before(text: &str, at: u8) -> (&str, &str) {
 fn cut(text: &str, at: u8) -> Option<(&str, &str)> {
     let middle = text.bytes().position(|byte| byte == at)?;
     Some((text.get(..middle)?, text.get(middle + 1..)?))
-}
-
-/// The bytes that a text with escapes stands for.
-fn unescaped(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let digits = after.get(..2).filter(|_| *first == b'%');
-        let escaped = digits.and_then(|digits| std::str::from_utf8(digits).ok());
-        match escaped.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(byte) => {
-                bytes.push(byte);
-                rest = after.get(2..).unwrap_or_default();
-            }
-            None => {
-                bytes.push(*first);
-                rest = after;
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

@@ -7,14 +7,14 @@
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
-mod dice;
+mod rng;
 mod grammar;
 mod mutation;
 
 use std::path::Path;
 
 use bytes::Bytes;
-use dice::{Case, FuzzDice, seeds};
+use rng::{Case, FuzzRng, seeds};
 use grammar::Made;
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Start, Uri, Via};
 use rsip::message::HeadersExt as _;
@@ -35,7 +35,7 @@ fn corpus() -> Vec<Vec<u8>> {
 #[test]
 fn sound_messages_are_read_as_they_were_written() {
     for seed in seeds(60_000) {
-        let made = grammar::message(&mut FuzzDice::new(seed));
+        let made = grammar::message(&mut FuzzRng::new(seed));
         let _case = Case { seed, bytes: made.text.as_bytes() };
         let message = Message::parse(Bytes::copy_from_slice(made.text.as_bytes()));
         let message = message.unwrap_or_else(|error| panic!("refused: {error}"));
@@ -117,13 +117,13 @@ fn whatever_arrives_is_read_or_refused_and_never_panics() {
         poke(0, bytes);
     }
     for seed in seeds(60_000) {
-        let mut dice = FuzzDice::new(seed);
-        let mut bytes = if dice.once_in(2) {
-            grammar::message(&mut dice).text.into_bytes()
+        let mut rng = FuzzRng::new(seed);
+        let mut bytes = if rng.once_in(2) {
+            grammar::message(&mut rng).text.into_bytes()
         } else {
-            corpus[dice.below(corpus.len())].clone()
+            corpus[rng.below(corpus.len())].clone()
         };
-        mutation::mutate(&mut dice, &mut bytes, &corpus);
+        mutation::mutate(&mut rng, &mut bytes, &corpus);
         poke(seed, &bytes);
     }
 }
@@ -161,15 +161,15 @@ fn poke(seed: u64, bytes: &[u8]) {
 #[test]
 fn pieces_of_messages_are_read_or_refused_and_never_panic() {
     for seed in seeds(100_000) {
-        let mut dice = FuzzDice::new(seed);
-        let mut bytes = match dice.below(3) {
-            0 => grammar::uri(&mut dice, false).into_bytes(),
+        let mut rng = FuzzRng::new(seed);
+        let mut bytes = match rng.below(3) {
+            0 => grammar::uri(&mut rng, false).into_bytes(),
             1 => format!("SIP/2.0/UDP [::1]:5060;branch=z9hG4bK{seed};rport").into_bytes(),
             _ => {
-                format!("\"A, \\\"B\" <{}>;tag={seed}", grammar::uri(&mut dice, false)).into_bytes()
+                format!("\"A, \\\"B\" <{}>;tag={seed}", grammar::uri(&mut rng, false)).into_bytes()
             }
         };
-        mutation::mutate(&mut dice, &mut bytes, &[]);
+        mutation::mutate(&mut rng, &mut bytes, &[]);
         let _case = Case { seed, bytes: &bytes };
         let _via = Via::parse(&bytes).map(|via| (via.host_ip(), via.has_rfc3261_branch()));
         let _address = Address::parse(&bytes).map(|address| address.param("tag").is_some());

@@ -1,6 +1,6 @@
 //! Changes of messages: what lines, noise and hostile peers do to them.
 
-use super::dice::FuzzDice;
+use super::rng::FuzzRng;
 
 /// Pieces of grammar, to put where they do not belong.
 const PIECES: &[&[u8]] = &[
@@ -55,19 +55,19 @@ const PIECES: &[&[u8]] = &[
 ];
 
 /// Changes bytes in one to six places.
-pub(crate) fn mutate(dice: &mut FuzzDice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
-    for _ in 0..=dice.below(6) {
-        once(dice, bytes, others);
+pub(crate) fn mutate(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
+    for _ in 0..=rng.below(6) {
+        once(rng, bytes, others);
     }
 }
 
-fn once(dice: &mut FuzzDice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
-    let at = dice.below(bytes.len() + 1);
-    let end = (at + dice.below(24)).min(bytes.len());
-    match dice.below(9) {
+fn once(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
+    let at = rng.below(bytes.len() + 1);
+    let end = (at + rng.below(24)).min(bytes.len());
+    match rng.below(9) {
         0 => {
             if let Some(byte) = bytes.get_mut(at) {
-                *byte ^= 1 << dice.below(8);
+                *byte ^= 1 << rng.below(8);
             }
         }
         1 => bytes.truncate(at),
@@ -76,26 +76,26 @@ fn once(dice: &mut FuzzDice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
         }
         3 => {
             let copy = bytes[at..end].to_vec();
-            let times = 1 + dice.below(40);
-            let to = dice.below(bytes.len() + 1);
+            let times = 1 + rng.below(40);
+            let to = rng.below(bytes.len() + 1);
             bytes.splice(to..to, copy.repeat(times));
         }
-        4 => line(dice, bytes),
+        4 => line(rng, bytes),
         5 => {
             // The head of one message, the tail of another.
-            if let Some(other) = others.get(dice.below(others.len())) {
-                let from = dice.below(other.len() + 1);
+            if let Some(other) = others.get(rng.below(others.len())) {
+                let from = rng.below(other.len() + 1);
                 bytes.truncate(at);
                 bytes.extend_from_slice(&other[from..]);
             }
         }
         6 => {
-            let noise: Vec<u8> = (0..dice.below(8)).map(|_| dice.draw().to_le_bytes()[0]).collect();
+            let noise: Vec<u8> = (0..rng.below(8)).map(|_| rng.draw().to_le_bytes()[0]).collect();
             bytes.splice(at..end, noise);
         }
         _ => {
-            let piece = dice.pick(PIECES);
-            let end = if dice.once_in(3) { end } else { at };
+            let piece = rng.pick(PIECES);
+            let end = if rng.once_in(3) { end } else { at };
             bytes.splice(at..end, piece.iter().copied());
         }
     }
@@ -103,14 +103,14 @@ fn once(dice: &mut FuzzDice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
 }
 
 /// A line is repeated, moved or lost.
-fn line(dice: &mut FuzzDice, bytes: &mut Vec<u8>) {
+fn line(rng: &mut FuzzRng, bytes: &mut Vec<u8>) {
     let mut lines: Vec<Vec<u8>> =
         bytes.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
-    let (one, two) = (dice.below(lines.len()), dice.below(lines.len()));
+    let (one, two) = (rng.below(lines.len()), rng.below(lines.len()));
     if lines.is_empty() {
         return;
     }
-    match dice.below(3) {
+    match rng.below(3) {
         0 => lines.swap(one, two),
         1 => lines.insert(two, lines[one].clone()),
         _ => {

@@ -48,7 +48,7 @@ fn an_outage_does_not_become_normal_by_lasting() {
 #[test]
 fn chance_few_calls_and_a_burst_that_still_rings_are_no_breakaway() {
     for seed in 0..150 {
-        let mut draw = dice(seed);
+        let mut draw = rng(seed);
         let (calls, asr) = (30 + draw(200), 10 + draw(85));
         let random = (0..calls)
             .map(|_| call(draw(HOUR), "+33", &[("a", if draw(100) < asr { 200 } else { 503 })]));

@@ -3,7 +3,7 @@
 use super::*;
 
 fn traffic(calls: u64, over_ms: u64) -> Vec<Cdr> {
-    let mut draw = dice(calls);
+    let mut draw = rng(calls);
     log((0..calls).map(|_| {
         let tried = (["a", "b"][draw(2) as usize], [200, 200, 486, 503][draw(4) as usize]);
         let cdr = call(draw(over_ms), "+331", &[tried]);
@@ -60,7 +60,7 @@ fn a_node_that_crashes_anywhere_comes_to_the_same_rollups_and_old_minutes_go() {
         rollups.save_some(now, usize::MAX).unwrap();
     };
     checkpoint(&mut steady.rollups);
-    let (mut rollups, mut draw, mut crashes) = (Node::at(0, &[]).rollups, dice(7), 0);
+    let (mut rollups, mut draw, mut crashes) = (Node::at(0, &[]).rollups, rng(7), 0);
     while let Some(cdr) = log.get(rollups.progress().cursor.map_or(0, |id| id.index as usize)) {
         rollups.fold(now, cdr).unwrap();
         match draw(60) {
@@ -76,7 +76,7 @@ fn a_node_that_crashes_anywhere_comes_to_the_same_rollups_and_old_minutes_go() {
 
 #[test]
 fn whatever_is_dialled_by_however_many_a_rollup_is_bounded_and_its_sums_are_exact() {
-    let mut draw = dice(1);
+    let mut draw = rng(1);
     let calls = (0..5_000).map(|n| Cdr {
         tenant: format!("t{n}").into(),
         ..call(n, &format!("+{}", draw(1_000_000)), &[("a", 503)])

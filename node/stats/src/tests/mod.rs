@@ -7,6 +7,8 @@ mod folding;
 use holdline_model::{
     CallId, Cause, Cdr, CdrId, Disposition, HangupBy, Millis, SlotId, TrunkAttempt,
 };
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 
 use crate::*;
 
@@ -106,11 +108,8 @@ fn by(dimensions: &[Dimension]) -> StatsQuery {
     StatsQuery { from: Some(START), by: dimensions.to_vec(), limit: 1_000, ..StatsQuery::default() }
 }
 
-/// Numbers below a bound, the same in every run.
-fn dice(mut state: u64) -> impl FnMut(u64) -> u64 {
-    move |bound| {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (state >> 33) % bound
-    }
+/// Returns a seeded generator of numbers below a given bound.
+fn rng(seed: u64) -> impl FnMut(u64) -> u64 {
+    let mut rng = SplitMix64::seed_from_u64(seed);
+    move |bound| rng.random_range(0..bound)
 }

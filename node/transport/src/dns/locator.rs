@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -12,6 +12,7 @@ use holdline_sip::locate::{
     CacheOptions, DnsCache, DnsKnowledge, DnsQuestion, DnsReply, KnownAnswer, LocateError,
     LocateMeans, LocateRequest, LocateStep, Location, locate,
 };
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -128,7 +129,7 @@ impl Locator {
     #[must_use]
     pub fn last(&self, asked: &LocateRequest) -> Option<Result<Arc<Location>, LocateError>> {
         let now = self.inner.now();
-        let mut state = self.inner.lock();
+        let mut state = self.inner.state.lock();
         let found = state.found.get_mut(asked)?;
         found.used_at = now;
         Some(found.outcome.clone())
@@ -138,7 +139,7 @@ impl Locator {
     #[must_use]
     pub fn is_fresh(&self, asked: &LocateRequest, ahead: Duration) -> bool {
         let now = self.inner.now() + ahead;
-        self.inner.lock().found.get(asked).is_some_and(|found| now < found.until)
+        self.inner.state.lock().found.get(asked).is_some_and(|found| now < found.until)
     }
 
     /// Finds out where a name leads; what is known for longer than `ahead` is not asked for again.
@@ -177,7 +178,7 @@ impl Locator {
 
     /// Asks a question, unless it is being asked; `None` if there are too many.
     fn ask(&self, question: DnsQuestion) -> Option<watch::Receiver<()>> {
-        let mut state = self.inner.lock();
+        let mut state = self.inner.state.lock();
         if let Some(end) = state.asking.get(&question) {
             return Some(end.clone());
         }
@@ -198,7 +199,7 @@ impl Locator {
             };
             holdline_metrics::dns_queries_total(question.kind.as_str(), outcome).increment(1);
             let now = inner.now();
-            let mut state = inner.lock();
+            let mut state = inner.state.lock();
             state.asking.remove(&question);
             state.cache.insert(now, question, reply);
             holdline_metrics::dns_cache_entries().set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
@@ -210,10 +211,6 @@ impl Locator {
 }
 
 impl LocatorShared {
-    fn lock(&self) -> MutexGuard<'_, LocatorState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn now(&self) -> Millis {
         Millis::from(self.born.elapsed())
     }
@@ -242,7 +239,7 @@ impl LocatorShared {
         ahead: Duration,
     ) -> Result<Result<Arc<Location>, LocateError>, Vec<DnsQuestion>> {
         let now = self.now();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (outcome, questions) = {
             let known = RecordedLookups {
                 known: state.cache.at(now, ahead),
@@ -288,7 +285,7 @@ impl<K: DnsKnowledge> DnsKnowledge for RecordedLookups<K> {
 
 impl fmt::Debug for Locator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = self.inner.lock().found.len();
+        let known = self.inner.state.lock().found.len();
         f.debug_struct("Locator").field("known", &known).finish_non_exhaustive()
     }
 }

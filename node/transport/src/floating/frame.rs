@@ -122,10 +122,6 @@ mod tests {
 
     const MAC: MacAddress = [0x02, 0, 0x5e, 0x10, 0x20, 0x30];
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     #[test]
     fn gratuitous_arp_is_a_request_and_a_reply() {
         let frames = announcements(MAC, IpAddr::from([192, 0, 2, 7]));
@@ -135,14 +131,14 @@ mod tests {
             format!("{ethernet}000108000604000102005e102030c0000207000000000000c0000207{padding}"),
             format!("{ethernet}000108000604000202005e102030c000020702005e102030c0000207{padding}"),
         ];
-        assert_eq!(frames.iter().map(|frame| hex(frame)).collect::<Vec<_>>(), expected);
+        assert_eq!(frames.iter().map(hex::encode).collect::<Vec<_>>(), expected);
     }
 
     #[test]
     fn a_question_claims_nothing_and_a_reply_says_who_has_it() {
         let addr = Ipv4Addr::new(192, 0, 2, 7);
         let asked = question(MAC, addr);
-        assert_eq!(hex(&asked[28..42]), "00000000000000000000c0000207");
+        assert_eq!(hex::encode(&asked[28..42]), "00000000000000000000c0000207");
         assert_eq!(answer(&asked), None);
         assert_eq!(answer(&arp(ARP_REPLY, MAC, addr)), Some((addr, MAC)));
         assert_eq!(answer(&arp(ARP_REPLY, MAC, addr)[..30]), None);
@@ -154,13 +150,13 @@ mod tests {
         let frames = announcements(MAC, IpAddr::from(addr));
         let [frame] = frames.as_slice() else { panic!("one frame") };
         assert_eq!(
-            hex(&frame[..54]),
+            hex::encode(&frame[..54]),
             "33330000000102005e10203086dd6000000000203aff\
              20010db8000000000000000000000007ff020000000000000000000000000001"
         );
         let icmp = &frame[54..];
-        assert_eq!(hex(&icmp[..2]), "8800");
-        assert_eq!(hex(&icmp[4..]), "2000000020010db8000000000000000000000007020102005e102030");
+        assert_eq!(hex::encode(&icmp[..2]), "8800");
+        assert_eq!(hex::encode(&icmp[4..]), "2000000020010db8000000000000000000000007020102005e102030");
         // Summing a message with its right checksum in place gives 0.
         assert_eq!(icmp6_checksum(addr, ALL_NODES, icmp), 0);
     }

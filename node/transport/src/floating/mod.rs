@@ -32,10 +32,11 @@ mod reconcile;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -137,7 +138,7 @@ impl FloatingAddresses {
     /// and is tried again, with growing pauses, for as long as it is wanted.
     pub fn hold(&self, addresses: BTreeSet<SocketAddr>) {
         self.ports.close_resting(&addresses);
-        let mut wanted = self.wish.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = self.wish.addresses.lock();
         if *wanted == addresses {
             return;
         }
@@ -152,7 +153,7 @@ impl FloatingAddresses {
     /// Holds nothing for a moment, as [`FloatingAddresses::hold`] with an empty set, but leaves connections open: they
     /// go on when their address is held again, and end when it is said that others are held.
     pub fn rest(&self) {
-        let mut wanted = self.wish.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = self.wish.addresses.lock();
         for addr in std::mem::take(&mut *wanted) {
             self.ports.rest(addr);
             self.wish.changed.notify_one();

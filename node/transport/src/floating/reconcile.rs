@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -234,7 +234,7 @@ impl Reconciler {
         let mut newly_bound = false;
         let mut failed = false;
         // The lock is held while binding: see `WishedAddresses`.
-        let wanted = self.wish.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let wanted = self.wish.addresses.lock();
         for socket in wanted.iter().filter(|socket| socket.ip() == addr) {
             if self.ports.is_bound(*socket) {
                 continue;
@@ -308,7 +308,7 @@ impl Reconciler {
 
     async fn give_up_all(&mut self) {
         let wanted = std::mem::take(
-            &mut *self.wish.addresses.lock().unwrap_or_else(PoisonError::into_inner),
+            &mut *self.wish.addresses.lock(),
         );
         for socket in &wanted {
             self.ports.unbind(*socket);
@@ -338,7 +338,7 @@ impl Reconciler {
     }
 
     fn wanted(&self) -> BTreeSet<SocketAddr> {
-        self.wish.addresses.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.wish.addresses.lock().clone()
     }
 
     fn publish_held(&self, wanted: &BTreeSet<SocketAddr>) {

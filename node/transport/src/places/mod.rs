@@ -20,11 +20,12 @@ use std::fmt;
 use std::future::pending;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdline_model::Cidr;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -175,7 +176,7 @@ impl ConnectionPlaces {
         let source = Cidr::around(peer, 64).network();
         let lost = CancellationToken::new();
         let stranger = (!is_known).then(|| lost.clone());
-        let mut book = self.shared.book();
+        let mut book = self.shared.book.lock();
         let taken = book.take(&self.shared.options, source, stranger);
         let turned_out = book.turned_out();
         drop(book);
@@ -194,10 +195,6 @@ impl ConnectionPlaces {
 }
 
 impl PlacesShared {
-    fn book(&self) -> MutexGuard<'_, PlaceBook> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn turned_away(&self, reason: &'static str) {
         holdline_metrics::connections_rejected_total(self.options.name, reason).increment(1);
     }
@@ -206,7 +203,7 @@ impl PlacesShared {
 impl ConnectionPlace {
     /// Whoever has it is no stranger any more. Does nothing if the place is lost.
     pub fn keep(&self) {
-        if !self.is_kept() && self.shared.book().keep(self.source, self.id) {
+        if !self.is_kept() && self.shared.book.lock().keep(self.source, self.id) {
             self.is_kept.store(true, Ordering::Relaxed);
         }
     }
@@ -235,7 +232,7 @@ impl ConnectionPlace {
 
 impl Drop for ConnectionPlace {
     fn drop(&mut self) {
-        self.shared.book().leave(self.source, self.id, self.is_kept());
+        self.shared.book.lock().leave(self.source, self.id, self.is_kept());
     }
 }
 

@@ -138,7 +138,7 @@ where
     #[allow(clippy::result_large_err, reason = "the callback's signature is the library's")]
     let check = |request: &Request, mut response: Response| {
         let headers = request.headers();
-        let domains = inner.domains.read().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let domains = inner.domains.read();
         let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
         if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, hop.peer.ip()) {
             StreamCounters::refused("origin");

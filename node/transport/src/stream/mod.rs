@@ -33,11 +33,12 @@ mod tls;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::{Cidr, Hop, Transport};
 use holdline_sip::message::is_refusal;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -157,7 +158,7 @@ impl Streams {
 
     /// Pages of these domains may open WebSockets from now on, unless there are [`StreamOptions::web_origins`].
     pub fn set_domains(&self, domains: Vec<String>) {
-        *self.inner.domains.write().unwrap_or_else(PoisonError::into_inner) = domains;
+        *self.inner.domains.write() = domains;
     }
 
     /// Listens at `addr`; returns the address, which differs only if its port is 0. Listening twice
@@ -298,11 +299,11 @@ impl Streams {
 
 impl StreamsShared {
     fn read(&self) -> RwLockReadGuard<'_, ConnectionTable> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, ConnectionTable> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write()
     }
 
     fn enqueue(&self, hop: Hop, handle: &ConnectionHandle, bytes: Bytes) -> StreamOutcome {

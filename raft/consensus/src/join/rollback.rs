@@ -14,12 +14,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use holdline_model::NodeId;
 use holdline_storage::SyncedWrites;
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::join::{Bootstrap, Eviction, RollbackCheckResponse, RollbackCheck};
@@ -31,12 +32,12 @@ pub(crate) struct SyncHistory(Arc<Mutex<BTreeMap<NodeId, Vec<SyncedWrites>>>>);
 impl SyncHistory {
     /// Returns whether `node` has ever reported a sync count.
     pub(super) fn has_reports(&self, node: NodeId) -> bool {
-        self.lock().contains_key(&node)
+        self.0.lock().contains_key(&node)
     }
 
     /// Records a node's report, and returns whether it shows a rollback.
     pub(super) fn is_rolled_back(&self, node: NodeId, report: SyncedWrites) -> bool {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let stores = all.entry(node).or_default();
         let known = stores.iter().position(|known| known.store == report.store);
         let is_latest = known.is_none_or(|at| at + 1 == stores.len());
@@ -57,22 +58,18 @@ impl SyncHistory {
             }
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Vec<SyncedWrites>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[cfg(test)]
 impl SyncHistory {
     /// Forgets the reports of `node`.
     pub(crate) fn forget(&self, node: NodeId) {
-        self.lock().remove(&node);
+        self.0.lock().remove(&node);
     }
 
     /// Returns the highest sync count reported for the node's current store.
     pub(crate) fn count(&self, node: NodeId) -> u64 {
-        let all = self.lock();
+        let all = self.0.lock();
         all.get(&node).and_then(|stores| stores.last()).map_or(0, |known| known.count)
     }
 }
@@ -216,7 +213,7 @@ mod tests {
         assert!(more(7, 500), "the previous store");
         assert!(!more(8, 1));
         assert!((100..200).all(|store| !more(store, 1)));
-        assert_eq!(sync_history.lock()[&NodeId(2)].len(), STORES);
+        assert_eq!(sync_history.0.lock()[&NodeId(2)].len(), STORES);
     }
 
     #[test]

@@ -21,10 +21,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_storage::NumberFile;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -86,7 +87,7 @@ impl MaxLease {
         if lease <= self.own {
             return Ok(());
         }
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         if lease > state.stored {
             self.stored.write(millis::whole(lease))?;
             state.stored = lease;
@@ -98,7 +99,7 @@ impl MaxLease {
 
     /// Returns by how much the longest lease that may still be held exceeds our own duration.
     pub(crate) fn excess(&self, now: Instant) -> Duration {
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         state.until.retain(|_, until| *until > now);
         state.until.last_key_value().map_or(Duration::ZERO, |(lease, _)| *lease - self.own)
     }
@@ -107,7 +108,7 @@ impl MaxLease {
     /// for it. May block on the disk.
     fn tidy(&self, now: Instant) -> io::Result<()> {
         let max_lease = self.own + self.excess(now);
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         if state.stored > max_lease && state.until.is_empty() {
             self.stored.write(millis::whole(max_lease))?;
             state.stored = max_lease;
@@ -131,10 +132,6 @@ impl MaxLease {
         let announced = AnnouncedLease { lease: parse_header(message)?, max_lease: self.clone() };
         announced.record()?;
         Ok(announced)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, MaxLeaseState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

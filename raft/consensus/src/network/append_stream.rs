@@ -16,7 +16,7 @@
 //! superseded gets none.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -25,6 +25,7 @@ use holdline_model::NodeId;
 use openraft::errors::{RPCError, Timeout, Unreachable};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use openraft::{OptionalSend, RPCTypes};
+use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::{Status, Streaming};
 
@@ -291,14 +292,14 @@ pub(super) fn serve(
             },
             Ok(None) | Err(_) => None,
         };
-        *slot.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
+        *slot.lock() = rejection;
         None
     });
     let outcomes = raft.stream_append(requests).map(|outcome| {
         outcome.map_err(|error| Status::unavailable(format!("the node is stopping: {error}")))
     });
     let rejection = stream::once(async move {
-        let rejection = rejected.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let rejection = rejected.lock().take();
         rejection.map(Err)
     });
     outcomes.chain(rejection.filter_map(std::future::ready)).boxed()

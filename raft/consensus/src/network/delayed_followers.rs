@@ -16,10 +16,11 @@
 //! towards a quorum. The delay is shorter than the minimum election timeout.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_model::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 /// The leader's record of its followers' roles and latencies. Clones share state.
@@ -130,7 +131,7 @@ impl Followers {
     }
 
     fn lock(&self) -> MutexGuard<'_, FollowersState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 
@@ -192,7 +193,7 @@ impl PendingAppends {
     }
 
     fn lock(&self) -> MutexGuard<'_, VecDeque<SentTo>> {
-        self.sent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sent.lock()
     }
 }
 

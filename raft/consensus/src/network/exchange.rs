@@ -2,11 +2,12 @@
 //! frequent that the overhead of a unary gRPC call (headers, task, trailers) would dominate.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::channel::mpsc;
 use futures::stream::{self, BoxStream};
+use parking_lot::Mutex;
 use tonic::{Response, Status, Streaming};
 
 /// The requests to send on a stream.
@@ -111,11 +112,11 @@ impl<Q, A> ExchangePool<Q, A> {
     where
         F: Future<Output = Result<Response<Streaming<A>>, Status>>,
     {
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let idle = self.idle.lock().pop();
         let mut exchange = idle.unwrap_or_else(ExchangeStream::new);
         let response = exchange.call(request, open).await;
         if response.is_ok() {
-            self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(exchange);
+            self.idle.lock().push(exchange);
         }
         response
     }

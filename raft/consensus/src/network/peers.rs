@@ -6,10 +6,11 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use holdline_model::{ClusterId, GroupId, NodeId};
 use holdline_rpc::{Connect, ActiveFormat, RpcCredentials};
+use parking_lot::Mutex;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
@@ -137,7 +138,7 @@ impl Peers {
         proposal: Propose,
     ) -> Result<ProposeResponse, Status> {
         let pool = {
-            let mut all = self.shared.proposals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.shared.proposals.lock();
             all.entry(address).or_insert_with(ExchangePool::new).clone()
         };
         let open = |requests| async move { self.client(address, Lane::Log).proposals(requests).await };
@@ -167,13 +168,13 @@ impl Peers {
     /// Returns whether a test has cut the link to `node`.
     #[cfg(test)]
     pub(crate) fn is_cut(&self, node: NodeId) -> bool {
-        self.shared.cut.lock().unwrap().contains(&node)
+        self.shared.cut.lock().contains(&node)
     }
 
     /// Cuts or restores the link to `node`, in both directions.
     #[cfg(test)]
     pub(crate) fn cut(&self, node: NodeId, cut: bool) {
-        let mut all = self.shared.cut.lock().unwrap();
+        let mut all = self.shared.cut.lock();
         if cut {
             all.insert(node)
         } else {
@@ -188,7 +189,7 @@ impl Peers {
     }
 
     fn channel(&self, address: SocketAddr, lane: Lane) -> Channel {
-        let mut channels = self.shared.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.shared.channels.lock();
         let make = || self.shared.connect.channel(endpoint(address, &self.shared.tuning));
         channels.entry((address, lane)).or_insert_with(make).clone()
     }

@@ -7,13 +7,14 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_storage::{LogError, LogStore, OnDurable, StateStore};
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio_util::task::TaskTracker;
 
@@ -87,7 +88,7 @@ impl LogStorage {
         state: Arc<StateStore>,
         purging: Arc<Mutex<Option<LogId>>>,
     ) {
-        let wanted = || *purging.lock().unwrap_or_else(PoisonError::into_inner);
+        let wanted = || *purging.lock();
         while let Some(log_id) = wanted() {
             let purged = match reader.flush_state(&state).await {
                 Ok(()) => reader.purge_to(log_id),
@@ -97,7 +98,7 @@ impl LogStorage {
                 // A failing disk stops the node at the next append.
                 tracing::warn!(event = "log.purge_failed", %error, "failed to purge the Raft log");
             }
-            let mut wanted = purging.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut wanted = purging.lock();
             *wanted = wanted.filter(|later| *later != log_id);
         }
     }
@@ -195,7 +196,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             return reader.purge_to(log_id);
         }
         // Flush in the background, because a flush is slow and Raft waits for this method.
-        let before = purging.lock().unwrap_or_else(PoisonError::into_inner).replace(log_id);
+        let before = purging.lock().replace(log_id);
         if before.is_none() {
             let (state, purging) = (Arc::clone(state), Arc::clone(purging));
             reader.tasks.spawn(Self::purge_when_flushed(reader.clone(), state, purging));
@@ -300,7 +301,7 @@ mod tests {
         }
 
         fn flush_state(&self) -> Result<(), EngineError> {
-            let _may = self.1.lock().unwrap();
+            let _may = self.1.lock();
             self.0.flush_state()
         }
     }
@@ -326,7 +327,7 @@ mod tests {
             TaskTracker::new(),
             PendingSyncs::default(),
         );
-        let busy = flushes.lock().unwrap();
+        let busy = flushes.lock();
         for index in [3, 5] {
             let purged = tokio::time::timeout(Duration::from_secs(5), storage.purge(id(index)));
             purged.await.unwrap().unwrap();

@@ -5,7 +5,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::types::LogEntry;
 
@@ -21,7 +23,7 @@ const ENTRY_BYTES: usize = 64 << 10;
 
 impl NewestEntries {
     pub(super) fn push(&self, entry: LogEntry, bytes: usize) {
-        let mut cached = self.lock();
+        let mut cached = self.0.lock();
         let next = cached.back().and_then(|(last, _)| last.log_id.index.checked_add(1));
         if next != Some(entry.log_id.index) {
             cached.clear();
@@ -36,22 +38,18 @@ impl NewestEntries {
 
     /// Empties the cache. Must be called before entries are removed from the log.
     pub(super) fn clear(&self) {
-        self.lock().clear();
+        self.0.lock().clear();
     }
 
     /// Returns the entries of `range` if all are cached and together fit into `max_bytes`.
     pub(super) fn read(&self, range: &Range<u64>, max_bytes: usize) -> Option<Vec<LogEntry>> {
-        let cached = self.lock();
+        let cached = self.0.lock();
         let first = cached.front()?.0.log_id.index;
         let place = |index: u64| usize::try_from(index.checked_sub(first)?).ok();
         let (from, to) = (place(range.start)?, place(range.end)?);
         let wanted = (from <= to && to <= cached.len()).then(|| cached.range(from..to))?;
         let bytes: usize = wanted.clone().map(|(_, bytes)| bytes).sum();
         (bytes <= max_bytes).then(|| wanted.map(|(entry, _)| entry.clone()).collect())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(LogEntry, usize)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

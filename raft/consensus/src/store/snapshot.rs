@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::GroupId;
@@ -31,9 +31,9 @@ pub(crate) struct Snapshots {
     group: GroupId,
     exclusive: Arc<Mutex<()>>,
     /// The newest snapshot, fully verified when it was built or first read.
-    newest: Arc<std::sync::Mutex<Option<SnapshotFile>>>,
+    newest: Arc<parking_lot::Mutex<Option<SnapshotFile>>>,
     /// The data of the last interrupted transfer.
-    partial: Arc<std::sync::Mutex<Option<PartialSnapshot>>>,
+    partial: Arc<parking_lot::Mutex<Option<PartialSnapshot>>>,
     /// The additional disk space that a postponed snapshot needs, or 0 if none is postponed.
     missing_bytes: Arc<AtomicU64>,
     tasks: TaskTracker,
@@ -62,7 +62,7 @@ struct PartialSnapshot {
 pub(crate) struct ArrivingSnapshot {
     which: SnapshotIdentity,
     receiving: Option<SnapshotReception>,
-    partial: Arc<std::sync::Mutex<Option<PartialSnapshot>>>,
+    partial: Arc<parking_lot::Mutex<Option<PartialSnapshot>>>,
 }
 
 impl ArrivingSnapshot {
@@ -78,7 +78,7 @@ impl ArrivingSnapshot {
 impl Drop for ArrivingSnapshot {
     fn drop(&mut self) {
         let Some(SnapshotReception { receiver, exclusive }) = self.receiving.take() else { return };
-        let mut partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut partial = self.partial.lock();
         *partial = Some(PartialSnapshot { which: self.which, receiver });
         drop(exclusive);
     }
@@ -92,7 +92,7 @@ impl Snapshots {
 
     /// Returns how many bytes of this snapshot were received in an earlier attempt.
     pub(crate) fn received_bytes(&self, last: Option<LogId>, bytes: u64) -> u64 {
-        let partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner);
+        let partial = self.partial.lock();
         let same = partial.as_ref().filter(|partial| partial.which == (last, bytes));
         same.map_or(0, |partial| partial.receiver.received())
     }
@@ -107,7 +107,7 @@ impl Snapshots {
     ) -> io::Result<ArrivingSnapshot> {
         let exclusive = Arc::clone(&self.exclusive).lock_owned().await;
         let which = (last, bytes);
-        let partial = self.partial.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let partial = self.partial.lock().take();
         let partial = partial.filter(|it| it.which == which && it.receiver.received() == from);
         let receiver = match partial {
             Some(partial) => {
@@ -135,21 +135,17 @@ impl Snapshots {
     /// Returns the newest snapshot. It is verified only once, because openraft requests it on every
     /// attempt to reach a node and applies no entries meanwhile.
     pub(super) async fn current(&self) -> io::Result<Option<Snapshot>> {
-        if let Some(known) = self.newest().clone() {
+        if let Some(known) = self.newest.lock().clone() {
             return snapshot(known).map(Some);
         }
         let found = self.blocking(|store, group| store.newest(group)).await?;
-        self.newest().clone_from(&found);
+        self.newest.lock().clone_from(&found);
         found.map(snapshot).transpose()
     }
 
     /// Forgets the cached snapshot, so that it is verified again before it is next sent.
     pub(crate) fn invalidate(&self) {
-        *self.newest() = None;
-    }
-
-    fn newest(&self) -> std::sync::MutexGuard<'_, Option<SnapshotFile>> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.newest.lock() = None;
     }
 
     /// Returns whether a corrupt snapshot was skipped.
@@ -172,7 +168,7 @@ impl Snapshots {
                     return built;
                 }
             };
-            let last = self.newest().as_ref().map_or(0, SnapshotFile::bytes);
+            let last = self.newest.lock().as_ref().map_or(0, SnapshotFile::bytes);
             let missing = self.blocking(move |store, _| store.missing_bytes(last)).await;
             let missing_bytes = missing.unwrap_or(last).max(1);
             self.missing_bytes.store(missing_bytes, Ordering::Relaxed);
@@ -209,7 +205,7 @@ impl Snapshots {
         let store = self.store.clone();
         let built = low_priority(&self.tasks, move || state.build_snapshot(&store)).await?;
         let file = built.map_err(io::Error::other)?;
-        *self.newest() = Some(file.clone());
+        *self.newest.lock() = Some(file.clone());
         tracing::info!(
             event = "snapshot.built",
             bytes = file.bytes(),

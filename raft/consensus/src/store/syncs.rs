@@ -1,10 +1,11 @@
 //! Detects a disk that has stopped completing log syncs.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdline_storage::{LogError, OnDurable};
+use parking_lot::Mutex;
 
 use crate::clock;
 
@@ -20,21 +21,17 @@ impl PendingSyncs {
         then: impl FnOnce(Result<(), LogError>) + Send + 'static,
     ) -> OnDurable {
         let pending = self.clone();
-        self.lock().push_back(clock::now());
+        self.0.lock().push_back(clock::now());
         Box::new(move |outcome| {
-            pending.lock().pop_front();
+            pending.0.lock().pop_front();
             then(outcome);
         })
     }
 
     /// Returns whether the oldest pending write has exceeded [`STALL_THRESHOLD`].
     pub(crate) fn is_stalled(&self) -> bool {
-        let oldest = self.lock().front().copied();
+        let oldest = self.0.lock().front().copied();
         oldest.is_some_and(|since| clock::now().saturating_duration_since(since) > STALL_THRESHOLD)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

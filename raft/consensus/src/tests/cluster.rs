@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, Reply};
@@ -12,6 +12,7 @@ use holdline_storage::{
     Engine, LogOptions, LogStore, MemoryEngine, NumberFile, RocksEngine, RocksOptions,
     SnapshotStore, StateStore,
 };
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
@@ -196,7 +197,7 @@ impl Cluster {
         let seen = Arc::clone(&applied);
         runtime.spawn(async move {
             while let Some(one) = queue.recv().await {
-                seen.lock().unwrap().push(one);
+                seen.lock().push(one);
             }
         });
         self.nodes.insert(id, RaftTestNode { runtime, handle, cancel, applied });
@@ -262,7 +263,7 @@ impl Cluster {
     }
 
     pub(super) fn applied(&self, id: NodeId) -> Vec<AppliedEffect> {
-        self.nodes[&id].applied.lock().unwrap().clone()
+        self.nodes[&id].applied.lock().clone()
     }
 
     pub(super) fn running(&self) -> Vec<NodeId> {

@@ -12,12 +12,13 @@ mod agree;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use holdline_model::{Millis, NodeId};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use crate::clock::{self, AwakeSince};
@@ -72,13 +73,13 @@ impl ClusterTime {
 
     /// Forces a resynchronisation, because this node may have been paused without noticing.
     fn mark_suspect(&self) {
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         state.certainty = state.certainty.min(TimeCertainty::Suspect);
     }
 
     fn knowledge(&self) -> (TimeCertainty, u64) {
         let awake = self.awake.since();
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         if awake > state.set {
             state.certainty = state.certainty.min(TimeCertainty::Suspect);
         }
@@ -139,7 +140,7 @@ impl ClusterTime {
             }
         };
         let _late = timeout(limit, responses).await;
-        let since = *self.lock().unsynced_since.get_or_insert_with(clock::now);
+        let since = *self.notes.lock().unsynced_since.get_or_insert_with(clock::now);
         let last = self.wall.timekeeper().last();
         let poll = TimePoll {
             voters: voters.len(),
@@ -165,7 +166,7 @@ impl ClusterTime {
                 "stepped this node's clock to the cluster time"
             );
         }
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         if stepped_ms > state.stepped_ms {
             tracing::warn!(
                 event = "clock.stepped",
@@ -215,7 +216,7 @@ impl ClusterTime {
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
         holdline_metrics::clock_offset_seconds().set(off_ms as f64 / 1_000.0);
         let is_off = off_ms.abs() > OFF_MS;
-        let mut state = self.lock();
+        let mut state = self.notes.lock();
         if is_off && !state.warned {
             tracing::warn!(
                 event = "clock.skewed",
@@ -224,10 +225,6 @@ impl ClusterTime {
             );
         }
         state.warned = is_off;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, TimeState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

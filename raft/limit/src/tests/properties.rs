@@ -8,6 +8,8 @@
 use holdline_model::limit::{Borrow, ClassConfig, LimitRequest, LimitVerdict, Match, Rate, Tokens};
 use holdline_model::limit::{LimitConfig, Operation};
 use holdline_model::{Millis, NodeId};
+use rand::{Rng as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 
 use super::{START, class, config};
 use crate::{Bucket, BucketShape, LimitPlan, LimitTable};
@@ -20,46 +22,39 @@ const SEEDS: u64 = 2_000;
 /// The duration of a run, in virtual milliseconds.
 const LASTS_MS: u64 = 6_000;
 
-struct Random(u64);
+struct TestRng(SplitMix64);
 
-impl Random {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
+impl TestRng {
     fn below(&mut self, bound: u64) -> u64 {
-        self.next() % bound.max(1)
+        self.0.next_u64() % bound.max(1)
     }
 }
 
 /// Returns a random tree of up to four levels, whose leaves are selected by tenant.
-fn tree(random: &mut Random) -> LimitConfig {
-    let rate = 20 + random.below(400);
-    let mut classes = vec![class("0", None, rate, 20 + random.below(80))];
+fn tree(rng: &mut TestRng) -> LimitConfig {
+    let rate = 20 + rng.below(400);
+    let mut classes = vec![class("0", None, rate, 20 + rng.below(80))];
     let mut open = vec![(0_usize, rate, 0_u64)];
     while let Some((parent, rate, depth)) = open.pop() {
         let Some(Tokens(burst)) = classes.get(parent).map(|class| class.burst) else { continue };
-        let children = if depth == 0 { 2 + random.below(3) } else { random.below(4) };
+        let children = if depth == 0 { 2 + rng.below(3) } else { rng.below(4) };
         let (mut rate_left, mut burst_left) = (rate, (burst / Tokens::ONE.0).saturating_sub(2));
         for _ in 0..children {
-            let assured = if burst_left > 2 { random.below(rate_left / 2 + 1) } else { 0 };
-            let burst = 1 + random.below(burst_left / 2);
+            let assured = if burst_left > 2 { rng.below(rate_left / 2 + 1) } else { 0 };
+            let burst = 1 + rng.below(burst_left / 2);
             let at = classes.len();
             let name = at.to_string();
             let parent_name = classes.get(parent).map(|class| class.name.clone());
             let mut child = class(&name, parent_name.as_deref(), assured, burst);
-            child.borrow = match random.below(8) {
+            child.borrow = match rng.below(8) {
                 0 => Borrow::Never,
                 1 => Borrow::Sibling,
                 _ => Borrow::Parent,
             };
-            child.priority = u8::try_from(random.below(3)).unwrap();
-            child.weight = u32::try_from(1 + random.below(4)).unwrap();
-            if random.below(3) == 0 {
-                child.ceiling = Some(Rate::per_second(assured + 1 + random.below(rate)));
+            child.priority = u8::try_from(rng.below(3)).unwrap();
+            child.weight = u32::try_from(1 + rng.below(4)).unwrap();
+            if rng.below(3) == 0 {
+                child.ceiling = Some(Rate::per_second(assured + 1 + rng.below(rate)));
             }
             if assured > 0 {
                 rate_left -= assured;
@@ -162,7 +157,7 @@ struct Client {
     admitted: u64,
 }
 
-fn clients(limits: &LimitConfig, random: &mut Random) -> Vec<Client> {
+fn clients(limits: &LimitConfig, rng: &mut TestRng) -> Vec<Client> {
     let plan = LimitPlan::new(limits).expect("the generator makes valid trees");
     let leaves = plan.classes.iter().filter(|class| class.children.is_empty());
     leaves
@@ -171,7 +166,7 @@ fn clients(limits: &LimitConfig, random: &mut Random) -> Vec<Client> {
             shape: BucketShape { rate: class.assured, size: class.burst },
             alone: Bucket::default(),
             owed: 0,
-            greedy: random.below(2) == 0,
+            greedy: rng.below(2) == 0,
             admitted: 0,
         })
         .collect()
@@ -186,14 +181,14 @@ struct Clocks {
 }
 
 impl Clocks {
-    fn new(random: &mut Random) -> Self {
-        let mut offset = || START + random.below(10) * 3_600_000;
-        Self { offsets: [offset(), offset(), offset()], owner: 0, calm: random.below(2) == 0 }
+    fn new(rng: &mut TestRng) -> Self {
+        let mut offset = || START + rng.below(10) * 3_600_000;
+        Self { offsets: [offset(), offset(), offset()], owner: 0, calm: rng.below(2) == 0 }
     }
 
-    fn perturb(&mut self, random: &mut Random) {
-        match random.below(400) {
-            0 => self.owner = usize::try_from(random.below(3)).unwrap(),
+    fn perturb(&mut self, rng: &mut TestRng) {
+        match rng.below(400) {
+            0 => self.owner = usize::try_from(rng.below(3)).unwrap(),
             1 if !self.calm => self.offsets[self.owner] += 3_600_000,
             2 if !self.calm => self.offsets[self.owner] -= 3_600_000,
             _ => {}
@@ -221,10 +216,10 @@ fn send(table: &mut LimitTable, (node, stamp): (NodeId, Millis), tenant: &str) -
 
 /// Runs one seed and returns the first violation.
 fn run(seed: u64) -> Result<(), String> {
-    let mut random = Random(seed);
-    let limits = tree(&mut random);
-    let (mut meters, mut clients) = (meters(&limits), clients(&limits, &mut random));
-    let mut clocks = Clocks::new(&mut random);
+    let mut rng = TestRng(SplitMix64::seed_from_u64(seed));
+    let limits = tree(&mut rng);
+    let (mut meters, mut clients) = (meters(&limits), clients(&limits, &mut rng));
+    let mut clocks = Clocks::new(&mut rng);
     let mut table = LimitTable::default();
     table.set(&limits, Millis(START)).expect("the generator makes valid trees");
     // Complete the probation of all nodes first.
@@ -238,8 +233,8 @@ fn run(seed: u64) -> Result<(), String> {
         }
     }
     while now_ms < LASTS_MS {
-        now_ms += 1 + random.below(20);
-        clocks.perturb(&mut random);
+        now_ms += 1 + rng.below(20);
+        clocks.perturb(&mut rng);
         let stamp = clocks.stamp(now_ms);
         table.tick(stamp.0, stamp.1);
         if table.now_ms() > now_ms || (clocks.calm && table.now_ms() != now_ms) {
@@ -251,7 +246,7 @@ fn run(seed: u64) -> Result<(), String> {
                 client.alone.take(Tokens::ONE.0);
                 client.owed += 1;
             }
-            let tries = if client.greedy { 1_000 } else { random.below(3) };
+            let tries = if client.greedy { 1_000 } else { rng.below(3) };
             for _ in 0..tries {
                 if !send(&mut table, stamp, &client.tenant) {
                     break;
@@ -274,12 +269,12 @@ fn run(seed: u64) -> Result<(), String> {
             return Err(format!("tenant {tenant} got {admitted} admissions but is assured {owed}"));
         }
     }
-    check_work_conservation(&limits, &mut random)
+    check_work_conservation(&limits, &mut rng)
 }
 
 /// Checks work conservation: a single active class that may borrow without a ceiling gets the
 /// root's full rate.
-fn check_work_conservation(limits: &LimitConfig, random: &mut Random) -> Result<(), String> {
+fn check_work_conservation(limits: &LimitConfig, rng: &mut TestRng) -> Result<(), String> {
     let plan = LimitPlan::new(limits).expect("the generator makes valid trees");
     let open: Vec<_> = (0..plan.classes.len())
         .filter(|at| plan.classes.get(*at).is_some_and(|class| class.children.is_empty()))
@@ -290,7 +285,7 @@ fn check_work_conservation(limits: &LimitConfig, random: &mut Random) -> Result<
             })
         })
         .collect();
-    let Some(at) = open.get(usize::try_from(random.below(open.len() as u64)).unwrap()) else {
+    let Some(at) = open.get(usize::try_from(rng.below(open.len() as u64)).unwrap()) else {
         return Ok(());
     };
     let tenant = plan.classes.get(*at).map(|class| class.name.clone()).unwrap_or_default();

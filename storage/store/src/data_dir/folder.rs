@@ -4,9 +4,9 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use holdline_model::Format;
+use parking_lot::Mutex;
 
 use crate::data_dir::new_folder::is_unfinished;
 use crate::data_dir::{DataDirError, FolderIdentity, NumberFile, Space};
@@ -78,7 +78,7 @@ impl DataDir {
     /// The format that the folder says it holds; what is in it may be older.
     #[must_use]
     pub fn format(&self) -> Format {
-        *self.format.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.format.lock()
     }
 
     /// The folder holds this format from now on: a program that does not read it refuses the folder. A
@@ -87,7 +87,7 @@ impl DataDir {
     /// # Errors
     /// [`DataDirError::Io`]: it says what it has said before.
     pub fn raise_format(&self, to: Format) -> Result<(), DataDirError> {
-        let mut format = self.format.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut format = self.format.lock();
         if to > *format {
             let text = self.identity.to_text(to)?;
             write_identity(&self.path, &text)?;

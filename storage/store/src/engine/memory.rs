@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Bound, ControlFlow};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{Durability, Engine, EngineError, KeyRange, Read, ScanOrder, Table, Visit};
@@ -57,7 +58,7 @@ impl MemoryEngine {
     /// one refuses writes from now on, as a dead process would make none.
     #[must_use]
     pub fn crash(&self) -> Self {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         shared.failed = true;
         let tables = shared.durable.clone();
         let left = MemoryState { live: tables.clone(), durable: tables, ..MemoryState::default() };
@@ -66,23 +67,19 @@ impl MemoryEngine {
 
     /// Lets the next write fail.
     pub fn inject(&self, fault: DiskFault) {
-        self.lock().fault = Some(fault);
+        self.shared.lock().fault = Some(fault);
     }
 
     /// How many synced writes there were.
     #[must_use]
     pub fn syncs(&self) -> u64 {
-        self.lock().syncs
-    }
-
-    fn lock(&self) -> MutexGuard<'_, MemoryState> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock().syncs
     }
 }
 
 impl Read for MemoryEngine {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
-        self.lock().live.get(table, key)
+        self.shared.lock().live.get(table, key)
     }
 
     fn scan(
@@ -93,7 +90,7 @@ impl Read for MemoryEngine {
         visit: Visit<'_>,
     ) -> Result<(), EngineError> {
         // The visitor runs without the lock: it may read other tables.
-        let tables = self.lock().live.clone();
+        let tables = self.shared.lock().live.clone();
         tables.scan(table, range, direction, visit)
     }
 }
@@ -101,7 +98,7 @@ impl Read for MemoryEngine {
 impl Engine for MemoryEngine {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
         batch.check(durability)?;
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         shared.check_fault()?;
         for op in batch.ops() {
             shared.live.apply(op);
@@ -116,11 +113,11 @@ impl Engine for MemoryEngine {
     }
 
     fn view(&self) -> Box<dyn Read + '_> {
-        Box::new(self.lock().live.clone())
+        Box::new(self.shared.lock().live.clone())
     }
 
     fn flush_state(&self) -> Result<(), EngineError> {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         shared.check_fault()?;
         shared.sync();
         shared.durable = shared.live.clone();

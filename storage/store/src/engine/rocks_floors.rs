@@ -2,9 +2,10 @@
 //! RocksDB's compaction, since removing them one by one would cost as much as making them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use holdline_model::GroupId;
+use parking_lot::RwLock;
 use rocksdb::{CompactionDecision, Options};
 
 use crate::tables::is_index_entry_below;
@@ -16,7 +17,7 @@ pub(super) struct CdrFloors(RwLock<BTreeMap<GroupId, u64>>);
 impl CdrFloors {
     /// Records of entries before `index` are purged.
     pub(super) fn raise(&self, group: GroupId, index: u64) {
-        let mut floors = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut floors = self.0.write();
         floors.insert(group, index);
     }
 
@@ -33,7 +34,7 @@ impl CdrFloors {
     fn is_below(&self, key: &[u8]) -> bool {
         let Some((group, _)) = key.split_first_chunk::<2>() else { return false };
         let group = GroupId(u16::from_be_bytes(*group));
-        let floors = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let floors = self.0.read();
         floors.get(&group).is_some_and(|floor| is_index_entry_below(key, *floor))
     }
 }

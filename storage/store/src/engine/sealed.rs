@@ -16,10 +16,11 @@ use std::fmt;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::GroupId;
+use parking_lot::RwLock;
 
 use crate::engine::batch::{EngineBatch, Op};
 use crate::engine::{
@@ -76,7 +77,7 @@ impl SealedEngine {
             at.done = true;
             return Ok(());
         };
-        let _turn = self.turn.write().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.turn.write();
         let (mut old, mut left, mut last) = (Vec::new(), limit, None);
         let range = KeyRange { from: &at.from, to: &END };
         if table != Table::CdrIndex {
@@ -162,7 +163,7 @@ impl Engine for SealedEngine {
         batch.check(durability)?;
         self.watch.check()?;
         let batch = self.sealed(batch);
-        let _turn = self.turn.read().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.turn.read();
         self.inner.write(batch, durability)
     }
 

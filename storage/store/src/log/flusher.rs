@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use bytes::Bytes;
 use holdline_model::GroupId;
 use holdline_metrics::{Counter, Histogram};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::engine::{Durability, Engine, EngineBatch, EngineError, Table};
 use crate::log::job::{LogChange, LogJob};
@@ -180,7 +181,7 @@ impl LogShared {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, LogState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Locks, unless nothing can be written any more.
@@ -213,7 +214,7 @@ impl LogShared {
                 continue;
             }
             inner.waiting += 1;
-            inner = self.room.wait(inner).unwrap_or_else(PoisonError::into_inner);
+            self.room.wait(&mut inner);
             inner.waiting -= 1;
         }
     }
@@ -224,7 +225,7 @@ impl LogShared {
         drop(inner);
         match &self.wake {
             Some(wake) => wake(),
-            None => self.work.notify_one(),
+            None => _ = self.work.notify_one(),
         }
     }
 
@@ -265,7 +266,7 @@ impl LogShared {
             if inner.closed {
                 return inner.unsaved_mark().map(|job| VecDeque::from([job]));
             }
-            inner = self.work.wait(inner).unwrap_or_else(PoisonError::into_inner);
+            self.work.wait(&mut inner);
         }
         let jobs = inner.take_queued();
         // To wake nobody is a system call, too.

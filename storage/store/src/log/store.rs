@@ -3,11 +3,12 @@
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 use std::ops::{ControlFlow, Range};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_codec as codec;
 use holdline_model::GroupId;
+use parking_lot::MutexGuard;
 
 use crate::engine::{Engine, EngineError, KeyRange, ScanOrder, Table};
 use crate::log::flusher::{Flusher, LogShared, LogState, WakeFlusher};

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdline_model::GroupId;
+use parking_lot::{Condvar, Mutex};
 use proptest::prelude::*;
 
 use crate::engine::{
@@ -66,7 +67,7 @@ impl Gate {
     }
 
     fn release(&self) {
-        *self.open.lock().unwrap() = true;
+        *self.open.lock() = true;
         self.changed.notify_all();
     }
 }
@@ -90,8 +91,7 @@ impl Read for Gate {
 impl Engine for Gate {
     fn write(&self, batch: EngineBatch, durability: Durability) -> Result<(), EngineError> {
         let _ = self.arrived.try_send(());
-        let open = self.open.lock().unwrap();
-        drop(self.changed.wait_while(open, |open| !*open).unwrap());
+        self.changed.wait_while(&mut self.open.lock(), |open| !*open);
         self.engine.write(batch, durability)
     }
 
@@ -397,14 +397,14 @@ fn without_a_thread_nothing_is_written_before_it_is_flushed() {
     let engine = MemoryEngine::new();
     let woken = Arc::new(Mutex::new(0));
     let count = Arc::clone(&woken);
-    let wake = Box::new(move || *count.lock().unwrap() += 1);
+    let wake = Box::new(move || *count.lock() += 1);
     let options = LogOptions { queue_jobs: 2.try_into().unwrap(), ..LogOptions::default() };
     let log =
         LogStore::open_without_thread(Arc::new(engine.clone()), GROUP, options, wake).unwrap();
     let (to, from) = reports();
     log.append(entries(0..1, 1), report(&to, 1)).unwrap();
     log.append(entries(1..2, 1), report(&to, 2)).unwrap();
-    assert_eq!((engine.syncs(), *woken.lock().unwrap()), (0, 2));
+    assert_eq!((engine.syncs(), *woken.lock()), (0, 2));
     assert!(from.try_recv().is_err());
     // The queue is full, and there is no thread to wait for.
     log.append(entries(2..3, 1), report(&to, 3)).unwrap();

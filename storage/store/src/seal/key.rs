@@ -59,7 +59,7 @@ impl FromStr for SealKey {
 
     fn from_str(text: &str) -> Result<Self, BadKey> {
         let text = text.trim();
-        let bytes = match hexadecimal(text) {
+        let bytes = match hex::decode(text).ok().filter(|bytes| bytes.len() == 32) {
             Some(bytes) => bytes,
             None => BASE64.decode(text).map_err(|error| BadKey(error.to_string()))?,
         };
@@ -67,14 +67,6 @@ impl FromStr for SealKey {
         let bytes = <[u8; 32]>::try_from(bytes);
         bytes.map(Self::new).map_err(|_| BadKey(format!("this has {length} bytes")))
     }
-}
-
-fn hexadecimal(text: &str) -> Option<Vec<u8>> {
-    if text.len() != 64 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    let digits = text.as_bytes().chunks(2);
-    digits.map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok()).collect()
 }
 
 impl fmt::Debug for SealKey {
@@ -85,7 +77,7 @@ impl fmt::Debug for SealKey {
 
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -4,11 +4,12 @@ use std::fs::{self, File};
 use std::io::BufWriter;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_codec as codec;
 use holdline_model::{CallRecord, ClusterRecord, GroupId, Phase, mutant};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::engine::{Engine, KeyRange, Read, ScanOrder, Table};
 use crate::seal::{FileReader, FileWriter, Keyring};
@@ -299,7 +300,7 @@ impl SnapshotStore {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, SnapshotRegistry> {
-        self.registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registry.lock()
     }
 
     fn temporary(&self, group: GroupId, sequence: u64) -> PathBuf {

@@ -1,10 +1,11 @@
 //! The state of one group: hands out readers, and the batches that `apply` writes.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use holdline_limit::LimitTable;
 use holdline_model::GroupId;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use crate::engine::{Durability, Engine, EngineBatch, Table};
 use crate::snapshot::{SnapshotError, SnapshotFile, SnapshotStore, install};
@@ -189,7 +190,7 @@ impl StateShared {
 
     /// The mark up to which readers see everything; set after all that it stands for.
     pub(super) fn applied(&self) -> MutexGuard<'_, Option<Vec<u8>>> {
-        self.applied.lock().unwrap_or_else(PoisonError::into_inner)
+        self.applied.lock()
     }
 
     /// The engine as it is, for tables that every commit writes.
@@ -199,7 +200,7 @@ impl StateShared {
 
     /// What is committed and not in the engine.
     pub(super) fn unwritten(&self) -> MutexGuard<'_, UnwrittenState> {
-        self.unwritten.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unwritten.lock()
     }
 
     /// Writes what was gathered after the writes of `batch`, as one.
@@ -219,27 +220,27 @@ impl StateShared {
     }
 
     pub(super) fn cache(&self) -> RwLockReadGuard<'_, RecordCache> {
-        self.cache.read().unwrap_or_else(PoisonError::into_inner)
+        self.cache.read()
     }
 
     /// Calls as last written. For whoever applies: what it takes out it writes again.
     pub(super) fn recent(&self) -> MutexGuard<'_, RecentCalls> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 
     /// What there is of the call detail records.
     pub(super) fn holdings(&self) -> MutexGuard<'_, CdrHoldings> {
-        self.holdings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.holdings.lock()
     }
 
     /// The turn to write the index of call detail records.
     pub(super) fn indexing(&self) -> MutexGuard<'_, ()> {
-        self.indexing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.indexing.lock()
     }
 
     /// Where the notes of tombstones begin.
     pub(super) fn floor(&self) -> MutexGuard<'_, ExpiryFloor> {
-        self.floor.lock().unwrap_or_else(PoisonError::into_inner)
+        self.floor.lock()
     }
 
     /// Looks at the limits, or changes them. Whoever changes them is the one who applies.
@@ -263,11 +264,11 @@ impl StateShared {
     }
 
     fn limits_slot(&self) -> MutexGuard<'_, Option<LimitTable>> {
-        self.limits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.limits.lock()
     }
 
     pub(super) fn cache_mut(&self) -> RwLockWriteGuard<'_, RecordCache> {
-        self.cache.write().unwrap_or_else(PoisonError::into_inner)
+        self.cache.write()
     }
 }
 

@@ -198,7 +198,7 @@ fn nothing_is_committed_after_a_write_that_failed_whoever_made_it() {
 #[test]
 fn keys_are_pinned() {
     let id = call_id(7, 0xfeed);
-    let hex = |key: TableKey| key.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = |key: TableKey| hex::encode(&key[..]);
     assert_eq!(hex(meta::applied_key(GROUP)), "010200");
     assert_eq!(hex(meta::membership_key(GROUP)), "010201");
     assert_eq!(hex(meta::cluster_key(GROUP)), "010202");

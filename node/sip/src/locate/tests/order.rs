@@ -1,5 +1,8 @@
 //! The order of trying (RFC 2782).
 
+use rand::{RngExt as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
+
 use super::super::{LocatedServer, Location};
 use super::*;
 
@@ -14,31 +17,25 @@ fn server(name: &str, weight: u16, last: u8) -> LocatedServer {
     }
 }
 
-/// SplitMix64, as the engine's.
-fn dice(seed: u64) -> impl FnMut(u32) -> u32 {
-    let mut state = seed;
-    move |most| {
-        state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut value = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        u32::try_from((value ^ (value >> 31)) % (u64::from(most) + 1)).unwrap()
-    }
+fn rng(seed: u64) -> impl FnMut(u32) -> u32 {
+    let mut rng = SplitMix64::seed_from_u64(seed);
+    move |most| rng.random_range(0..=most)
 }
 
-fn lasts(location: &Location, dice: &mut impl FnMut(u32) -> u32) -> Vec<u8> {
-    let places = location.draw(16, dice).into_iter();
+fn lasts(location: &Location, rng: &mut impl FnMut(u32) -> u32) -> Vec<u8> {
+    let places = location.draw(16, rng).into_iter();
     places
         .map(|place| place.address.to_string().split([':', '.']).nth(3).unwrap().parse().unwrap())
         .collect()
 }
 
 #[test]
-fn the_same_dice_give_the_same_order() {
+fn the_same_seed_gives_the_same_order() {
     let group = vec![server("a", 1, 1), server("b", 1, 2), server("c", 5, 3)];
     let location = Location { groups: vec![group, vec![server("d", 0, 4)]] };
     let orders = |seed| {
-        let mut dice = dice(seed);
-        (0..20).map(|_| lasts(&location, &mut dice)).collect::<Vec<_>>()
+        let mut rng = rng(seed);
+        (0..20).map(|_| lasts(&location, &mut rng)).collect::<Vec<_>>()
     };
     assert_eq!(orders(7), orders(7));
     assert_ne!(orders(7), orders(8));
@@ -50,10 +47,10 @@ fn the_same_dice_give_the_same_order() {
 fn the_first_is_chosen_in_proportion_to_the_weights() {
     let group = vec![server("a", 1, 1), server("b", 3, 2), server("c", 6, 3)];
     let location = Location { groups: vec![group] };
-    let mut dice = dice(1);
+    let mut rng = rng(1);
     let mut firsts = [0_u32; 4];
     for _ in 0..10_000 {
-        firsts[usize::from(lasts(&location, &mut dice)[0])] += 1;
+        firsts[usize::from(lasts(&location, &mut rng)[0])] += 1;
     }
     // RFC 2782 rolls from 0 to the sum inclusive: 11 faces, of which the first has two.
     let share = |last: usize, of_eleven: u32| {

@@ -143,9 +143,9 @@ fn a_value_that_is_not_authentic_is_told_of_once_and_nothing_is_written_any_more
     let mut forged = EngineBatch::new();
     forged.put(Table::Users, stolen[0].0.clone(), stolen[1].1.clone());
     inner.write(forged, Durability::State).unwrap();
-    let heard = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let heard = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let telling = Arc::clone(&heard);
-    let told = move |what: &str| telling.lock().unwrap().push(what.to_owned());
+    let told = move |what: &str| telling.lock().push(what.to_owned());
     let sealed = engine(&inner, &[1], 2).telling(Box::new(told));
     for _ in 0..2 {
         let range = KeyRange { from: &[0], to: &[9] };
@@ -153,7 +153,7 @@ fn a_value_that_is_not_authentic_is_told_of_once_and_nothing_is_written_any_more
         let found = sealed.scan(Table::Users, range, ScanOrder::Forward, walk);
         assert!(matches!(found, Err(EngineError::Corrupt { .. })));
     }
-    let heard = heard.lock().unwrap().clone();
+    let heard = heard.lock().clone();
     assert_eq!(heard.len(), 1);
     assert!(heard[0].ends_with("in table users"), "{heard:?}");
     let written = sealed.write(EngineBatch::new(), Durability::State);

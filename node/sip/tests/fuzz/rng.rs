@@ -1,21 +1,20 @@
-//! A seeded source of chance: the same seed, the same run, on every machine.
+//! The seeded RNG of the fuzz tests. A seed produces the same run on every machine.
 
 use std::time::{Duration, Instant};
 
-/// SplitMix64.
-#[derive(Clone, Debug)]
-pub(crate) struct FuzzDice(u64);
+use rand::{Rng as _, SeedableRng as _};
+use rand_xoshiro::SplitMix64;
 
-impl FuzzDice {
-    pub(crate) const fn new(seed: u64) -> Self {
-        Self(seed)
+#[derive(Clone, Debug)]
+pub(crate) struct FuzzRng(SplitMix64);
+
+impl FuzzRng {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
-    pub(crate) const fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let value = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        value ^ (value >> 31)
+    pub(crate) fn draw(&mut self) -> u64 {
+        self.0.next_u64()
     }
 
     /// 0 to `below` - 1; 0 if there is nothing to choose from.
