@@ -6,20 +6,17 @@
 # make verify       Run make test, rustfmt, Clippy, rustdoc and cargo-deny, without changing files
 # make fix          Apply rustfmt and Clippy's fixes
 # make reference    Regenerate docs/reference from the code
-# make bench   what a call costs, beside Kamailio; rates, memory, takeover, PoPs (ARGS='--help')
-# make bench-store  the replicated store by itself: proposals per second, beside the disk (ARGS='--help')
-# make bench-micro  single steps beside the stored baseline (ARGS=--accept stores a new one; FILTER=call)
+# make bench        Run the benchmarks and write a JSON report (ARGS='--only load,ramp', ARGS=--help)
 # make build-times  Measure the build times of a new clone, without and with caches (ARGS=demo)
 # make chaos        Run the long tests: interoperability, simulation and random faults (MINUTES=20)
 
 CARGO ?= cargo
 ARGS ?=
-FILTER ?=
 MINUTES ?= 20
 SHELL := /bin/bash
 TARGET := $(if $(CARGO_TARGET_DIR),$(CARGO_TARGET_DIR),target)
 
-.PHONY: help setup setup-test build demo dev test verify fix reference bench bench-micro bench-store build-times chaos
+.PHONY: help setup setup-test build demo dev test verify fix reference bench build-times chaos
 
 help:
 	@sed -n '/^$$/q; s/^# \{0,1\}//p' Makefile
@@ -71,24 +68,9 @@ fix:
 reference: setup
 	@HOLDLINE_UPDATE_DOCS=1 $(CARGO) test --locked --workspace --lib --quiet reference
 
-# Measured is what would be run: the release profile.
 bench: setup-test
-	@$(CARGO) build --release --locked -p holdline -p holdline-cluster-tests -p holdline-store-bench --bins
-	@$(TARGET)/release/bench $(ARGS); status=$$?; \
-	case " $(ARGS) " in \
-	*" --only"* | *" --quick "*) echo "Left out, because of --only or --quick: the store by itself (make bench-store), the micro-benchmarks (make bench-micro)" ;; \
-	*) $(MAKE) --no-print-directory bench-store ARGS= && $(MAKE) --no-print-directory bench-micro ARGS= ;; \
-	esac; exit $$status
-
-bench-store: setup
-	@$(CARGO) build --release --locked -p holdline-store-bench
-	@$(TARGET)/release/bench-store $(ARGS)
-
-# The counts come first: if somebody interrupts the minutes of timing, they are there.
-bench-micro: setup
-	@$(CARGO) bench --locked -p holdline-micro --bench counts -- $(FILTER)
-	@$(CARGO) bench --locked -p holdline-micro --bench time -- $(FILTER)
-	@$(CARGO) run --locked --quiet -p holdline-micro-report -- $(ARGS)
+	@$(CARGO) build --release --locked -p holdline -p holdline-bench --bins
+	@$(TARGET)/release/bench $(ARGS)
 
 build-times:
 	@.ci/setup test

@@ -4,7 +4,7 @@
 //! them as any outsider would, kills them, and compares what three independent witnesses say:
 //! the caller's ledger, the callee's ledger, and the call detail records.
 //!
-//! The binaries `demo` and `bench` and the tests in `tests/` are built on it.
+//! The `demo` binary, the tests in `tests/` and the benchmark runner are built on it.
 
 /// Tests unwrap: errors are to be read in words there, too.
 macro_rules! debug_in_words {

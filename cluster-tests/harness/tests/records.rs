@@ -1,6 +1,6 @@
 //! Many call detail records, put into the nodes' tables as if calls had left them: neither a node that is away for
-//! long nor one that comes with an empty disk makes the others read them all. How long commits take meanwhile is
-//! measured by `bench --only outage`.
+//! long nor one that comes with an empty disk makes the others read them all. Commit latency during a join is
+//! measured by `bench --only join`.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};

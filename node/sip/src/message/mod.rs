@@ -37,7 +37,7 @@
 //!
 //! Invariant: no view fails. Everything that a view returns was checked by [`Message::parse`].
 //!
-//! Only this module names `rsip`: as the vocabulary of reason phrases, and in tests and measurements
+//! Only this module names `rsip`: as the vocabulary of reason phrases, and in tests
 //! as the second opinion about messages that it can read.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation, clippy::string_slice)]
 #![cfg_attr(
@@ -58,8 +58,6 @@ mod method;
 mod parse;
 mod quoted;
 mod reason;
-#[cfg(feature = "second-opinion")]
-pub mod second_opinion;
 mod span;
 mod spans;
 mod start;

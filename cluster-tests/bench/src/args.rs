@@ -1,0 +1,135 @@
+//! Command-line options.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use clap::{Parser, Subcommand, value_parser};
+use holdline_cluster_tests::cluster::ClusterOptions;
+
+use crate::rig::Load;
+use crate::scenario::Scenario;
+use crate::scenario::store::node::NodeArgs;
+use crate::system::SystemKind;
+
+/// Measure Holdline, and Kamailio for comparison. Data is stored under $TMPDIR.
+#[derive(Debug, Parser)]
+#[command(name = "bench")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    pub(crate) internal: Option<Internal>,
+    /// Scenarios to run [default: all]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) only: Vec<Scenario>,
+    /// Use smaller defaults, to check in a few minutes that every scenario works
+    #[arg(long)]
+    pub(crate) quick: bool,
+    /// File for the JSON report [default: target/bench/TIME.json]
+    #[arg(long)]
+    pub(crate) output: Option<PathBuf>,
+    /// Systems to compare in `load` and `ramp` [default: all that are installed]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) systems: Vec<SystemKind>,
+    /// Interleaved repetitions [default: load 5; transports, traces and store 3; join 1]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
+    pub(crate) runs: Option<u32>,
+    /// Length of each run in seconds [default: 6 to 15, depending on the scenario]
+    #[arg(long, value_parser = value_parser!(u32).range(3..=86_400))]
+    pub(crate) seconds: Option<u32>,
+    /// Call rate in CPS [default: 300; join 200]. `overload` starts at this rate [default: 200]
+    #[arg(long, value_parser = value_parser!(u32).range(3..=20_000))]
+    pub(crate) rate: Option<u32>,
+    /// Rates in CPS for `ramp` [default: 100 to 3000] and `pops` [default: 50 to 1000]
+    #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(3..=20_000))]
+    pub(crate) rates: Vec<u32>,
+    /// Duration of each call in milliseconds
+    #[arg(long, default_value_t = 1000)]
+    pub(crate) hold_ms: u32,
+    /// Rate in CPS of the additional calls that measure latency
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=200))]
+    pub(crate) probe_rate: u32,
+    /// Set a key of `[cluster.raft]`, such as `propose_interval_ms=4`. Ignored by `pops`, `takeover`
+    /// and `store`
+    #[arg(long, value_name = "KEY=NUMBER", value_parser = parse_setting)]
+    pub(crate) raft: Vec<(String, u64)>,
+    /// Active calls in `active` [default: 1000,10000,50000,100000] and `join` [default: 100000]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) active_calls: Vec<u32>,
+    /// Export rates in MiB/s for `export` [default: 0,1,2,4,8]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) export_rates: Vec<u32>,
+    /// Round-trip times in milliseconds for `pops` [default: 20,60,110]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) round_trips: Vec<u32>,
+    /// Stored CDRs in `join` [default: 1000000]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=100_000_000))]
+    pub(crate) cdrs: Option<u32>,
+    /// Times that `takeover` kills a follower, and then the leader [default: 5]
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    pub(crate) kills: Option<u32>,
+    /// Active calls at each kill in `takeover` [default: 100]
+    #[arg(long, value_parser = value_parser!(u32).range(1..=1000))]
+    pub(crate) calls: Option<u32>,
+    /// Concurrent writers in `store` [default: 1,16,64,256]
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) writers: Vec<u32>,
+    /// Size of each proposal in `store`
+    #[arg(long, default_value_t = 500, value_parser = value_parser!(u32).range(250..=1_500))]
+    pub(crate) proposal_bytes: u32,
+}
+
+/// Commands with which the runner starts its own child processes.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Internal {
+    /// Run one Raft node of the `store` scenario
+    #[command(hide = true)]
+    StoreNode(NodeArgs),
+}
+
+impl Args {
+    /// Returns the value of an option, or else its default for a full or a quick run.
+    pub(crate) fn value(&self, given: Option<u32>, full: u32, quick: u32) -> u32 {
+        given.unwrap_or(if self.quick { quick } else { full })
+    }
+
+    /// Returns the values of a list option, or else its default for a full or a quick run.
+    pub(crate) fn list(&self, given: &[u32], full: &[u32], quick: &[u32]) -> Vec<u32> {
+        match given {
+            [] if self.quick => quick.to_vec(),
+            [] => full.to_vec(),
+            given => given.to_vec(),
+        }
+    }
+
+    /// Returns the load to offer, given the scenario's default length of a run.
+    pub(crate) fn load(&self, full_seconds: u32, quick_seconds: u32) -> Load {
+        Load {
+            cps: self.rate.unwrap_or(300),
+            seconds: self.value(self.seconds, full_seconds, quick_seconds),
+            hold_ms: self.hold_ms,
+            probe_cps: self.probe_rate,
+        }
+    }
+
+    /// Returns the production defaults, with the `--raft` settings applied.
+    pub(crate) fn cluster(&self) -> ClusterOptions {
+        ClusterOptions { raft: self.raft.clone(), overload: true, ..ClusterOptions::shipped() }
+    }
+}
+
+fn parse_setting(text: &str) -> Result<(String, u64)> {
+    let (key, value) = text.split_once('=').context("expected KEY=NUMBER")?;
+    Ok((key.to_owned(), value.parse().context("the value is not a number")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn explicit_options_override_the_quick_defaults() {
+        let args = Args::parse_from(["bench", "--quick", "--only", "load,ramp", "--rates", "5,7"]);
+        assert_eq!(args.only, [Scenario::Load, Scenario::Ramp]);
+        assert_eq!(args.list(&args.rates, &[100], &[10]), [5, 7]);
+        assert_eq!(args.list(&args.writers, &[100], &[10]), [10]);
+    }
+}

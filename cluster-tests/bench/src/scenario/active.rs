@@ -1,0 +1,207 @@
+//! The `active` scenario: one node owns many calls, serves new ones, and is then killed.
+//!
+//! SIPp holds the calls. To observe the takeover, the probe adds sample calls and ends them one by
+//! one, starting at the kill. A base load continues throughout, so that the successor's burst of
+//! messages can be compared with the normal message rate.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use holdline_cluster_tests::cluster::{ClusterOptions, Metrics};
+use holdline_cluster_tests::ua::{
+    Agent, CallerPlan, Entry, Kind, Ledger, Order, Tell, UaMethod, Way,
+};
+use serde_json::json;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Recorder;
+use crate::args::Args;
+use crate::probe::Probe;
+use crate::report::Sample;
+use crate::rig::{ACTIVE_CALLS, Load, Rig};
+use crate::stats::{ms, total};
+use crate::system::{System, SystemKind};
+
+const SETUP_CPS: u32 = 800;
+/// Sample calls that are ended before the kill, to measure the normal message rate.
+const CALLS_BEFORE_KILL: u32 = 800;
+const CALLS_AFTER_KILL: u32 = 400;
+const BYE_INTERVAL: Duration = Duration::from_millis(5);
+/// The resolution of all times that are derived from metrics.
+const SCRAPE_INTERVAL: Duration = Duration::from_millis(50);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESTART_TIMEOUT: Duration = Duration::from_secs(120);
+/// The window over which a burst is averaged. Network queues absorb shorter bursts.
+const BURST_WINDOW: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
+    let load = args.load(6, 4);
+    for calls in args.list(&args.active_calls, &[1000, 10_000, 50_000, 100_000], &[1000]) {
+        let mut rig = Rig::start(SystemKind::Holdline3, &options(args, calls), load).await?;
+        let empty_mib = rig.system.memory_mib().into_iter().reduce(f64::max);
+        let _caller = rig.hold_calls(calls, SETUP_CPS).await?;
+        let owner = rig.system.ingress_node()?;
+        let mut memory = rig.system.memory_mib();
+        let owner_mib = memory.remove(usize::try_from(owner - 1)?);
+        let idle_cores = rig.idle_cores().await;
+
+        let mut sample = rig.run(load).await?.summary;
+        sample.add("memory_empty", "MiB", empty_mib);
+        sample.add("memory_owner", "MiB", owner_mib);
+        sample.add("memory_replica", "MiB", memory.into_iter().reduce(f64::max));
+        sample.add("idle_cpu", "cores", idle_cores);
+        let lost = kill(&mut rig, owner, load, &mut sample).await?;
+        sample.add("restart", "ms", ms(restart(&mut rig.system, owner).await?));
+        rig.system.stop()?;
+        let parameters = load.parameters(json!({ "active_calls": calls }));
+        recorder.record(&parameters, &sample);
+        recorder.expect_none(&parameters, lost, "calls were lost in the takeover");
+    }
+    Ok(())
+}
+
+/// Returns cluster options whose concurrent call limit leaves ample capacity above `calls`.
+pub(super) fn options(args: &Args, calls: u32) -> ClusterOptions {
+    ClusterOptions { max_calls: Some(u64::from(calls) * 2 + 50_000), ..args.cluster() }
+}
+
+/// Kills the owner under load and measures the takeover. Returns the number of lost calls.
+async fn kill(rig: &mut Rig, owner: u64, load: Load, sample: &mut Sample) -> Result<u64> {
+    let to = rig.system.ingress[0];
+    let probe = Probe::udp(rig.system.site(), 510).await?;
+    let early = place(&probe.caller, to, 16, CALLS_BEFORE_KILL).await?;
+    let late = place(&probe.caller, to, 17, CALLS_AFTER_KILL).await?;
+    let all_active = |ledger: &Ledger| {
+        early.iter().chain(&late).all(|number| ledger.call(number).is_some_and(Entry::up))
+    };
+    probe.caller.wait(Duration::from_secs(10), "all sample calls to be answered", all_active).await?;
+
+    let _base_load = rig.start_callers(Load { seconds: 20, ..load })?;
+    sleep(Duration::from_secs(2)).await;
+    let metrics = rig.system.metrics().await?;
+    let (active, before) = (total(&metrics, ACTIVE_CALLS), Progress::of(&metrics));
+    hang_up(&probe.caller, &early, Instant::now()).await?;
+    let normal_rate = Progress::of(&rig.system.metrics().await?).message_rate_since(&before);
+
+    let killed_at = rig.system.cluster()?.kill(owner)?;
+    probe.caller.sync().await?;
+    let hanging_up = async {
+        hang_up(&probe.caller, &late, killed_at).await?;
+        probe.wait_ended(TAKEOVER_TIMEOUT).await;
+        anyhow::Ok(())
+    };
+    let ((), history) = tokio::try_join!(hanging_up, watch_recovery(&rig.system, active))?;
+
+    let last = history.last().context("the surviving nodes were not scraped")?;
+    let recovered = history.iter().find(|progress| progress.recovered >= last.recovered);
+    sample.add("recovered", "calls", last.recovered);
+    sample.add("kill_to_all_recovered", "ms", recovered.map(|progress| ms(progress.at - killed_at)));
+    let lost = last.lost as u64 + add_bye_times(&probe.caller, &late, killed_at, sample);
+    sample.add("lost", "calls", lost as f64);
+    let bursts = history.iter().filter_map(|first| {
+        let later = history.iter().find(|later| later.at >= first.at + BURST_WINDOW)?;
+        Some(later.message_rate_since(first))
+    });
+    sample.add("sent_before_kill", "messages/s", normal_rate);
+    sample.add("sent_peak_after_kill", "messages/s", bursts.reduce(f64::max));
+    Ok(lost)
+}
+
+/// Places sample calls and returns the called numbers.
+async fn place(caller: &Agent, to: SocketAddr, prefix: u32, count: u32) -> Result<Vec<String>> {
+    let numbers: Vec<String> = (0..count).map(|index| format!("{prefix}{index:05}")).collect();
+    for number in &numbers {
+        caller.order(vec![Order::Place(CallerPlan::hold(number.clone(), to))]).await?;
+        sleep(Duration::from_millis(2)).await;
+    }
+    Ok(numbers)
+}
+
+/// Ends one call every [`BYE_INTERVAL`], starting at `at`.
+async fn hang_up(caller: &Agent, numbers: &[String], mut at: Instant) -> Result<()> {
+    for number in numbers {
+        caller.order(vec![Order::Tell(number.clone(), Tell::HangUp)]).await?;
+        at += BYE_INTERVAL;
+        sleep_until(at).await;
+    }
+    Ok(())
+}
+
+/// Adds the response times of the BYEs sent after the kill. Returns how many of these calls did
+/// not end correctly.
+fn add_bye_times(caller: &Agent, numbers: &[String], kill: Instant, sample: &mut Sample) -> u64 {
+    let (ledger, bye) = (caller.ledger(), Kind::Request(UaMethod::Bye));
+    let (mut responses, mut retransmitted, mut waits, mut lost) = (vec![], vec![], vec![], 0);
+    for call in numbers.iter().flat_map(|number| ledger.calls(number)) {
+        match (call.sent(bye), call.received(Kind::Response(200, UaMethod::Bye))) {
+            (Some(sent), Some(received)) if call.over && call.anomalies.is_empty() => {
+                responses.push(received - kill);
+                waits.push(received - sent);
+                if call.count(Way::Sent, bye) > 1 {
+                    retransmitted.push(received - kill);
+                }
+            }
+            _ => lost += 1,
+        }
+    }
+    sample.add("kill_to_first_response", "ms", responses.into_iter().min().map(ms));
+    // After this time, every BYE got its response without a retransmission.
+    sample.add("kill_to_last_delayed_response", "ms", retransmitted.into_iter().max().map(ms));
+    sample.add_latency("takeover_bye_to_200", &waits);
+    lost
+}
+
+/// Scrapes the surviving nodes until they have recovered 90 % of the `active` calls and the count
+/// has stopped growing. Calls that end during the takeover are never recovered.
+async fn watch_recovery(system: &System, active: f64) -> Result<Vec<Progress>> {
+    let (mut history, start) = (Vec::<Progress>::new(), Instant::now());
+    let mut last_growth = start;
+    loop {
+        let now = Progress::of(&system.metrics().await?);
+        if history.last().is_none_or(|last| now.recovered > last.recovered) {
+            last_growth = now.at;
+        }
+        history.push(now);
+        let settled = now.at - last_growth > Duration::from_secs(2);
+        if (settled && now.recovered >= active * 0.9) || start.elapsed() > TAKEOVER_TIMEOUT {
+            return Ok(history);
+        }
+        sleep(SCRAPE_INTERVAL).await;
+    }
+}
+
+/// Restarts the killed node and returns the time until it is ready.
+async fn restart(system: &mut System, node: u64) -> Result<Duration> {
+    let (cluster, start) = (system.cluster()?, Instant::now());
+    cluster.restart(node)?;
+    while !cluster.admin(node).ready().await {
+        ensure!(start.elapsed() < RESTART_TIMEOUT, "node {node} did not become ready");
+        sleep(SCRAPE_INTERVAL).await;
+    }
+    Ok(start.elapsed())
+}
+
+/// The counters of the running nodes at one moment.
+#[derive(Clone, Copy, Debug)]
+struct Progress {
+    at: Instant,
+    sent: f64,
+    recovered: f64,
+    lost: f64,
+}
+
+impl Progress {
+    fn of(nodes: &[Metrics]) -> Self {
+        Self {
+            at: Instant::now(),
+            sent: total(nodes, "holdline_udp_sent_total"),
+            recovered: total(nodes, "holdline_calls_recovered_total"),
+            lost: total(nodes, "holdline_calls_lost_total"),
+        }
+    }
+
+    fn message_rate_since(&self, earlier: &Self) -> f64 {
+        (self.sent - earlier.sent) / (self.at - earlier.at).as_secs_f64()
+    }
+}

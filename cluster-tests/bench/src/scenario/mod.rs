@@ -1,0 +1,110 @@
+//! The scenarios. To add one, write a function that passes samples to a [`Recorder`], and add a
+//! variant to [`Scenario`].
+//!
+//! Scenarios that compare variants interleave them (A B C, A B C), each on a new cluster, so that
+//! background activity and changes of the CPU clock affect all variants alike.
+
+mod active;
+mod export;
+mod join;
+mod load;
+mod overload;
+mod pops;
+pub(crate) mod store;
+mod takeover;
+mod traces;
+mod transports;
+
+use anyhow::Result;
+use clap::ValueEnum;
+use serde_json::Value;
+
+use crate::args::Args;
+use crate::report::{Report, Sample};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Scenario {
+    /// CPU time, latency, memory and I/O per call at a fixed rate, for each system
+    Load,
+    /// The highest rate that each system sustains
+    Ramp,
+    /// CPU time and latency over UDP, TCP and TLS
+    Transports,
+    /// The cost of exporting CDRs under load
+    Export,
+    /// The cost of call tracing
+    Traces,
+    /// Memory, cost of new calls and takeover time with many active calls
+    Active,
+    /// Latency and highest rate with a long round-trip time between the nodes
+    Pops,
+    /// Goodput at twice the highest rate
+    Overload,
+    /// Time from killing a call's owner to the first response from its successor
+    Takeover,
+    /// Time for an empty node to join a cluster with many CDRs and active calls
+    Join,
+    /// Throughput and latency of Raft and storage alone, without SIP
+    Store,
+}
+
+impl Scenario {
+    pub(crate) async fn run(self, args: &Args, recorder: &mut Recorder<'_>) -> Result<()> {
+        match self {
+            Self::Load => load::fixed_rate(args, recorder).await,
+            Self::Ramp => load::ramp(args, recorder).await,
+            Self::Transports => transports::run(args, recorder).await,
+            Self::Export => export::run(args, recorder).await,
+            Self::Traces => traces::run(args, recorder).await,
+            Self::Active => active::run(args, recorder).await,
+            Self::Pops => pops::run(args, recorder).await,
+            Self::Overload => overload::run(args, recorder).await,
+            Self::Takeover => takeover::run(args, recorder).await,
+            Self::Join => join::run(args, recorder).await,
+            Self::Store => store::run(args, recorder).await,
+        }
+    }
+}
+
+/// Adds the results of one scenario to the report, and prints progress to standard error.
+#[derive(Debug)]
+pub(crate) struct Recorder<'a> {
+    scenario: String,
+    report: &'a mut Report,
+}
+
+impl<'a> Recorder<'a> {
+    pub(crate) fn new(scenario: Scenario, report: &'a mut Report) -> Self {
+        let scenario = format!("{scenario:?}").to_lowercase();
+        eprintln!("{scenario}: starting");
+        Self { scenario, report }
+    }
+
+    /// Records one run. `parameters` is a JSON object.
+    fn record(&mut self, parameters: &Value, sample: &Sample) {
+        eprintln!("{} {parameters}: {}", self.scenario, sample.to_line());
+        self.report.record(&self.scenario, parameters, sample);
+    }
+
+    /// Records an error if `count` calls were affected by a problem that must not occur.
+    fn expect_none(&mut self, parameters: &Value, count: u64, problem: &str) {
+        if count > 0 {
+            self.error(&format!("{parameters}: {count} {problem}"));
+        }
+    }
+
+    /// Records the error of a failed step, so that the caller can continue with the next one.
+    pub(crate) fn ok<T>(&mut self, outcome: Result<T>) -> Option<T> {
+        outcome.map_err(|error| self.error(&format!("{error:#}"))).ok()
+    }
+
+    fn error(&mut self, message: &str) {
+        eprintln!("ERROR: {}: {message}", self.scenario);
+        self.report.errors.push(format!("{}: {message}", self.scenario));
+    }
+
+    fn skip(&mut self, reason: &str) {
+        eprintln!("{}: skipping {reason}", self.scenario);
+        self.report.skipped.push(format!("{}: {reason}", self.scenario));
+    }
+}
