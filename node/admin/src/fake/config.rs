@@ -51,11 +51,11 @@ impl ConfigApi for Fake {
         let history = self.history();
         let (outcome, plan) = change.plan(&history, "fra", START)?;
         if outcome.version > history.current() {
-            let mut limits = self.limits.lock().unwrap();
+            let mut limits = self.limits.lock();
             if limits.settings().config != plan.command.limits {
                 limits.set(&plan.command.limits, START).map_err(ClusterApiError::Refused)?;
             }
-            self.keeping.lock().unwrap().keep_ms = plan.command.cdr_keep_ms;
+            self.keeping.lock().keep_ms = plan.command.cdr_keep_ms;
             self.configs.lock().push(plan.command.config);
         }
         Ok(outcome)

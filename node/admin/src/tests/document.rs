@@ -60,9 +60,9 @@ pub(super) async fn populated(dead: bool) -> Arc<Fake> {
     let fake = Fake { dead, ..Fake::populated() }.shared();
     // The examples assume that the active configuration is version 1, so the limits are added to that version.
     let limits: toml::Table = serde_json::from_value(serde_json::json!({ "limits": *super::limits::LIMITS })).unwrap();
-    fake.configs.lock().unwrap()[0].text += &toml::to_string(&limits).unwrap();
+    fake.configs.lock()[0].text += &toml::to_string(&limits).unwrap();
     let limits = serde_json::from_value(super::limits::LIMITS.clone()).unwrap();
-    fake.limits.lock().unwrap().set(&limits, crate::fake::START).unwrap();
+    fake.limits.lock().set(&limits, crate::fake::START).unwrap();
     super::limits::use_them(&fake);
     fake
 }

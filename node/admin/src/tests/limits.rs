@@ -49,7 +49,7 @@ const CONCURRENT: &str = "/v1/limits/concurrent";
 #[tokio::test]
 async fn each_change_of_the_limits_creates_a_version_that_can_be_rolled_back() {
     let fake = Fake::populated().shared();
-    let active = || caps(&fake.limits.lock().unwrap());
+    let active = || caps(&fake.limits.lock());
     assert_eq!(put(&fake, "/v1/limits", &LIMITS.to_string()).await.json()["version"], 2);
     let body = r#"{"by": "trunk_out", "calls": 500}"#;
     let set = put(&fake, &format!("{CONCURRENT}/lines"), body).await.json();
@@ -107,7 +107,7 @@ async fn an_invalid_concurrent_call_limit_is_rejected_and_changes_nothing() {
             "{name} {body}: {problem:?}"
         );
     }
-    assert_eq!(fake.configs.lock().unwrap().len(), 2);
+    assert_eq!(fake.configs.lock().len(), 2);
 }
 
 /// As many classes as there can be, each with a list of tenants.

@@ -79,7 +79,7 @@ impl FailureDetector {
         last_log: Option<u64>,
         others: impl Iterator<Item = NodeId>,
     ) {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         let same = state.leading.is_some_and(|(led, _)| led == term);
         let known = if same { std::mem::take(&mut state.nodes) } else { BTreeMap::new() };
         if !same {
@@ -92,7 +92,7 @@ impl FailureDetector {
 
     /// Records that this node is not the leader.
     pub(crate) fn follow(&self) {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         state.leading = None;
         state.nodes = BTreeMap::new();
     }
@@ -100,13 +100,13 @@ impl FailureDetector {
     /// Records the current commit index.
     pub(crate) fn committed(&self, index: Option<u64>, now: Instant) {
         let within = self.rules.applies_within();
-        self.notes.lock().committed.record(now, index.unwrap_or(0), within);
+        self.state.lock().committed.record(now, index.unwrap_or(0), within);
     }
 
     /// Records a lease request from `node`, whose applied index is `applied`. Returns whether the
     /// lease may be granted. If so, the node cannot be declared dead before that lease has ended.
     pub(crate) fn on_lease_request(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         let may = state.may_hold(node, applied);
         let keeps_up = applied >= state.committed.due(now, self.rules.applies_within());
         let Some(contact) = state.nodes.get_mut(&node) else { return false };
@@ -118,7 +118,7 @@ impl FailureDetector {
     /// Returns whether the leader itself, `node`, may hold a lease. The same conditions apply as
     /// for followers.
     pub(crate) fn may_lead(&self, node: NodeId, applied: Option<u64>, now: Instant) -> bool {
-        let state = self.notes.lock();
+        let state = self.state.lock();
         let due = state.committed.due(now, self.rules.applies_within());
         // A single node has no other node to take over its slots.
         let keeps_up = applied >= due || state.nodes.is_empty();
@@ -128,7 +128,7 @@ impl FailureDetector {
     /// Fences `node`, so that it gets no lease until the fence is lifted, and returns whether it
     /// did. Unless `is_alive` marks a planned move, only a dead or stuck node is fenced.
     pub(crate) fn fence(&self, node: NodeId, is_alive: bool, now: Instant) -> bool {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         let Some((_, since)) = state.leading else { return false };
         let contact = state.nodes.get(&node);
         let verdict = contact.map(|it| verdict(&self.rules, since, it, now));
@@ -142,7 +142,7 @@ impl FailureDetector {
 
     /// Lifts a fence. The node gets a lease once it has applied the entries up to `last_log`.
     pub(crate) fn unfence(&self, node: NodeId, last_log: Option<u64>) {
-        if let Some(fence) = self.notes.lock().fences.get_mut(&node) {
+        if let Some(fence) = self.state.lock().fences.get_mut(&node) {
             fence.active = fence.active.saturating_sub(1);
             fence.applied = fence.applied.max(last_log);
         }
@@ -150,7 +150,7 @@ impl FailureDetector {
 
     /// Returns the nodes that are due for a probe, and marks them as probed.
     pub(crate) fn nodes_to_probe(&self, now: Instant) -> Vec<NodeId> {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         let Some((_, since)) = state.leading else { return Vec::new() };
         let pause = self.rules.suspect_after() / 2;
         let mut silent = Vec::new();
@@ -169,7 +169,7 @@ impl FailureDetector {
 
     /// Records the outcome of the probe that was sent at `sent`.
     pub(crate) fn probed(&self, node: NodeId, sent: Instant, outcome: ProbeOutcome) {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         let probe = state.nodes.get_mut(&node).and_then(|contact| contact.probe.as_mut());
         if let Some(probe) = probe.filter(|probe| probe.sent == sent) {
             probe.outcome = outcome;
@@ -177,7 +177,7 @@ impl FailureDetector {
     }
 
     pub(crate) fn contacts(&self, now: Instant) -> Contacts {
-        let state = self.notes.lock();
+        let state = self.state.lock();
         let Some((_, since)) = state.leading else {
             return Contacts { leader_since: None, nodes: BTreeMap::new() };
         };

@@ -87,7 +87,7 @@ impl MaxLease {
         if lease <= self.own {
             return Ok(());
         }
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         if lease > state.stored {
             self.stored.write(millis::whole(lease))?;
             state.stored = lease;
@@ -99,7 +99,7 @@ impl MaxLease {
 
     /// Returns by how much the longest lease that may still be held exceeds our own duration.
     pub(crate) fn excess(&self, now: Instant) -> Duration {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         state.until.retain(|_, until| *until > now);
         state.until.last_key_value().map_or(Duration::ZERO, |(lease, _)| *lease - self.own)
     }
@@ -108,7 +108,7 @@ impl MaxLease {
     /// for it. May block on the disk.
     fn tidy(&self, now: Instant) -> io::Result<()> {
         let max_lease = self.own + self.excess(now);
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         if state.stored > max_lease && state.until.is_empty() {
             self.stored.write(millis::whole(max_lease))?;
             state.stored = max_lease;

@@ -73,13 +73,13 @@ impl ClusterTime {
 
     /// Forces a resynchronisation, because this node may have been paused without noticing.
     fn mark_suspect(&self) {
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         state.certainty = state.certainty.min(TimeCertainty::Suspect);
     }
 
     fn knowledge(&self) -> (TimeCertainty, u64) {
         let awake = self.awake.since();
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         if awake > state.set {
             state.certainty = state.certainty.min(TimeCertainty::Suspect);
         }
@@ -140,7 +140,7 @@ impl ClusterTime {
             }
         };
         let _late = timeout(limit, responses).await;
-        let since = *self.notes.lock().unsynced_since.get_or_insert_with(clock::now);
+        let since = *self.state.lock().unsynced_since.get_or_insert_with(clock::now);
         let last = self.wall.timekeeper().last();
         let poll = TimePoll {
             voters: voters.len(),
@@ -166,7 +166,7 @@ impl ClusterTime {
                 "stepped this node's clock to the cluster time"
             );
         }
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         if stepped_ms > state.stepped_ms {
             tracing::warn!(
                 event = "clock.stepped",
@@ -216,7 +216,7 @@ impl ClusterTime {
         #[expect(clippy::cast_precision_loss, reason = "far below 2^52")]
         holdline_metrics::clock_offset_seconds().set(off_ms as f64 / 1_000.0);
         let is_off = off_ms.abs() > OFF_MS;
-        let mut state = self.notes.lock();
+        let mut state = self.state.lock();
         if is_off && !state.warned {
             tracing::warn!(
                 event = "clock.skewed",

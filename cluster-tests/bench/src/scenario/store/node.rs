@@ -73,9 +73,9 @@ pub(crate) async fn run(args: &NodeArgs) -> Result<()> {
         member,
         seeds: Vec::new(),
         is_new: false,
-        set_aside: false,
+        quarantined: false,
         wall: WallClock::new(|| Millis(1_000_000)),
-        token: CLUSTER_SECRET.parse()?,
+        secret: CLUSTER_SECRET.parse()?,
         tuning: RaftTuning::default(),
         connect: Connect::default(),
     };
