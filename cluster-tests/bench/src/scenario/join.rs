@@ -200,6 +200,7 @@ fn cdr(n: u64, count: u64, now: Millis) -> Cdr {
         owners: vec![owner],
         takeovers: 0,
         decision: None,
-        setup: None,
+        pop: "fra".into(),
+        attempts: [].into(),
     }
 }
