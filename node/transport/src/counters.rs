@@ -1,8 +1,8 @@
-//! The metrics of the sockets. Handles are made once, so that the hot path only adds.
+//! UDP socket metrics. The handles are created once, so the hot path only increments them.
 
 use holdline_metrics::{Counter, Gauge};
 
-/// What happened to datagrams, over all sockets.
+/// Datagram counters, summed over all sockets.
 pub(crate) struct DatagramCounters {
     pub(crate) received: Counter,
     pub(crate) received_bytes: Counter,

@@ -1,17 +1,17 @@
-//! One UDP datagram, with both its ends.
+//! A UDP datagram with its local and remote addresses.
 
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 
-/// A datagram received, or to be sent.
+/// A datagram that was received or is to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Datagram {
-    /// The address of ours that it was sent to, or leaves from.
+    /// The local address: the destination of a received datagram, or the source of an outgoing one.
     pub local: SocketAddr,
-    /// Where it came from, or goes to.
+    /// The remote address.
     pub peer: SocketAddr,
-    /// The payload. It owns exactly its own bytes, so keeping it for the life of a call does not
-    /// keep a receive buffer alive.
+    /// The payload, in its own allocation. Keeping it for the duration of a call does not keep a
+    /// receive buffer alive.
     pub bytes: Bytes,
 }

@@ -1,7 +1,8 @@
-//! What the network could not deliver: Linux keeps the ICMP errors about what a socket has sent, if it is asked to
-//! (`IP_RECVERR`), each with the beginning of the datagram that it is about.
+//! ICMP errors for sent datagrams. With `IP_RECVERR`, Linux queues each error together with the
+//! start of the datagram that caused it.
 //!
-//! Such an error is also reported once by whatever system call comes next, whomever that is about.
+//! The kernel also reports each error once through the next system call on the socket, even if that
+//! call concerns a different peer.
 
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, SocketAddrV4, SocketAddrV6};
@@ -18,7 +19,7 @@ use nix::sys::time::TimeSpec;
 
 use crate::Datagram;
 
-/// Asks the kernel to keep errors for a socket that is bound to `local`.
+/// Enables the error queue of a socket bound to `local`.
 pub(crate) fn ask_for_errors(socket: &impl AsFd, local: SocketAddr) -> io::Result<()> {
     match local {
         SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4RecvErr, &true)?,
@@ -27,7 +28,7 @@ pub(crate) fn ask_for_errors(socket: &impl AsFd, local: SocketAddr) -> io::Resul
     Ok(())
 }
 
-/// Whether an error may be about a datagram that was sent earlier: then the same call may do well now.
+/// Returns whether `error` may belong to an earlier datagram, in which case a retry may succeed.
 pub(crate) fn may_be_of_before(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error().map(Errno::from_raw),
@@ -46,8 +47,9 @@ pub(crate) fn may_be_of_before(error: &io::Error) -> bool {
     )
 }
 
-/// Takes the next error that the kernel keeps: `None` if there is none, else the beginning of what nobody received,
-/// if it says that. Never waits.
+/// Reads the next error from the socket's error queue without waiting. Returns `None` if the queue
+/// is empty, `Some(Some(_))` with the start of the datagram if its destination was unreachable, and
+/// `Some(None)` for any other error.
 pub(crate) fn next_error(socket: &impl AsRawFd, local: SocketAddr) -> Option<Option<Datagram>> {
     let mut space = [0; QUOTED];
     let mut slices = [IoSliceMut::new(&mut space)];
@@ -63,7 +65,7 @@ pub(crate) fn next_error(socket: &impl AsRawFd, local: SocketAddr) -> Option<Opt
     Some(peer.map(|peer| Datagram { local, peer, bytes: Bytes::copy_from_slice(quoted) }))
 }
 
-/// Whether somebody on the way says that nobody is there, or nobody listens.
+/// Returns whether `message` is an ICMP error for an unreachable network, host or port.
 fn says_refused(message: &ControlMessageOwned) -> bool {
     let (ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _)) =
         message
@@ -84,5 +86,5 @@ fn address(storage: SockaddrStorage) -> Option<SocketAddr> {
     v4.or_else(|| storage.as_sockaddr_in6().map(|at| SocketAddrV6::from(*at).into()))
 }
 
-/// Most of what an error quotes: 576 bytes at most, with its headers.
+/// The buffer size for the quoted datagram. An ICMPv4 error is at most 576 bytes including headers.
 const QUOTED: usize = 576;

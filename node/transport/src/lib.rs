@@ -1,14 +1,14 @@
-//! UDP sockets, connections and floating addresses: everything between the switch and the wire.
+//! The network layer: UDP sockets, connections, DNS and virtual IPs.
 //!
-//! [`Sockets`] (UDP) and [`Streams`] (TCP, TLS, WebSocket) bind and unbind addresses while the node runs, because they
-//! come and go with the slots that the node owns; [`Ports`] does both. [`floating`] brings an address to this host in
-//! the first place.
+//! [`Sockets`] (UDP) and [`Streams`] (TCP, TLS, WebSocket) bind and unbind addresses at run time,
+//! because addresses move with slot ownership. [`Ports`] combines the two. [`virtual_ip`] adds
+//! addresses to this host, and [`dns`] resolves host names.
 //!
-//! This crate does not parse SIP, knows no slots and decides nothing about ownership: it is told
-//! which addresses to hold. Names are asked for in [`dns`].
+//! This crate frames SIP messages but does not parse them. It knows nothing about slots or
+//! ownership: the caller specifies which addresses to hold.
 //!
-//! Invariant: nothing that arrives from the network blocks, grows a queue without bound, or panics;
-//! what is thrown away is counted (`holdline_transport_*`).
+//! Invariant: no input from the network can block the node, grow a queue without bound or cause a
+//! panic. Everything that is dropped is counted (`holdline_udp_*`, `holdline_stream_*`).
 
 mod counters;
 mod datagram;

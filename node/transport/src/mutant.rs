@@ -1,12 +1,12 @@
-//! A known bug, to prove the harness by: see `holdline_model::mutant`, which this crate does not know.
+//! Deliberate bugs that verify that the test harness detects them. See `holdline_model::mutant`.
 
-/// Whether this known bug is in force.
+/// Returns whether `HOLDLINE_MUTANT` enables the named bug.
 #[cfg(feature = "mutants")]
 pub(crate) fn is(name: &str) -> bool {
     std::env::var("HOLDLINE_MUTANT").is_ok_and(|mutant| mutant == name)
 }
 
-/// Never: there are no known bugs without the feature.
+/// Always returns false without the `mutants` feature.
 #[cfg(not(feature = "mutants"))]
 pub(crate) const fn is(_name: &str) -> bool {
     false

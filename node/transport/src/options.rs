@@ -1,24 +1,25 @@
-//! How sockets are opened and how much may wait in them.
+//! UDP socket options and queue limits.
 
-/// Options of [`crate::Sockets`]; [`SocketOptions::default`] is the one set of defaults.
+/// Options of [`crate::Sockets`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SocketOptions {
-    /// Receive buffer asked of the kernel for each socket (`SO_RCVBUF`), in bytes. The kernel
-    /// grants at most `net.core.rmem_max`; a smaller grant is logged once per socket.
+    /// The receive buffer size requested for each socket (`SO_RCVBUF`). The kernel caps it at
+    /// `net.core.rmem_max`, which is logged once per socket.
     pub receive_buffer_bytes: usize,
-    /// Send buffer asked of the kernel for each socket (`SO_SNDBUF`), in bytes.
+    /// The send buffer size requested for each socket (`SO_SNDBUF`).
     pub send_buffer_bytes: usize,
-    /// Largest payload that is delivered, in bytes; a longer datagram is dropped and counted.
+    /// The maximum payload size. Larger datagrams are dropped and counted.
     pub max_datagram_bytes: usize,
-    /// Datagrams that one batch carries at most.
+    /// The maximum number of datagrams per batch.
     pub batch_datagrams: usize,
-    /// Batches that wait for the consumer at most; when full, the newest are dropped and counted.
+    /// The maximum number of batches queued for the consumer. Further batches are dropped and
+    /// counted.
     pub queue_batches: usize,
-    /// Set `SO_REUSEADDR`, so that a survivor on the same host can bind the address of a process
-    /// that still exists but is paused. On Linux the socket bound last gets the unicast datagrams.
+    /// Sets `SO_REUSEADDR`, so that another node on the same host can take over the address of a
+    /// paused process. Linux delivers unicast datagrams to the socket that was bound last.
     pub reuse_address: bool,
-    /// Set `IP_FREEBIND`, so that an address can be bound that is routed to this host but not (or
-    /// not yet) configured on an interface.
+    /// Sets `IP_FREEBIND`, which allows binding an address that is routed to this host but not
+    /// configured on an interface.
     pub free_bind: bool,
 }
 
@@ -36,5 +37,5 @@ impl Default for SocketOptions {
     }
 }
 
-/// No UDP payload without jumbograms is longer, in bytes.
+/// An upper bound on the size of a UDP payload in bytes, ignoring jumbograms.
 const MAX_UDP_PAYLOAD: usize = 65_535;

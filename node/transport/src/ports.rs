@@ -1,5 +1,5 @@
-//! What is open at an address: a UDP socket, listeners for connections, or both. Addresses come and go
-//! with slots, and everything at one of them comes and goes together.
+//! Binds and unbinds all transports of an address together: its UDP socket and its connection
+//! listeners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -10,10 +10,10 @@ use holdline_model::{Hop, Transport};
 
 use crate::{BindError, KernelQueues, Sockets, Streams};
 
-/// The transports of each address; an address that is not named has UDP alone.
+/// The transports of each address. An address that is not listed uses only UDP.
 pub type ListenerTransports = BTreeMap<SocketAddr, BTreeSet<Transport>>;
 
-/// Everything that can be opened at an address. Cloning gives another handle.
+/// The UDP sockets and connection listeners of a node. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct Ports {
     sockets: Sockets,
@@ -22,30 +22,31 @@ pub struct Ports {
 }
 
 impl From<Sockets> for Ports {
-    /// UDP alone.
+    /// Creates ports that support only UDP.
     fn from(sockets: Sockets) -> Self {
         Self { sockets, streams: None, plan: Arc::default() }
     }
 }
 
 impl Ports {
-    /// UDP and connections.
+    /// Creates ports that support both UDP and connections.
     #[must_use]
     pub fn new(sockets: Sockets, streams: Streams) -> Self {
         Self { sockets, streams: Some(streams), plan: Arc::default() }
     }
 
-    /// Says which transports an address has. What is open stays as it is until it is unbound.
+    /// Sets the transports of each address. Sockets that are already open stay open until they are
+    /// unbound.
     pub fn set_plan(&self, plan: ListenerTransports) {
         if **self.plan.load() != plan {
             self.plan.store(Arc::new(plan));
         }
     }
 
-    /// Opens everything at `addr` that is not open yet. See [`Sockets::bind`].
+    /// Opens every transport of `addr` that is not open yet. See [`Sockets::bind`].
     ///
     /// # Errors
-    /// The first that could not be opened; the others were tried all the same.
+    /// Returns the first error. The remaining transports are still attempted.
     pub fn bind(&self, addr: SocketAddr) -> Result<(), BindError> {
         let mut outcome = Ok(());
         for transport in self.transports(addr) {
@@ -62,7 +63,7 @@ impl Ports {
         outcome
     }
 
-    /// Closes everything at `addr`, its connections included; false if nothing was open.
+    /// Closes all sockets and connections on `addr`. Returns false if none was open.
     pub fn unbind(&self, addr: SocketAddr) -> bool {
         let mut was_open = self.sockets.unbind(addr);
         if let Some(streams) = &self.streams {
@@ -73,7 +74,8 @@ impl Ports {
         was_open
     }
 
-    /// Falls silent at `addr`: nothing is received or sent there, but connections stay for [`Ports::bind`].
+    /// Unbinds UDP and stops accepting and sending on `addr`, but keeps its connections open so
+    /// that [`Ports::bind`] can resume them.
     pub fn rest(&self, addr: SocketAddr) {
         self.sockets.unbind(addr);
         for transport in Transport::ALL.into_iter().filter(|each| each.is_reliable()) {
@@ -83,7 +85,7 @@ impl Ports {
         }
     }
 
-    /// Ends the connections that wait at other addresses than these.
+    /// Closes the connections of all suspended addresses except those in `but`.
     pub fn close_resting(&self, but: &BTreeSet<SocketAddr>) {
         let resting = self.streams.as_ref().map(Streams::resting).unwrap_or_default();
         for addr in resting.into_iter().filter(|addr| !but.contains(addr)) {
@@ -91,25 +93,25 @@ impl Ports {
         }
     }
 
-    /// What waits in the kernel for this node. See [`Sockets::kernel_queues`].
+    /// See [`Sockets::kernel_queues`].
     #[must_use]
     pub fn kernel_queues(&self) -> KernelQueues {
         self.sockets.kernel_queues()
     }
 
-    /// Who the peer of a connection is by its certificate. See [`Streams::identities`].
+    /// Returns the identities in the peer's certificate. See [`Streams::identities`].
     #[must_use]
     pub fn identities(&self, hop: &Hop) -> Option<Arc<[String]>> {
         self.streams.as_ref()?.identities(hop)
     }
 
-    /// True if everything at `addr` is open.
+    /// Returns whether all transports of `addr` are open.
     #[must_use]
     pub fn is_bound(&self, addr: SocketAddr) -> bool {
         self.transports(addr).into_iter().all(|transport| self.is_open(transport, addr))
     }
 
-    /// True if this one is open at `addr`.
+    /// Returns whether `transport` is open on `addr`.
     #[must_use]
     pub fn is_open(&self, transport: Transport, addr: SocketAddr) -> bool {
         match (transport, &self.streams) {
@@ -119,13 +121,13 @@ impl Ports {
         }
     }
 
-    /// The UDP sockets.
+    /// Returns the UDP sockets.
     #[must_use]
     pub const fn sockets(&self) -> &Sockets {
         &self.sockets
     }
 
-    /// The connections, if there may be any.
+    /// Returns the connections, or `None` if only UDP is supported.
     #[must_use]
     pub const fn streams(&self) -> Option<&Streams> {
         self.streams.as_ref()

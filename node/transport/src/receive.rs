@@ -1,5 +1,5 @@
-//! The receive task of one socket: it reads until the kernel has no more or a batch is full, and
-//! hands the batch over without ever waiting for the consumer.
+//! The receive task of a UDP socket. It reads until the socket is empty or a batch is full, and
+//! passes the batch on without waiting for the consumer.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, UdpSocket};
@@ -21,7 +21,7 @@ use crate::receive_many::{BatchSize, receive_many};
 use crate::waiting::SocketBacklog;
 use crate::{Datagram, SocketOptions};
 
-/// Reads one socket until it is told to stop.
+/// Reads from one socket until it is stopped.
 pub(crate) struct Receiver {
     pub(crate) local: SocketAddr,
     pub(crate) socket: Arc<AsyncFd<UdpSocket>>,
@@ -29,13 +29,13 @@ pub(crate) struct Receiver {
     pub(crate) batches: mpsc::Sender<Vec<Datagram>>,
     pub(crate) counters: Arc<DatagramCounters>,
     pub(crate) waiting: Arc<SocketBacklog>,
-    /// Who wants to know what nobody received.
+    /// The subscriber to datagrams that ICMP reported as undeliverable.
     pub(crate) refused: Arc<OnceLock<mpsc::Sender<Datagram>>>,
     pub(crate) stop: CancellationToken,
 }
 
 impl Receiver {
-    /// Runs until `stop` is cancelled or nobody takes batches any more.
+    /// Runs until `stop` is cancelled or the consumer is dropped.
     pub(crate) async fn run(self) {
         let mut stopped = pin!(self.stop.cancelled());
         loop {
@@ -61,13 +61,13 @@ impl Receiver {
         }
     }
 
-    /// Fills `batch` until it is full or the kernel has no more: one system call for both.
+    /// Reads up to one full batch with a single system call.
     fn read(
         &self,
         ready: &mut AsyncFdReadyGuard<'_, UdpSocket>,
         batch: &mut Vec<Datagram>,
     ) -> io::Result<()> {
-        // One byte more than is allowed tells a datagram of exactly that length from a longer one.
+        // The extra byte distinguishes a datagram of exactly the maximum size from a truncated one.
         let size = BatchSize {
             datagrams: self.options.batch_datagrams.max(1),
             bytes: self.options.max_datagram_bytes.saturating_add(1),
@@ -77,20 +77,20 @@ impl Receiver {
                 batch.extend(self.accept(peer, payload));
             })?;
             self.counters.dropped_by_kernel.increment(self.waiting.read(stamp).into());
-            // Fewer than would fit: the kernel has no more. To say so now, and not to ask again, is
-            // right because what arrives from here on makes the socket readable anew, and so does an error
-            // that ends a batch early.
+            // A partial batch means that the socket is empty, so skip the system call that would
+            // confirm it. This is safe because a new datagram makes the socket ready again, and so
+            // does an error that ends a batch early.
             if count < size.datagrams { Err(ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
         read.unwrap_or(Ok(()))
     }
 
-    /// Takes what the network says of datagrams that were sent, and passes on which ones nobody received.
+    /// Drains the socket's error queue and forwards the undeliverable datagrams to the subscriber.
     fn take_errors(&self) {
         while let Some(refused) = next_error(self.socket.get_ref(), self.local) {
             self.counters.send_refused.increment(1);
             if let (Some(refused), Some(tell)) = (refused, self.refused.get()) {
-                // Whoever sent it finds out by its own timer if there is no room.
+                // If the queue is full, the sender's transaction times out instead.
                 let _full = tell.try_send(refused);
             }
         }
@@ -110,7 +110,7 @@ impl Receiver {
         Some(Datagram { local: self.local, peer, bytes: Bytes::copy_from_slice(payload) })
     }
 
-    /// Hands a batch over; false if nobody takes batches any more.
+    /// Passes a batch to the consumer. Returns false if the consumer was dropped.
     fn deliver(&self, batch: Vec<Datagram>) -> bool {
         if batch.is_empty() {
             return true;
@@ -130,7 +130,7 @@ impl Receiver {
             return;
         }
         self.counters.receive_failed.increment(1);
-        warn!(event = "socket.receive_failed", local = %self.local, %error, "cannot receive; trying again");
+        warn!(event = "socket.receive_failed", local = %self.local, %error, "cannot receive from the UDP socket; retrying");
         tokio::select! {
             () = self.stop.cancelled() => {}
             () = tokio::time::sleep(PAUSE_AFTER_ERROR) => {}
@@ -138,5 +138,5 @@ impl Receiver {
     }
 }
 
-/// Keeps a broken socket from using a whole core.
+/// Prevents a busy loop on a broken socket.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);

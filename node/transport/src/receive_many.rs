@@ -1,7 +1,7 @@
-//! Many datagrams with one system call (`recvmmsg`).
+//! Receives a batch of datagrams with one system call (`recvmmsg`).
 //!
-//! The buffers belong to the thread: they are used between two awaits only, and a socket that has
-//! nothing to read needs none. Of their address space only what datagrams have filled is memory.
+//! The buffers are thread-local: they are never held across an await, so an idle socket needs none.
+//! Only the pages that datagrams have filled use physical memory.
 
 use std::cell::RefCell;
 use std::io::{self, IoSliceMut};
@@ -12,20 +12,20 @@ use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, SockaddrIn6, Sockaddr
 
 use crate::waiting::{self, KernelStamp};
 
-/// How much one call takes.
+/// The capacity of one `recvmmsg` call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchSize {
-    /// Datagrams at most.
+    /// The maximum number of datagrams.
     pub(crate) datagrams: usize,
-    /// Bytes of each at most; what is longer is cut off there.
+    /// The maximum size of a datagram. Longer ones are truncated.
     pub(crate) bytes: usize,
 }
 
-/// Reads what the socket, bound to `local`, has now. Returns how many datagrams that was, each
-/// given to `take` with its sender, and the first one's stamp; never waits.
+/// Reads the datagrams queued on a socket bound to `local`, without waiting, and passes each to
+/// `take` with its source address. Returns their number and the kernel's metadata for the first.
 ///
 /// # Errors
-/// As of `recvmmsg`; `WouldBlock` if there is nothing.
+/// Returns the error from `recvmmsg`, which is `WouldBlock` if no datagram is queued.
 pub(crate) fn receive_many(
     socket: &impl AsRawFd,
     local: SocketAddr,
@@ -53,7 +53,7 @@ pub(crate) fn receive_many(
 struct Buffers {
     size: BatchSize,
     space: Vec<u8>,
-    // Apart, because the kernel leaves the length of an address in its header.
+    // One set per address family, because the kernel leaves the address length in each header.
     from_v4: MultiHeaders<SockaddrIn>,
     from_v6: MultiHeaders<SockaddrIn6>,
 }
@@ -87,7 +87,8 @@ fn read<S: SockaddrLike + Copy>(
     let received = recvmmsg(fd, headers, slices.iter_mut(), MsgFlags::MSG_DONTWAIT, None)?;
     let (mut count, mut stamp) = (0, KernelStamp::default());
     for message in received {
-        // It waited longest of them, and came before what was dropped for want of its room.
+        // The first datagram waited longest, and arrived before any that were dropped while it was
+        // queued.
         if count == 0 {
             stamp = message.cmsgs().map(KernelStamp::read).unwrap_or_default();
         }
@@ -96,14 +97,15 @@ fn read<S: SockaddrLike + Copy>(
         take(peer, message.iovs().next().unwrap_or_default());
     }
     if count >= SEVERAL {
-        // What the kernel left of the room for a stamp is all that the next one will have: without a
-        // count of drops in this, there is none for it in the next. Drops come with long queues.
+        // The kernel shrinks each header's control length to the size it used. A header that
+        // carried no drop count then has no space for one later. Drops accompany long queues, so
+        // reset the headers after a large batch.
         *headers = self::headers(size);
     }
     Ok((count, stamp))
 }
 
-/// So many datagrams at once are worth new headers.
+/// The batch size from which the headers are reallocated.
 const SEVERAL: usize = 4;
 
 thread_local! {

@@ -1,4 +1,4 @@
-//! Many datagrams with one system call (`sendmmsg`), each to its own peer.
+//! Sends a batch of datagrams, each to its own peer, with one system call (`sendmmsg`).
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -8,8 +8,8 @@ use rustix::net::{MMsgHdr, SendAncillaryBuffer, SendFlags, SocketAddrAny, sendmm
 
 use crate::Datagram;
 
-/// Sends the datagrams in order from one socket, without waiting, and tells what became of each. An
-/// error concerns one datagram only; those after it are sent all the same.
+/// Sends the datagrams in order without waiting, and passes each result to `sent`. An error affects
+/// only one datagram; the rest are still sent.
 pub(crate) fn send_many(
     socket: &impl AsFd,
     mut datagrams: &[Datagram],
@@ -32,7 +32,7 @@ pub(crate) fn send_many(
     }
 }
 
-/// Sends the first of them; how many, at least one.
+/// Sends a prefix of `datagrams` and returns its length, which is at least 1.
 fn send_some(socket: &impl AsFd, datagrams: &[Datagram]) -> io::Result<usize> {
     let peers: Vec<SocketAddrAny> =
         datagrams.iter().map(|datagram| SocketAddr::into(datagram.peer)).collect();
@@ -50,5 +50,5 @@ fn send_some(socket: &impl AsFd, datagrams: &[Datagram]) -> io::Result<usize> {
     }
 }
 
-/// Datagrams of one system call.
+/// The maximum number of datagrams per system call.
 const MOST: usize = 64;

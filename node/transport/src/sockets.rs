@@ -1,11 +1,11 @@
-//! The UDP sockets of a node: one per address, bound and unbound while it runs.
+//! The UDP sockets of a node: one per address, bound and unbound at run time.
 //!
-//! A node on Linux can bind an address that a paused process on the same host still has bound,
-//! because both set `SO_REUSEADDR`; the kernel then gives unicast datagrams to the socket bound
-//! last. When that one is closed, the earlier one gets them again.
+//! A node can bind an address that a paused process on the same host still has bound, because both
+//! set `SO_REUSEADDR`. Linux delivers unicast datagrams to the socket that was bound last, and to
+//! the earlier socket again once that one is closed.
 //!
-//! Invariant: an answer leaves from the address that the peer used. So only concrete addresses can
-//! be bound, and [`Sockets::send`] never picks a source address by itself.
+//! Invariant: a response is sent from the address that received the request. Wildcard addresses
+//! therefore cannot be bound, and [`Sockets::send`] never chooses a source address itself.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -31,7 +31,7 @@ use crate::send_many::send_many;
 use crate::waiting::{KernelQueues, SocketBacklog, ask_for_stamps};
 use crate::{Datagram, SocketOptions, Wire};
 
-/// All UDP sockets of a node. Cloning gives another handle to the same sockets.
+/// All UDP sockets of a node. Clones share the same sockets.
 #[derive(Clone)]
 pub struct Sockets {
     inner: Arc<SocketsShared>,
@@ -39,17 +39,17 @@ pub struct Sockets {
 
 struct SocketsShared {
     options: SocketOptions,
-    /// Read for every datagram sent, without a lock; replaced as a whole by bind and unbind.
+    /// Read without a lock for every datagram sent. `bind` and `unbind` replace the whole table.
     table: ArcSwap<HashMap<SocketAddr, BoundAddress>>,
-    /// Orders those who replace the table.
+    /// Serializes updates of `table`.
     change: Mutex<()>,
     batches: mpsc::Sender<Vec<Datagram>>,
     tasks: TaskTracker,
     stop: CancellationToken,
     counters: Arc<DatagramCounters>,
-    /// Who wants to know what nobody received.
+    /// The subscriber to datagrams that ICMP reported as undeliverable.
     refused: Arc<OnceLock<mpsc::Sender<Datagram>>>,
-    /// What there is in place of the kernel, in a simulation.
+    /// The simulated network, if one replaces the kernel's.
     wire: Option<Arc<dyn Wire>>,
 }
 
@@ -59,59 +59,56 @@ struct BoundAddress {
     stop: CancellationToken,
 }
 
-/// What an address is bound to.
+/// A real or simulated socket.
 #[derive(Clone)]
 enum BoundPort {
     Kernel(Arc<AsyncFd<UdpSocket>>, Arc<SocketBacklog>),
     Wire(Arc<dyn Wire>),
 }
 
-/// What became of a datagram that was to be sent. All but `Sent` mean that it was dropped and
-/// counted: UDP promises nothing, and the layer above retransmits.
+/// The result of sending a datagram. In every case except `Sent` the datagram was dropped and
+/// counted, and the transaction layer is expected to retransmit it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendOutcome {
-    /// The kernel took it.
+    /// The kernel accepted the datagram.
     Sent,
-    /// The source address is not bound: it belongs to another node now.
+    /// The source address is not bound, typically because it moved to another node.
     UnknownFrom,
     /// The send buffer is full.
     BufferFull,
-    /// It is longer than the network takes.
+    /// The datagram is too large.
     TooLong,
     /// There is no route, or the source address is no longer on this host.
     Unreachable,
-    /// Another error; logged at debug level.
+    /// Any other error. It is logged at debug level.
     Failed,
 }
 
-/// Why an address could not be bound.
+/// An address could not be bound.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// A wildcard address does not say from where answers leave.
-    #[error("{addr} is a wildcard; name the address that peers send to")]
+    /// A wildcard address cannot be used, because it does not determine the source address of
+    /// responses.
+    #[error("cannot bind the wildcard address {addr}; specify the address that peers send to")]
     Wildcard {
-        /// The address.
         addr: SocketAddr,
     },
-    /// The operating system refused.
+    /// The operating system returned an error.
     #[error("cannot bind UDP {addr}")]
     Refused {
-        /// The address.
         addr: SocketAddr,
-        /// What it said.
         #[source]
         source: io::Error,
     },
-    /// The node is stopping.
-    #[error("cannot bind UDP {addr}: the node is stopping")]
+    /// The node is shutting down.
+    #[error("cannot bind UDP {addr}: the node is shutting down")]
     Stopping {
-        /// The address.
         addr: SocketAddr,
     },
 }
 
 impl Sockets {
-    /// Makes an empty set, and the queue on which all its sockets deliver what they receive.
+    /// Creates an empty set of sockets and the queue on which they deliver received datagrams.
     ///
     /// Receive tasks run on `tasks` until their address is unbound or `stop` is cancelled.
     #[must_use]
@@ -123,7 +120,7 @@ impl Sockets {
         Self::build(options, None, tasks, stop)
     }
 
-    /// The same on a simulated network.
+    /// Like [`Sockets::new`], but on a simulated network.
     #[must_use]
     pub fn on_wire(
         wire: Arc<dyn Wire>,
@@ -155,23 +152,24 @@ impl Sockets {
         (Self { inner: Arc::new(inner) }, receiver)
     }
 
-    /// What nobody received, as the network says from now on: the beginnings of datagrams, as far as it quotes them. More
-    /// than a few at once are not told. For whoever asks first; to others nothing comes.
+    /// Subscribes to datagrams that ICMP reports as undeliverable. Each holds only the prefix that
+    /// the ICMP error quoted. Reports are dropped while the queue is full. Only the first caller
+    /// receives any.
     #[must_use]
     pub fn refused(&self) -> mpsc::Receiver<Datagram> {
         let (tell, refused) = mpsc::channel(REFUSED_QUEUE);
-        // The second one's sender goes, which ends its channel.
+        // For later callers the sender is dropped, which closes their channel.
         let _second = self.inner.refused.set(tell);
         refused
     }
 
-    /// Binds `addr` and receives on it from now on. Returns the bound address, which differs from
-    /// `addr` only if its port is 0. Binding a bound address does nothing.
+    /// Binds `addr` and starts receiving on it. Returns the bound address, which differs from
+    /// `addr` only if its port is 0. Does nothing if the address is already bound.
     ///
-    /// Must be called within a tokio runtime; does not block.
+    /// Must be called within a tokio runtime. Does not block.
     ///
     /// # Errors
-    /// See [`BindError`]; nothing is bound then.
+    /// See [`BindError`].
     pub fn bind(&self, addr: SocketAddr) -> Result<SocketAddr, BindError> {
         if addr.ip().is_unspecified() {
             return Err(BindError::Wildcard { addr });
@@ -200,7 +198,7 @@ impl Sockets {
         Ok(local)
     }
 
-    /// Opens a socket of the kernel's and starts to receive on it until `stop`.
+    /// Opens a kernel socket and receives on it until `stop` is cancelled.
     fn listen(
         &self,
         addr: SocketAddr,
@@ -225,8 +223,9 @@ impl Sockets {
         Ok((local, BoundPort::Kernel(socket, waiting)))
     }
 
-    /// Stops receiving on `addr` and sending from it; false if it was not bound. From its return
-    /// on, [`Sockets::send`] refuses the address. A batch read before may still be delivered.
+    /// Stops receiving and sending on `addr`. Returns false if it was not bound. Once this returns,
+    /// [`Sockets::send`] rejects the address, but a batch that was already read may still be
+    /// delivered.
     pub fn unbind(&self, addr: SocketAddr) -> bool {
         let _ordered = self.inner.change.lock();
         let mut table = HashMap::clone(&self.inner.table.load());
@@ -240,7 +239,7 @@ impl Sockets {
         true
     }
 
-    /// The bound addresses, in order.
+    /// Returns the bound addresses, sorted.
     #[must_use]
     pub fn bound(&self) -> Vec<SocketAddr> {
         let mut bound: Vec<_> = self.inner.table.load().keys().copied().collect();
@@ -248,13 +247,13 @@ impl Sockets {
         bound
     }
 
-    /// True if `addr` is bound.
+    /// Returns whether `addr` is bound.
     #[must_use]
     pub fn is_bound(&self, addr: SocketAddr) -> bool {
         self.inner.table.load().contains_key(&addr)
     }
 
-    /// What waits in the kernel's queues of all addresses, since it was asked last.
+    /// Returns the queuing delay and the drops of all kernel receive queues since the last call.
     #[must_use]
     pub fn kernel_queues(&self) -> KernelQueues {
         let table = self.inner.table.load();
@@ -265,15 +264,14 @@ impl Sockets {
         waiting.fold(KernelQueues::default(), KernelQueues::and)
     }
 
-    /// Sends one datagram from the bound address `from`. Never blocks and never waits.
+    /// Sends one datagram from the bound address `from`. Never blocks.
     pub fn send(&self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
         self.send_on(&self.inner.table.load(), from, to, bytes)
     }
 
-    /// Sends datagrams, each from its `local` to its `peer`, with as few system calls as can be.
-    /// Those with one `local` stay in order. What leaves from an address that is not bound here is
-    /// left in `batch`; of the others, those that the kernel refused are dropped and counted. Never
-    /// blocks and never waits.
+    /// Sends a batch with as few system calls as possible, preserving the order for each source
+    /// address. Datagrams whose source address is not bound remain in `batch`. Those that the
+    /// kernel rejects are dropped and counted. Never blocks.
     pub fn send_batch(&self, batch: &mut Vec<Datagram>) {
         let table = self.inner.table.load();
         for run in batch.chunk_by(|one, next| one.local == next.local) {
@@ -292,7 +290,7 @@ impl Sockets {
         batch.retain(|datagram| !table.contains_key(&datagram.local));
     }
 
-    /// Sends datagrams of one socket.
+    /// Sends consecutive datagrams that share a socket.
     fn send_run(&self, socket: &UdpSocket, run: &[Datagram]) {
         send_many(socket, run, |Datagram { local, peer, bytes }, result| {
             let result = match result {
@@ -339,7 +337,8 @@ impl Sockets {
         let to = SockAddr::from(to);
         let mut result = socket.send_to(bytes, &to);
         if result.as_ref().is_err_and(may_be_of_before) {
-            // Reporting it has cleared it.
+            // The error may belong to an earlier datagram. Reporting it has cleared it, so retry
+            // once.
             result = socket.send_to(bytes, &to);
         }
         result.map(drop)
@@ -361,7 +360,7 @@ impl Sockets {
                 | Errno::EADDRNOTAVAIL,
             ) => (&counters.unsent_unreachable, SendOutcome::Unreachable),
             _ => {
-                tracing::debug!(local = %from, %error, "cannot send");
+                tracing::debug!(local = %from, %error, "cannot send a UDP datagram");
                 (&counters.unsent_failed, SendOutcome::Failed)
             }
         };
@@ -381,14 +380,14 @@ impl fmt::Debug for Sockets {
     }
 }
 
-/// So many refused datagrams wait to be taken.
+/// The capacity of the queue of undeliverable datagrams.
 const REFUSED_QUEUE: usize = 256;
 
-/// Registers a socket for what comes only, errors included: nobody waits for room to send, and to be told of it would
-/// be a wake-up for each datagram sent.
+/// Registers a socket for read and error readiness only. Sends never wait, and write readiness
+/// would cause a wake-up for every datagram sent.
 #[expect(
     deprecated,
-    reason = "its successor is unsafe, for the sake of types whose descriptor may change"
+    reason = "the replacement is unsafe because it supports types whose file descriptor can change"
 )]
 pub(crate) fn readable(socket: UdpSocket) -> io::Result<AsyncFd<UdpSocket>> {
     AsyncFd::with_interest(socket, Interest::READABLE | Interest::ERROR)
@@ -412,13 +411,13 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
             event = "socket.no_timestamps",
             local = %addr,
             %error,
-            "the kernel does not tell how long datagrams wait; overload is noticed by other delays only"
+            "kernel receive timestamps are unavailable; overload detection will ignore socket queuing delay"
         );
     }
     ask_for_errors(&socket, addr)?;
     socket.set_recv_buffer_size(options.receive_buffer_bytes)?;
     socket.set_send_buffer_size(options.send_buffer_bytes)?;
-    // Linux doubles what is asked for, to allow for its own bookkeeping, and caps it silently.
+    // Linux silently caps the requested size, then doubles it to allow for its own overhead.
     let granted_bytes = socket.recv_buffer_size()? / 2;
     if granted_bytes < options.receive_buffer_bytes {
         warn!(
@@ -426,7 +425,7 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
             local = %addr,
             asked_bytes = options.receive_buffer_bytes,
             granted_bytes,
-            "the kernel grants a smaller receive buffer; raise net.core.rmem_max"
+            "the UDP receive buffer is smaller than requested; raise net.core.rmem_max"
         );
     }
     socket.bind(&addr.into())?;

@@ -1,6 +1,5 @@
-//! How long datagrams wait in the kernel until they are read, by the kernel's own stamps
-//! (`SO_TIMESTAMPNS`), and how many it had no room for (`SO_RXQ_OVFL`): the one queue of a node that
-//! nothing else of it sees.
+//! Measures the kernel's UDP receive queues, which are otherwise invisible to the node: how long
+//! datagrams wait (`SO_TIMESTAMPNS`) and how many are dropped (`SO_RXQ_OVFL`).
 
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -10,41 +9,42 @@ use nix::cmsg_space;
 use nix::sys::socket::{ControlMessageOwned, setsockopt, sockopt};
 use nix::sys::time::TimeSpec;
 
-/// What the kernel says with a datagram.
+/// The metadata that the kernel attaches to a received datagram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KernelStamp {
-    /// When it came, since the epoch.
+    /// The arrival time, since the Unix epoch.
     pub(crate) came: Option<Duration>,
-    /// How many the socket has dropped so far, modulo 2^32; nothing is said before the first.
+    /// The socket's total number of drops, modulo 2^32. Absent until the first drop.
     pub(crate) dropped: Option<u32>,
 }
 
-/// The kernel's queue of one socket, as it was since it was asked about last.
+/// Statistics of one socket's receive queue since they were last taken.
 #[derive(Debug)]
 pub(crate) struct SocketBacklog {
     least_ns: AtomicU64,
     dropped: AtomicU64,
-    /// The kernel's own count, when it was seen last.
+    /// The last value seen of the kernel's drop counter.
     counted: AtomicU32,
 }
 
-/// What waits for a node in the kernel's queues.
+/// Statistics of a node's kernel receive queues over an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KernelQueues {
-    /// The least time that a datagram waited, in the socket where that is longest; zero if none came.
+    /// The minimum queuing delay, on the socket where that minimum is highest. Zero if nothing was
+    /// received.
     pub least_wait: Duration,
-    /// Datagrams that were dropped because there was no room.
+    /// The number of datagrams dropped because a receive buffer was full.
     pub dropped: u64,
 }
 
-/// Asks the kernel for stamps on what comes to a socket from now on.
+/// Enables receive timestamps and drop counts on a socket.
 pub(crate) fn ask_for_stamps(socket: &impl AsFd) -> std::io::Result<()> {
     setsockopt(socket, sockopt::ReceiveTimestampns, &true)?;
     setsockopt(socket, sockopt::RxqOvfl, &1)?;
     Ok(())
 }
 
-/// Room for the stamps of one datagram.
+/// Returns a control message buffer for the metadata of one datagram.
 pub(crate) fn room() -> Vec<u8> {
     cmsg_space!(TimeSpec, u32)
 }
@@ -64,9 +64,9 @@ impl KernelStamp {
 }
 
 impl SocketBacklog {
-    /// A datagram with this stamp was read now. Returns how many were dropped since the last.
+    /// Records a datagram that was just read. Returns the number of drops since the previous one.
     pub(crate) fn read(&self, stamp: KernelStamp) -> u32 {
-        // A wall clock that is set in between makes one reading wrong; the least of many is taken.
+        // A step of the wall clock corrupts only one sample, and the minimum of many is reported.
         if let Some(waited) = stamp.came.and_then(|came| since_epoch().checked_sub(came)) {
             let waited_ns = u64::try_from(waited.as_nanos()).unwrap_or(NONE);
             self.least_ns.fetch_min(waited_ns, Ordering::Relaxed);
@@ -77,7 +77,7 @@ impl SocketBacklog {
         more
     }
 
-    /// What was since the last time.
+    /// Returns the statistics and resets them.
     pub(crate) fn take(&self) -> KernelQueues {
         let least_ns = match self.least_ns.swap(NONE, Ordering::Relaxed) {
             NONE => 0,
@@ -96,7 +96,7 @@ impl Default for SocketBacklog {
 }
 
 impl KernelQueues {
-    /// Both together: the longest wait, and all that was dropped.
+    /// Merges two sets of statistics, taking the longer delay and the sum of the drops.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -108,7 +108,7 @@ impl KernelQueues {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "the kernel's stamps are the wall clock's; nothing else is"
+    reason = "kernel receive timestamps use the wall clock"
 )]
 fn since_epoch() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_wait_counts_and_is_forgotten_when_told() {
+    fn take_returns_the_minimum_delay_and_resets_it() {
         let waiting = SocketBacklog::default();
         assert_eq!(waiting.take(), KernelQueues::default());
         for ms in [300, 100, 200] {
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn what_came_in_the_future_did_not_wait() {
+    fn a_timestamp_in_the_future_counts_as_no_delay() {
         let waiting = SocketBacklog::default();
         let came = since_epoch().checked_add(Duration::from_secs(10));
         waiting.read(KernelStamp { came, dropped: None });
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernels_count_is_a_difference_even_when_it_wraps() {
+    fn drops_are_counted_correctly_when_the_kernel_counter_wraps() {
         let waiting = SocketBacklog::default();
         let dropped = |count| waiting.read(KernelStamp { came: None, dropped: Some(count) });
         assert_eq!((dropped(3), dropped(3), dropped(u32::MAX)), (3, 0, u32::MAX - 3));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_queues_the_longest_wait_and_all_drops_count() {
+    fn merging_takes_the_longest_delay_and_sums_the_drops() {
         let one = KernelQueues { least_wait: Duration::from_millis(1), dropped: 2 };
         let other = KernelQueues { least_wait: Duration::from_millis(3), dropped: 1 };
         let both = KernelQueues { least_wait: Duration::from_millis(3), dropped: 3 };

@@ -1,4 +1,4 @@
-//! A network in place of the kernel's, for simulation.
+//! The interface to a simulated network.
 
 use std::fmt::Debug;
 use std::io;
@@ -8,15 +8,15 @@ use tokio::sync::mpsc;
 
 use crate::Datagram;
 
-/// What [`crate::Sockets`] sends through and receives from when there is no kernel beneath them.
+/// A simulated network that [`crate::Sockets`] uses instead of the kernel's.
 ///
-/// No call blocks or waits. What arrives goes into the queue given to [`Wire::bind`]; when that is
-/// full it is dropped.
+/// No method may block. Received datagrams go to the queue passed to [`Wire::bind`], and are
+/// dropped if it is full.
 pub trait Wire: Debug + Send + Sync + 'static {
-    /// From now on, what is sent to `addr` goes into `inbox`.
+    /// Starts delivering datagrams for `addr` to `inbox`.
     ///
     /// # Errors
-    /// The address cannot be had.
+    /// Fails if the address is not available.
     fn bind(&self, addr: SocketAddr, inbox: mpsc::Sender<Vec<Datagram>>) -> io::Result<()>;
 
     /// Undoes [`Wire::bind`].
@@ -25,6 +25,6 @@ pub trait Wire: Debug + Send + Sync + 'static {
     /// Sends one datagram.
     ///
     /// # Errors
-    /// As a kernel would say; the datagram is lost.
+    /// Returns the error that the kernel would return. The datagram is lost.
     fn send(&self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> io::Result<()>;
 }

@@ -1,5 +1,5 @@
-//! Holding floating addresses, with a mover that fails on demand. Time is tokio's, paused, so that
-//! retries cost no real time; the sockets are real, on the loopback interface.
+//! Tests of virtual IP management with a mover that fails on demand. The tokio clock is paused, so
+//! retries take no real time. The sockets are real and use the loopback interface.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use std::collections::{BTreeSet, VecDeque};
@@ -18,12 +18,12 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// Notes what is asked of it; fails as often as it is told to.
+/// A mover that records every call and fails as scripted.
 #[derive(Debug, Default)]
 struct Scripted {
     log: Mutex<Vec<(Instant, &'static str, IpAddr)>>,
     failures: Mutex<VecDeque<&'static str>>,
-    /// Moves wait for a permit while this is set.
+    /// If set, `acquire` waits for a notification.
     gate: Option<Notify>,
 }
 
@@ -94,7 +94,7 @@ impl Rig {
     }
 }
 
-/// Addresses with ports that are free now.
+/// Returns socket addresses with currently unused ports.
 fn addresses(ips: &[&str]) -> BTreeSet<SocketAddr> {
     let free = |ip: &&str| std::net::UdpSocket::bind((*ip, 0)).unwrap().local_addr().unwrap();
     ips.iter().map(free).collect()
@@ -105,7 +105,7 @@ fn none() -> BTreeSet<SocketAddr> {
 }
 
 #[tokio::test]
-async fn bind_takes_an_address_over_from_a_node_that_still_has_it() {
+async fn bind_takes_over_an_address_that_another_node_still_has_bound() {
     let mut dead = rig(Arc::new(Bind), FloatingOptions::default());
     let mut survivor = rig(Arc::new(Bind), FloatingOptions::default());
     let wanted = addresses(&["127.0.2.1", "127.0.2.2"]);
@@ -117,21 +117,21 @@ async fn bind_takes_an_address_over_from_a_node_that_still_has_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn giving_up_is_immediate_for_the_sockets() {
+async fn releasing_an_address_unbinds_its_sockets_immediately() {
     let mover = Arc::new(Scripted::default());
     let mut rig = rig(mover.clone(), FloatingOptions::default());
     let wanted = addresses(&["127.0.2.3"]);
     rig.floating.hold(wanted.clone());
     rig.holds(&wanted).await;
     rig.floating.hold(none());
-    assert_eq!(rig.sockets.bound(), [], "before anything was awaited");
+    assert_eq!(rig.sockets.bound(), [], "unbound synchronously");
     rig.holds(&none()).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert_eq!(mover.actions(), ["acquire", "announce", "release"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_move_that_began_before_cannot_bind_what_was_given_up_since() {
+async fn a_move_in_flight_does_not_bind_an_address_that_was_released_meanwhile() {
     let mover = Arc::new(Scripted { gate: Some(Notify::new()), ..Scripted::default() });
     let rig = rig(mover.clone(), FloatingOptions::default());
     rig.floating.hold(addresses(&["127.0.2.4"]));
@@ -140,11 +140,11 @@ async fn a_move_that_began_before_cannot_bind_what_was_given_up_since() {
     mover.gate.as_ref().unwrap().notify_one();
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(rig.sockets.bound(), []);
-    assert_eq!(mover.actions(), ["acquire", "release"], "and it is taken off the host again");
+    assert_eq!(mover.actions(), ["acquire", "release"], "the address is removed from the host again");
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_are_repeated_with_growing_pauses_while_it_is_wanted() {
+async fn failed_moves_are_retried_with_exponential_backoff() {
     let failures = VecDeque::from(["acquire"; 5]);
     let mover = Arc::new(Scripted { failures: Mutex::new(failures), ..Scripted::default() });
     let options = FloatingOptions {
@@ -162,13 +162,13 @@ async fn failures_are_repeated_with_growing_pauses_while_it_is_wanted() {
     assert_eq!(pauses.len(), 5);
     for (pause, expected_ms) in pauses.iter().zip([100, 200, 400, 800, 800]) {
         let expected = Duration::from_millis(expected_ms);
-        let late = pause.checked_sub(expected).expect("not earlier than it should");
+        let late = pause.checked_sub(expected).expect("the retry is not early");
         assert!(late < Duration::from_millis(5), "{pause:?} for {expected:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wish_that_is_withdrawn_is_not_tried_again() {
+async fn retries_stop_when_the_address_is_no_longer_desired() {
     let failures = VecDeque::from(["acquire"; 1000]);
     let mover = Arc::new(Scripted { failures: Mutex::new(failures), ..Scripted::default() });
     let rig = rig(mover.clone(), FloatingOptions::default());
@@ -177,14 +177,14 @@ async fn a_wish_that_is_withdrawn_is_not_tried_again() {
     rig.floating.hold(none());
     tokio::time::sleep(Duration::from_millis(10)).await;
     let tried = mover.actions().len();
-    // A failed move may have been made half: so it is released once, for certain.
+    // A failed acquire may have partly succeeded, so the address is released once.
     assert_eq!(mover.actions().last(), Some(&"release"));
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert_eq!(mover.actions().len(), tried);
 }
 
 #[tokio::test(start_paused = true)]
-async fn announcements_follow_binding_and_are_repeated_until_it_is_given_up() {
+async fn announcements_follow_binding_and_repeat_until_the_address_is_released() {
     let mover = Arc::new(Scripted::default());
     let mut rig = rig(mover.clone(), FloatingOptions::default());
     let wanted = addresses(&["127.0.2.7"]);
@@ -206,7 +206,7 @@ async fn announcements_follow_binding_and_are_repeated_until_it_is_given_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn ports_of_one_host_address_share_its_move() {
+async fn ports_on_one_ip_address_share_a_move() {
     let mover = Arc::new(Scripted::default());
     let mut rig = rig(mover.clone(), FloatingOptions::default());
     let both = addresses(&["127.0.2.8", "127.0.2.8"]);
@@ -221,7 +221,7 @@ async fn ports_of_one_host_address_share_its_move() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leftovers_of_a_killed_run_are_released_unless_wanted() {
+async fn addresses_left_by_a_killed_process_are_released_unless_desired() {
     let mover = Arc::new(Scripted::default());
     let wanted = addresses(&["127.0.2.9"]);
     let leftovers = ["127.0.2.9", "127.0.2.10"].map(|ip| ip.parse().unwrap());
@@ -243,12 +243,12 @@ async fn leftovers_of_a_killed_run_are_released_unless_wanted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_that_cannot_be_bound_is_acquired_anew_until_it_can() {
+async fn an_address_is_acquired_again_until_binding_succeeds() {
     let mover = Arc::new(Scripted::default());
     let mut rig = rig(mover.clone(), FloatingOptions::default());
     let wanted = addresses(&["127.0.2.11"]);
     let addr = *wanted.first().unwrap();
-    // Somebody without SO_REUSEADDR has it.
+    // Occupy the address with a socket that does not set SO_REUSEADDR.
     let squatter = std::net::UdpSocket::bind(addr).unwrap();
     rig.floating.hold(wanted.clone());
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -260,7 +260,7 @@ async fn an_address_that_cannot_be_bound_is_acquired_anew_until_it_can() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stopping_gives_everything_up() {
+async fn shutdown_releases_all_addresses() {
     let mover = Arc::new(Scripted::default());
     let mut rig = rig(mover.clone(), FloatingOptions::default());
     let wanted = addresses(&["127.0.2.12", "127.0.2.13"]);

@@ -1,8 +1,8 @@
-//! Names, asked of a name server on real sockets.
+//! Tests of DNS resolution against a name server on real sockets.
 
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+#![allow(clippy::unwrap_used, reason = "tests")]
 
-#[allow(unreachable_pub, reason = "in its own crate it is public")]
+#[allow(unreachable_pub, reason = "the module is public in its own crate")]
 #[path = "../../../cluster-tests/harness/src/peers/name_server.rs"]
 mod name_server;
 
@@ -42,7 +42,7 @@ async fn find(locator: &Locator, host: &str) -> Result<Vec<String>, String> {
 }
 
 #[tokio::test]
-async fn a_domain_is_followed_from_naptr_to_addresses_and_remembered() {
+async fn a_domain_is_resolved_through_naptr_srv_and_address_records_and_cached() {
     let server = server(300).await;
     server.naptr("example.test", &[(10, 10, "SIP+D2T", "_sip._tcp.example.test")]);
     server.srv("_sip._tcp.example.test", &[(2, 0, 5062, "b.test"), (1, 0, 5061, "A.test")]);
@@ -65,7 +65,7 @@ async fn a_domain_is_followed_from_naptr_to_addresses_and_remembered() {
         ]
     );
     assert_eq!(find(&locator, "example.test").await.unwrap(), expected);
-    assert_eq!(server.asked().len(), asked.len(), "nothing is asked twice");
+    assert_eq!(server.asked().len(), asked.len(), "the second lookup sends no query");
     let asked = LocateRequest::name("example.test", None).unwrap();
     assert_eq!(locator.last(&asked).unwrap().unwrap().places().count(), 3);
     assert!(locator.is_fresh(&asked, Duration::from_secs(250)));
@@ -73,7 +73,7 @@ async fn a_domain_is_followed_from_naptr_to_addresses_and_remembered() {
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_an_error_that_names_the_records_and_is_remembered() {
+async fn a_missing_domain_is_cached_and_the_error_lists_the_queried_records() {
     let server = server(300).await;
     let locator = locator(&server, CacheOptions::default());
     let why = find(&locator, "no.test").await.unwrap_err();
@@ -88,7 +88,7 @@ async fn what_does_not_exist_is_an_error_that_names_the_records_and_is_remembere
 }
 
 #[tokio::test]
-async fn many_who_ask_at_once_cause_one_question() {
+async fn concurrent_lookups_share_one_query() {
     let server = server(300).await;
     server.host("h.test", &["192.0.2.1".parse().unwrap()]);
     let locator = locator(&server, CacheOptions::default());
@@ -100,7 +100,7 @@ async fn many_who_ask_at_once_cause_one_question() {
 }
 
 #[tokio::test]
-async fn what_has_expired_is_used_while_nobody_answers_and_then_is_not() {
+async fn expired_records_are_served_for_a_limited_time_while_dns_is_down() {
     let server = server(0).await;
     server.host("h.test", &["192.0.2.1".parse().unwrap()]);
     let cache = CacheOptions {
@@ -116,7 +116,7 @@ async fn what_has_expired_is_used_while_nobody_answers_and_then_is_not() {
     let asked = LocateRequest::name("h.test:5060", None).unwrap();
     let mut stale = 0;
     let why = loop {
-        assert!(began.elapsed() < Duration::from_secs(20), "it is used for ever");
+        assert!(began.elapsed() < Duration::from_secs(20), "the expired record is served indefinitely");
         if locator.is_fresh(&asked, Duration::ZERO) {
             tokio::time::sleep(Duration::from_millis(10)).await;
             continue;
@@ -129,10 +129,10 @@ async fn what_has_expired_is_used_while_nobody_answers_and_then_is_not() {
             Err(why) => break why,
         }
     };
-    assert!(stale > 0, "it was never used after its end");
+    assert!(stale > 0, "the expired record was never served");
     assert!(began.elapsed() >= Duration::from_millis(1_600));
     assert!(why.starts_with("h.test:5060: A/AAAA h.test cannot be asked: "), "{why}");
-    // Where it leads now, since somebody answers again.
+    // Once the server responds again, the name resolves to its new address.
     server.host("h.test", &["192.0.2.2".parse().unwrap()]);
     server.be_silent(false);
     loop {

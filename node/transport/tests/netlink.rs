@@ -1,19 +1,21 @@
-//! The kind `netlink`, on three hosts that are network namespaces on one bridge: a client that has
-//! resolved the old holder's hardware address reaches the new holder after the take-over.
+//! Tests of the `netlink` method on three hosts, which are network namespaces on one bridge. A
+//! client that has cached the old owner's MAC address must reach the new owner after a takeover.
 //!
-//! Needs root, and a kernel with network namespaces, veth and bridge. Where they are missing, the
-//! test says what it leaves out. In CI, `HOLDLINE_REQUIRE_NETNS=1` turns that into a failure.
+//! The tests need root and a kernel with network namespaces, veth and bridge support. Otherwise
+//! they print `SKIPPED: …` and append that line to the file named by `HOLDLINE_SKIP_LOG`. Set
+//! `HOLDLINE_REQUIRE_NETNS=1` to make them fail instead.
 //!
-//! Nothing outside the namespaces is touched: the bridge is in a namespace of its own.
+//! Nothing outside the namespaces is changed: the bridge has a namespace of its own.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,
     clippy::disallowed_methods,
-    reason = "tests of real time"
+    reason = "tests that run in real time"
 )]
 
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::Write;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::process::{Command, Output};
 use std::sync::Arc;
@@ -38,7 +40,7 @@ struct Lan {
 }
 
 impl Lan {
-    /// Builds it, or says why it cannot.
+    /// Creates the namespaces and the bridge.
     fn build(test: &str) -> Result<Self, String> {
         let lan = Self { prefix: format!("hl{}{test}", std::process::id()) };
         lan.add("bridge")?;
@@ -59,15 +61,15 @@ impl Lan {
         Ok(lan)
     }
 
-    /// As [`Lan::build`]; without it, says aloud what is left out.
+    /// Like [`Lan::build`], but reports the test as skipped if namespaces are unavailable.
     fn or_say(test: &str) -> Option<Self> {
         match Self::build(test) {
             Ok(lan) => Some(lan),
             Err(reason) if std::env::var_os("HOLDLINE_REQUIRE_NETNS").is_some() => {
-                panic!("no network namespaces: {reason}")
+                panic!("network namespaces are unavailable: {reason}")
             }
             Err(reason) => {
-                eprintln!("LEFT OUT: {test}: no network namespaces here: {reason}");
+                report_skip(&format!("netlink {test}: network namespaces are unavailable: {reason}"));
                 None
             }
         }
@@ -81,7 +83,7 @@ impl Lan {
         ip(&format!("netns add {}", self.ns(host))).map(drop)
     }
 
-    /// Runs `work` in the namespace of `host`, on a thread of its own with a runtime of its own.
+    /// Runs `work` in the namespace of `host`, on a new thread with its own runtime.
     fn on<T: Send + 'static>(
         &self,
         host: &str,
@@ -108,6 +110,17 @@ impl Drop for Lan {
     }
 }
 
+/// Prints a `SKIPPED` line and appends it to the file named by `HOLDLINE_SKIP_LOG`, if that is set.
+fn report_skip(reason: &str) {
+    let line = format!("SKIPPED: {reason}\n");
+    eprint!("{line}");
+    if let Some(path) = std::env::var_os("HOLDLINE_SKIP_LOG") {
+        // A single write keeps the lines of concurrent tests from interleaving.
+        let mut log = File::options().create(true).append(true).open(path).unwrap();
+        log.write_all(line.as_bytes()).unwrap();
+    }
+}
+
 fn ip(args: &str) -> Result<String, String> {
     let output = Command::new("ip").args(args.split(' ')).output();
     match output {
@@ -121,7 +134,8 @@ fn ip(args: &str) -> Result<String, String> {
     }
 }
 
-/// Holds `addr` as a node does, and answers every datagram with `name`, until told to stop.
+/// Holds `addr` as a node does, and responds to every datagram with `name` until `stop` is
+/// cancelled.
 async fn serve(addr: SocketAddr, name: &'static str, announce: bool, stop: CancellationToken) {
     let tasks = TaskTracker::new();
     let (sockets, mut batches) =
@@ -140,7 +154,7 @@ async fn serve(addr: SocketAddr, name: &'static str, announce: bool, stop: Cance
     loop {
         let batch = tokio::select! {
             batch = batches.recv() => batch.unwrap(),
-            // As when it is killed: nothing is given up.
+            // Simulate a kill: the address is not released.
             () = stop.cancelled() => return,
         };
         for datagram in batch {
@@ -149,7 +163,7 @@ async fn serve(addr: SocketAddr, name: &'static str, announce: bool, stop: Cance
     }
 }
 
-/// As netlink, but tells nobody.
+/// A netlink mover that sends no announcements.
 #[derive(Debug)]
 struct Silent(Netlink);
 
@@ -164,13 +178,14 @@ impl AddressMover for Silent {
     }
 }
 
-/// A client that asks `server` every millisecond until `until` answers or `limit` is over.
+/// Polls `server` every millisecond until the host `until` responds. Returns the elapsed time, or
+/// `None` after `limit`.
 fn ask(socket: &UdpSocket, server: SocketAddr, until: &str, limit: Duration) -> Option<Duration> {
     let begin = Instant::now();
     socket.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     let mut buffer = [0; 16];
     while begin.elapsed() < limit {
-        // Refusals of the host that has just lost the address are part of the game.
+        // ICMP errors from the host that just lost the address are expected.
         let _may_be_refused = socket.send_to(b"who?", server);
         if let Ok((length, from)) = socket.recv_from(&mut buffer)
             && from == server
@@ -182,8 +197,8 @@ fn ask(socket: &UdpSocket, server: SocketAddr, until: &str, limit: Duration) -> 
     None
 }
 
-/// The old holder dies (its process; its host keeps the address), the new one takes over. Returns
-/// how long the client was without an answer; `None` if it still was after two seconds.
+/// Kills the old owner's process, which leaves the address on its host, and starts the new owner.
+/// Returns how long the client received no response, or `None` if that exceeded two seconds.
 fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
     let (stop_old, stop_new) = (CancellationToken::new(), CancellationToken::new());
     let stop = stop_old.clone();
@@ -198,7 +213,7 @@ fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
         ask(&socket, addr, NEW, Duration::from_secs(2))
     });
     let first = said.recv().unwrap();
-    assert!(first.is_some(), "the client reaches the first holder");
+    assert!(first.is_some(), "the client reaches the first owner");
     stop_old.cancel();
     old.join().unwrap();
     let stop = stop_new.clone();
@@ -211,33 +226,33 @@ fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
 }
 
 #[test]
-fn with_gratuitous_arp_the_client_follows_at_once_and_without_it_does_not() {
+fn an_ipv4_client_follows_a_takeover_immediately_only_with_gratuitous_arp() {
     let Some(lan) = Lan::or_say("arp") else { return };
     let addr = "10.77.0.100:5060".parse().unwrap();
-    let silence = take_over(&lan, addr, true).expect("an answer within 2 s");
-    eprintln!("IPv4: the client was without an answer for {silence:?}");
+    let silence = take_over(&lan, addr, true).expect("a response within 2 s");
+    eprintln!("IPv4: the client received no response for {silence:?}");
     assert!(silence < Duration::from_millis(500), "{silence:?}");
     let Some(quiet) = Lan::or_say("noarp") else { return };
     let silence = take_over(&quiet, addr, false);
-    eprintln!("IPv4 without announcement: answered after {silence:?}, watched for 2 s");
-    assert_eq!(silence, None, "the announcement is what made it work");
+    eprintln!("IPv4 without announcement: first response after {silence:?} (limit 2 s)");
+    assert_eq!(silence, None, "the takeover depends on the announcement");
 }
 
 #[test]
-fn with_a_neighbour_advertisement_an_ipv6_client_follows_at_once() {
+fn an_ipv6_client_follows_a_takeover_immediately_only_with_a_neighbor_advertisement() {
     let Some(lan) = Lan::or_say("nd") else { return };
     let addr = "[fd77::100]:5060".parse().unwrap();
-    let silence = take_over(&lan, addr, true).expect("an answer within 2 s");
-    eprintln!("IPv6: the client was without an answer for {silence:?}");
+    let silence = take_over(&lan, addr, true).expect("a response within 2 s");
+    eprintln!("IPv6: the client received no response for {silence:?}");
     assert!(silence < Duration::from_millis(500), "{silence:?}");
     let Some(quiet) = Lan::or_say("nond") else { return };
     let silence = take_over(&quiet, addr, false);
-    eprintln!("IPv6 without announcement: answered after {silence:?}, watched for 2 s");
-    assert_eq!(silence, None, "the announcement is what made it work");
+    eprintln!("IPv6 without announcement: first response after {silence:?} (limit 2 s)");
+    assert_eq!(silence, None, "the takeover depends on the announcement");
 }
 
 #[test]
-fn acquiring_and_releasing_twice_is_no_error() {
+fn acquire_and_release_are_idempotent() {
     let Some(lan) = Lan::or_say("twice") else { return };
     for addr in ["10.77.0.101", "fd77::101"] {
         let work = async move || {
@@ -262,7 +277,7 @@ fn acquiring_and_releasing_twice_is_no_error() {
 }
 
 #[test]
-fn a_missing_interface_is_named_and_has_nothing_to_release() {
+fn a_missing_interface_fails_acquire_but_not_release() {
     let netlink = Netlink::new(NetlinkOptions::new("holdline-none"));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let addr: IpAddr = "192.0.2.1".parse().unwrap();
@@ -273,7 +288,7 @@ fn a_missing_interface_is_named_and_has_nothing_to_release() {
 }
 
 #[test]
-fn the_kernel_takes_an_address_from_a_process_that_stays_dead_and_leaves_it_to_one_that_lives() {
+fn the_kernel_removes_an_address_only_after_renewals_stop() {
     let Some(lan) = Lan::or_say("life") else { return };
     let addr = "10.77.0.102:5060".parse().unwrap();
     let stop = CancellationToken::new();
@@ -289,15 +304,15 @@ fn the_kernel_takes_an_address_from_a_process_that_stays_dead_and_leaves_it_to_o
     };
     assert!(wait(true, 5));
     thread::sleep(Duration::from_secs(7));
-    assert!(has(), "it is renewed while it is held");
+    assert!(has(), "the address is renewed while it is held");
     stop.cancel();
     holder.join().unwrap();
-    assert!(has(), "as after a kill it stays at first");
+    assert!(has(), "the address remains briefly after a kill");
     assert!(wait(false, 10), "{}", lan.addresses(OLD));
 }
 
 #[test]
-fn an_address_that_another_host_has_too_is_noticed() {
+fn renewal_detects_an_address_conflict() {
     let Some(lan) = Lan::or_say("two") else { return };
     let addr: IpAddr = "10.77.0.103".parse().unwrap();
     let renew = || {
@@ -314,16 +329,16 @@ fn an_address_that_another_host_has_too_is_noticed() {
 }
 
 #[test]
-fn an_interface_without_a_carrier_is_of_no_use() {
+fn the_check_fails_on_an_interface_without_a_carrier() {
     let Some(lan) = Lan::or_say("down") else { return };
     let check =
         || lan.on(NEW, async || Netlink::new(NetlinkOptions::new("eth0")).check()).join().unwrap();
     check().unwrap();
-    // The cable is pulled at the other end.
+    // Take down the other end of the link.
     ip(&format!("-n {} link set {NEW} down", lan.ns("bridge"))).unwrap();
     assert!(matches!(check(), Err(MoveError::NoCarrier { .. })));
     ip(&format!("-n {} link set {NEW} up", lan.ns("bridge"))).unwrap();
-    // The kernel notices the carrier a little later.
+    // The kernel detects the carrier after a short delay.
     let limit = Instant::now() + Duration::from_secs(5);
     while check().is_err() && Instant::now() < limit {
         std::thread::sleep(Duration::from_millis(10));

@@ -1,5 +1,5 @@
-//! Sockets on the loopback interface. Each test uses addresses of its own in 127.0.0.0/8, with
-//! ports that the system chooses.
+//! Tests of UDP sockets on the loopback interface. Each test uses its own addresses in 127.0.0.0/8,
+//! with ephemeral ports.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use std::net::SocketAddr;
@@ -35,7 +35,7 @@ async fn next(batches: &mut Batches) -> Datagram {
     batch.into_iter().next().unwrap()
 }
 
-/// Counts what is counted on this thread while it lives; the tests' runtimes have one thread.
+/// Reads the counters that were registered inside [`counted`].
 struct CountedSends {
     snapshotter: Snapshotter,
     totals: std::cell::RefCell<std::collections::BTreeMap<String, u64>>,
@@ -51,7 +51,7 @@ fn counted<T>(make: impl FnOnce() -> T) -> (T, CountedSends) {
 impl CountedSends {
     fn total(&self, name: &str, reason: &str) -> u64 {
         let mut totals = self.totals.borrow_mut();
-        // A snapshot takes the counts away.
+        // Taking a snapshot resets the counters, so accumulate them.
         for (key, _, _, value) in self.snapshotter.snapshot().into_vec() {
             let (_, key) = key.into_parts();
             let label = key.labels().next().map_or("", |label| label.value());
@@ -97,7 +97,7 @@ async fn receives_on_and_sends_from_the_bound_address() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_not_bound_sends_nothing() {
+async fn sending_from_an_unbound_address_fails() {
     let ((sockets, _batches), counted) = counted(|| sockets(SocketOptions::default()));
     let local = sockets.bind(addr("127.0.1.2:0")).unwrap();
     let peer = client("127.0.1.2").local_addr().unwrap();
@@ -110,7 +110,7 @@ async fn an_address_that_is_not_bound_sends_nothing() {
 }
 
 #[tokio::test]
-async fn an_address_can_be_bound_again_and_again() {
+async fn an_address_can_be_rebound_repeatedly() {
     let (sockets, mut batches) = sockets(SocketOptions::default());
     let local = sockets.bind(addr("127.0.1.3:0")).unwrap();
     let peer = client("127.0.1.3");
@@ -124,7 +124,7 @@ async fn an_address_can_be_bound_again_and_again() {
     }
 }
 
-/// The survivor on the same host: it binds what a paused process still has bound.
+/// Simulates a takeover on one host, where a paused process still has the address bound.
 #[tokio::test]
 async fn the_socket_bound_last_gets_the_datagrams() {
     let (paused, mut paused_batches) = sockets(SocketOptions::default());
@@ -139,8 +139,8 @@ async fn the_socket_bound_last_gets_the_datagrams() {
             peer.send_to(b"2", local).unwrap();
             assert_eq!(next(&mut survivor_batches).await.bytes, "2");
         }
-        assert!(paused_batches.try_recv().is_err(), "the paused one gets nothing");
-        // Handed back: the earlier socket gets datagrams again, at once.
+        assert!(paused_batches.try_recv().is_err(), "the paused node receives nothing");
+        // After failback, the earlier socket receives datagrams again immediately.
         survivor.unbind(local);
         wait_until_closed(local, 1).await;
         peer.send_to(b"3", local).unwrap();
@@ -149,7 +149,8 @@ async fn the_socket_bound_last_gets_the_datagrams() {
     }
 }
 
-/// Waits until only `left` sockets are bound to `local`: closing happens on the receive task.
+/// Waits until only `left` sockets are bound to `local`. The receive task closes sockets
+/// asynchronously.
 async fn wait_until_closed(local: SocketAddr, left: usize) {
     let port = format!(":{:04X} ", local.port());
     let count = || {
@@ -166,7 +167,7 @@ async fn wait_until_closed(local: SocketAddr, left: usize) {
 }
 
 #[tokio::test]
-async fn without_reuse_a_bound_address_is_refused_and_named() {
+async fn without_reuse_binding_an_address_in_use_fails_and_names_it() {
     let options = SocketOptions { reuse_address: false, ..SocketOptions::default() };
     let (first, _batches) = sockets(options);
     let (second, _more) = sockets(options);
@@ -177,7 +178,7 @@ async fn without_reuse_a_bound_address_is_refused_and_named() {
 }
 
 #[tokio::test]
-async fn wildcards_and_foreign_addresses_are_refused() {
+async fn wildcard_and_nonlocal_addresses_are_rejected() {
     let (sockets, _batches) = sockets(SocketOptions::default());
     for wildcard in ["0.0.0.0:0", "[::]:0"] {
         let error = sockets.bind(addr(wildcard)).unwrap_err();
@@ -191,7 +192,7 @@ async fn wildcards_and_foreign_addresses_are_refused() {
 }
 
 #[tokio::test]
-async fn the_largest_datagram_passes() {
+async fn a_datagram_of_the_maximum_size_is_received() {
     let (sockets, mut batches) = sockets(SocketOptions::default());
     let local = sockets.bind(addr("127.0.1.6:0")).unwrap();
     let peer = client("127.0.1.6");
@@ -201,7 +202,7 @@ async fn the_largest_datagram_passes() {
 }
 
 #[tokio::test]
-async fn too_long_and_empty_datagrams_are_dropped_and_counted() {
+async fn oversized_and_empty_datagrams_are_dropped_and_counted() {
     let options = SocketOptions { max_datagram_bytes: 100, ..SocketOptions::default() };
     let ((sockets, mut batches), counted) = counted(|| sockets(options));
     let local = sockets.bind(addr("127.0.1.7:0")).unwrap();
@@ -217,14 +218,14 @@ async fn too_long_and_empty_datagrams_are_dropped_and_counted() {
     assert_eq!(too_long, SendOutcome::TooLong);
 }
 
-/// Waits without letting the runtime do anything, as a node does whose processors are busy.
+/// Blocks the runtime for `time`, to simulate a node with no idle CPU.
 fn busy_for(peer: &std::net::UdpSocket, time: Duration) {
     peer.set_read_timeout(Some(time)).unwrap();
     peer.recv(&mut [0; 16]).unwrap_err();
 }
 
 #[tokio::test]
-async fn what_waits_in_the_kernel_is_told() {
+async fn kernel_queuing_delay_is_reported() {
     let (sockets, mut batches) = sockets(SocketOptions::default());
     let local = sockets.bind(addr("127.0.1.40:0")).unwrap();
     let peer = client("127.0.1.40");
@@ -237,11 +238,11 @@ async fn what_waits_in_the_kernel_is_told() {
     next(&mut batches).await;
     let waited = sockets.kernel_queues().least_wait;
     assert!(!waited.is_zero() && waited < Duration::from_millis(80), "{waited:?}");
-    assert_eq!(sockets.kernel_queues(), KernelQueues::default(), "nothing came since");
+    assert_eq!(sockets.kernel_queues(), KernelQueues::default(), "nothing was received since the last call");
 }
 
 #[tokio::test]
-async fn what_the_kernel_had_no_room_for_is_counted() {
+async fn kernel_receive_buffer_overflows_are_counted() {
     let options = SocketOptions { receive_buffer_bytes: 8 << 10, ..SocketOptions::default() };
     let ((sockets, mut batches), counted) = counted(|| sockets(options));
     let local = sockets.bind(addr("127.0.1.41:0")).unwrap();
@@ -251,7 +252,7 @@ async fn what_the_kernel_had_no_room_for_is_counted() {
     }
     let kept = batches.recv().await.unwrap().len();
     assert!((1..200).contains(&kept), "{kept} of 200");
-    peer.send_to(b"and one more, with which the kernel tells", local).unwrap();
+    peer.send_to(b"carries the kernel's drop count", local).unwrap();
     next(&mut batches).await;
     let lost = 200 - u64::try_from(kept).unwrap();
     assert_eq!(sockets.kernel_queues().dropped, lost);
@@ -276,7 +277,7 @@ async fn a_full_queue_drops_the_newest_and_counts_them() {
 }
 
 #[tokio::test]
-async fn batches_keep_order_and_bound() {
+async fn batches_preserve_order_and_respect_the_size_limit() {
     let options = SocketOptions { batch_datagrams: 16, ..SocketOptions::default() };
     let (sockets, mut batches) = sockets(options);
     let local = sockets.bind(addr("127.0.1.9:0")).unwrap();
@@ -297,7 +298,7 @@ async fn batches_keep_order_and_bound() {
 }
 
 #[tokio::test]
-async fn a_peer_that_is_gone_harms_nobody() {
+async fn an_unreachable_peer_does_not_affect_other_peers() {
     let (sockets, mut batches) = sockets(SocketOptions::default());
     let local = sockets.bind(addr("127.0.1.10:0")).unwrap();
     let gone = client("127.0.1.10").local_addr().unwrap();
@@ -310,7 +311,7 @@ async fn a_peer_that_is_gone_harms_nobody() {
 }
 
 #[tokio::test]
-async fn a_batch_is_sent_in_order_and_what_has_no_socket_comes_back() {
+async fn send_batch_preserves_order_and_leaves_datagrams_with_an_unbound_source() {
     for ip in ["127.0.1.11", "::1"] {
         let (sockets, _batches) = sockets(SocketOptions::default());
         let local = sockets.bind(SocketAddr::new(ip.parse().unwrap(), 0)).unwrap();
@@ -332,7 +333,7 @@ async fn a_batch_is_sent_in_order_and_what_has_no_socket_comes_back() {
 }
 
 #[tokio::test]
-async fn a_datagram_that_the_kernel_refuses_does_not_stop_those_after_it() {
+async fn a_datagram_that_the_kernel_rejects_does_not_stop_the_rest_of_the_batch() {
     let ((sockets, _batches), counted) = counted(|| sockets(SocketOptions::default()));
     let local = sockets.bind(addr("127.0.1.13:0")).unwrap();
     let receiver = client("127.0.1.13");
@@ -363,7 +364,7 @@ async fn stopping_ends_all_receive_tasks() {
     assert!(matches!(sockets.bind(addr("127.0.1.12:0")), Err(BindError::Stopping { .. })));
 }
 
-/// A network that carries each datagram back to where it came from.
+/// A simulated network that echoes every datagram to its sender.
 #[derive(Debug, Default)]
 struct Echo(parking_lot::Mutex<std::collections::BTreeMap<SocketAddr, mpsc::Sender<Vec<Datagram>>>>);
 
@@ -386,7 +387,7 @@ impl holdline_transport::Wire for Echo {
 }
 
 #[tokio::test]
-async fn a_simulated_network_takes_the_kernel_s_place() {
+async fn sockets_work_on_a_simulated_network() {
     let wire = std::sync::Arc::new(Echo::default());
     let stop = CancellationToken::new();
     let (sockets, mut batches) =
@@ -402,7 +403,7 @@ async fn a_simulated_network_takes_the_kernel_s_place() {
 }
 
 #[tokio::test]
-async fn what_nobody_receives_is_told_and_harms_no_other_datagram() {
+async fn undeliverable_datagrams_are_reported_and_do_not_affect_others() {
     for ip in ["127.0.1.20", "::1"] {
         let (sockets, mut batches) = sockets(SocketOptions::default());
         let mut refused = sockets.refused();

@@ -1,6 +1,7 @@
-//! Connections on real sockets: one suite for every transport, and what only some of them have.
+//! Tests of connections on real sockets: a common suite for all transports, and transport-specific
+//! tests.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -35,7 +36,7 @@ const OK: &str = "SIP/2.0 200 OK\r\nCall-ID: 1\r\nContent-Length: 0\r\n\r\n";
 trait TestWire: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> TestWire for T {}
 
-/// The far end of a connection.
+/// The remote end of a connection.
 enum Client {
     Bytes(Box<dyn TestWire>),
     WebSocket(Box<WebSocketStream<Box<dyn TestWire>>>),
@@ -71,7 +72,7 @@ impl Client {
         }
     }
 
-    /// Reads as many bytes as `expected` has.
+    /// Reads from the connection and asserts that it receives `expected`.
     async fn expect(&mut self, expected: &str) {
         match self {
             Self::Bytes(wire) => {
@@ -86,7 +87,7 @@ impl Client {
         }
     }
 
-    /// Waits until the other side has closed.
+    /// Waits until the server closes the connection.
     async fn expect_end(&mut self) {
         match self {
             Self::Bytes(wire) => {
@@ -111,12 +112,12 @@ fn client_config(folder: &Path) -> ClientConfig {
         .with_no_client_auth()
 }
 
-/// Writes a certificate of its own for 127.0.0.1, valid until the given year.
+/// Writes a new CA and a certificate for 127.0.0.1 that expires in the year `until`.
 fn write_certificate(folder: &Path, until: i32) {
     write_certificate_for(folder, until, Vec::new());
 }
 
-/// The same, with other names, too.
+/// Like [`write_certificate`], with additional subject alternative names.
 fn write_certificate_for(folder: &Path, until: i32, names: Vec<rcgen::SanType>) {
     let mut params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
@@ -199,11 +200,11 @@ async fn suite(transport: Transport) {
     client.expect_end().await;
     bench.until_connections(0).await;
     assert_eq!(bench.streams.send(hop, Bytes::new()), StreamOutcome::NoConnection);
-    assert!(TcpStream::connect(local).await.is_err(), "nothing listens any more");
+    assert!(TcpStream::connect(local).await.is_err(), "the listener is closed");
 }
 
 #[tokio::test]
-async fn connections_wait_for_a_listener_that_rests_and_end_with_it() {
+async fn connections_survive_a_suspended_listener_and_close_with_it() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
     let mut client = Client::connect(Transport::Tcp, local, bench.folder.path()).await;
@@ -211,9 +212,9 @@ async fn connections_wait_for_a_listener_that_rests_and_end_with_it() {
     let (hop, _) = bench.packet().await;
     let answer = || bench.streams.send(hop, Bytes::from_static(OK.as_bytes()));
     assert!(bench.streams.rest(Transport::Tcp, local));
-    assert_eq!(answer(), StreamOutcome::NoConnection, "nothing is said meanwhile");
+    assert_eq!(answer(), StreamOutcome::NoConnection, "nothing is sent while suspended");
     let refused = async { while TcpStream::connect(local).await.is_ok() {} };
-    timeout(LIMIT, refused).await.expect("nobody new comes in");
+    timeout(LIMIT, refused).await.expect("new connections are rejected");
     assert_eq!(bench.streams.listen(Transport::Tcp, local).unwrap(), local);
     assert_eq!(answer(), StreamOutcome::Queued);
     client.expect(OK).await;
@@ -266,7 +267,7 @@ async fn a_connection_is_opened_once_and_used_for_both_directions() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_sent_comes_back() {
+async fn a_message_is_reported_as_unsent_if_the_connection_cannot_be_opened() {
     let mut bench = Bench::new(StreamOptions::default());
     let nobody = TcpListener::bind(HERE).await.unwrap().local_addr().unwrap();
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
@@ -277,12 +278,13 @@ async fn what_cannot_be_sent_comes_back() {
     bench.until_connections(0).await;
     let web_socket = Hop { transport: Transport::Ws, ..hop };
     let outcome = bench.streams.dial(web_socket, None, Bytes::new());
-    assert_eq!(outcome, StreamOutcome::Refused, "only clients open those");
+    assert_eq!(outcome, StreamOutcome::Refused, "only clients open WebSockets");
 }
 
-/// Its peer says it once: what was not read when a slot moves, and its address with it, is a hang-up that nobody hears.
+/// Peers do not retransmit over reliable transports. A BYE left unread when its address moves would
+/// be lost.
 #[tokio::test]
-async fn what_came_before_an_address_was_given_up_is_read() {
+async fn messages_received_before_an_address_is_released_are_still_delivered() {
     for transport in [Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss] {
         let mut bench = Bench::new(StreamOptions { queue_messages: 1, ..StreamOptions::default() });
         let local = bench.streams.listen(transport, HERE).unwrap();
@@ -292,7 +294,7 @@ async fn what_came_before_an_address_was_given_up_is_read() {
         }
         bench.packet().await;
         bench.streams.close(transport, local);
-        // The node is busy.
+        // Simulate a busy node.
         tokio::time::sleep(Duration::from_millis(600)).await;
         for _ in 1..100 {
             assert_eq!(bench.packet().await.1, OPTIONS);
@@ -303,9 +305,10 @@ async fn what_came_before_an_address_was_given_up_is_read() {
     }
 }
 
-/// To its peer a connection is open once the kernel has it. One that was just closed is opened again at once.
+/// A peer considers a connection open as soon as it is in the backlog, and reconnects immediately
+/// after a close.
 #[tokio::test]
-async fn what_came_over_a_connection_that_was_not_accepted_yet_is_read() {
+async fn messages_on_connections_in_the_backlog_are_delivered_when_the_listener_stops() {
     for give_up in [Streams::close, Streams::rest] {
         let mut bench = Bench::new(StreamOptions::default());
         let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
@@ -316,9 +319,10 @@ async fn what_came_over_a_connection_that_was_not_accepted_yet_is_read() {
     }
 }
 
-/// As a shard does that has many calls for one carrier in one turn, or in a takeover.
+/// A shard sends such a burst during a takeover, or when it handles many calls for one carrier at
+/// once.
 #[tokio::test]
-async fn a_burst_to_one_peer_waits_until_it_is_written() {
+async fn a_burst_to_one_peer_is_queued_and_delivered_in_order() {
     let mut far = Bench::new(StreamOptions::default());
     let near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tcp, HERE).unwrap();
@@ -337,7 +341,7 @@ async fn a_burst_to_one_peer_waits_until_it_is_written() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_peer_that_is_cut_or_gone_comes_back() {
+async fn queued_messages_are_reported_as_unsent_if_the_peer_is_slow_or_disconnects() {
     for (is_gone, write_queue_bytes) in [(false, 64 << 10), (true, 1 << 30)] {
         let write_timeout = Duration::from_millis(if is_gone { 60_000 } else { 200 });
         let options =
@@ -351,7 +355,7 @@ async fn what_waits_for_a_peer_that_is_cut_or_gone_comes_back() {
         near.streams.dial(hop, None, large.clone());
         let (socket, _) = far.accept().await.unwrap();
         let mut queued = 1;
-        // More than the kernel takes on both sides.
+        // Send more than the kernel buffers on both sides can hold.
         while queued < 1_000 && near.streams.send(hop, large.clone()) == StreamOutcome::Queued {
             queued += 1;
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -365,7 +369,7 @@ async fn what_waits_for_a_peer_that_is_cut_or_gone_comes_back() {
 }
 
 #[tokio::test]
-async fn a_peer_whose_certificate_is_not_trusted_is_not_spoken_to() {
+async fn nothing_is_sent_to_a_peer_with_an_untrusted_certificate() {
     let far = Bench::new(StreamOptions::default());
     let mut near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
@@ -377,10 +381,10 @@ async fn a_peer_whose_certificate_is_not_trusted_is_not_spoken_to() {
 }
 
 #[tokio::test]
-async fn a_peer_has_to_prove_the_sip_domain_that_was_meant() {
+async fn a_server_certificate_must_match_the_intended_sip_domain() {
     let uri = rcgen::SanType::URI("sip:carrier.test".try_into().unwrap());
     let dns = rcgen::SanType::DnsName("other.test".try_into().unwrap());
-    // Of two kinds of names the URIs count alone (RFC 5922 section 7.1).
+    // If a certificate has both, SIP URIs take precedence over DNS names (RFC 5922 section 7.1).
     for (names, good, bad) in [
         (vec![uri, dns.clone()], "carrier.test", "other.test"),
         (vec![dns], "other.test", "carrier.test"),
@@ -403,12 +407,12 @@ async fn a_peer_has_to_prove_the_sip_domain_that_was_meant() {
 }
 
 #[tokio::test]
-async fn a_trunk_is_shown_a_certificate_of_its_own() {
+async fn a_trunk_can_have_its_own_client_certificate() {
     let far = Bench::new(StreamOptions::default());
     let mut near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
     let local = near.streams.listen(Transport::Tls, HERE).unwrap();
-    // The far end wants certificates of its own authority, and only the trunk's is.
+    // The remote end requires a certificate from its own CA, which issued only the trunk's.
     let files = TlsFiles { clients: ClientCertificates::Required, ..far.files.clone() };
     far.streams.tls().load(&files).unwrap();
     let identity = Tls::for_trunk("carrier");
@@ -426,13 +430,13 @@ async fn a_trunk_is_shown_a_certificate_of_its_own() {
         assert_eq!(
             identities.as_deref(),
             Some(&["127.0.0.1".to_owned()][..]),
-            "each knows the other"
+            "each side knows the other's identity"
         );
     }
 }
 
 #[tokio::test]
-async fn a_client_that_shows_no_certificate_is_nobody() {
+async fn a_client_without_a_certificate_has_no_identities() {
     let mut bench = Bench::new(StreamOptions::default());
     let files = TlsFiles { clients: ClientCertificates::Asked, ..bench.files.clone() };
     bench.streams.tls().load(&files).unwrap();
@@ -444,7 +448,7 @@ async fn a_client_that_shows_no_certificate_is_nobody() {
 }
 
 #[tokio::test]
-async fn the_only_connection_from_a_host_is_found_and_of_two_none() {
+async fn a_connection_is_found_by_peer_ip_only_if_it_is_unique() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
     let gone = Hop { transport: Transport::Tcp, local, peer: "127.0.0.1:1".parse().unwrap() };
@@ -459,14 +463,14 @@ async fn the_only_connection_from_a_host_is_found_and_of_two_none() {
 }
 
 #[tokio::test]
-async fn clients_without_a_certificate_are_refused_if_one_is_required() {
+async fn clients_without_a_certificate_are_rejected_if_one_is_required() {
     let bench = Bench::new(StreamOptions::default());
     let files = TlsFiles { clients: ClientCertificates::Required, ..bench.files.clone() };
     bench.streams.tls().load(&files).unwrap();
     let local = bench.streams.listen(Transport::Tls, HERE).unwrap();
     let socket = TcpStream::connect(local).await.unwrap();
     let connector = TlsConnector::from(Arc::new(client_config(bench.folder.path())));
-    // With TLS 1.3 the client learns of the refusal when it reads.
+    // With TLS 1.3 the client only sees the rejection on its first read.
     let connected = connector.connect(ServerName::IpAddress(local.ip().into()), socket).await;
     if let Ok(mut stream) = connected {
         let mut rest = Vec::new();
@@ -475,7 +479,7 @@ async fn clients_without_a_certificate_are_refused_if_one_is_required() {
 }
 
 #[tokio::test]
-async fn a_certificate_is_read_again_and_open_connections_stay() {
+async fn reloading_a_certificate_keeps_connections_open() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tls, HERE).unwrap();
     let every = Duration::from_millis(20);
@@ -499,7 +503,7 @@ async fn a_certificate_is_read_again_and_open_connections_stay() {
 }
 
 #[tokio::test]
-async fn idle_stalled_and_wrong_peers_are_closed() {
+async fn idle_stalled_and_non_sip_connections_are_closed() {
     let options = StreamOptions {
         idle_timeout: Duration::from_millis(150),
         message_timeout: Duration::from_millis(100),
@@ -520,7 +524,7 @@ async fn idle_stalled_and_wrong_peers_are_closed() {
 }
 
 #[tokio::test]
-async fn whoever_was_answered_keeps_its_place_and_silence_makes_room() {
+async fn idle_and_rejected_connections_are_evicted_but_authenticated_ones_are_not() {
     let options = StreamOptions {
         max_connections: 8,
         max_connections_per_source: 2,
@@ -556,7 +560,7 @@ async fn whoever_was_answered_keeps_its_place_and_silence_makes_room() {
 }
 
 #[tokio::test]
-async fn a_stranger_is_closed_after_a_while_and_a_trunk_may_be_silent() {
+async fn an_idle_connection_times_out_unless_its_source_is_known() {
     for (known, is_closed) in [(vec![], true), (vec!["127.0.0.0/8".parse().unwrap()], false)] {
         let stranger_timeout = Duration::from_millis(100);
         let options = StreamOptions { known, stranger_timeout, ..StreamOptions::default() };
@@ -569,7 +573,7 @@ async fn a_stranger_is_closed_after_a_while_and_a_trunk_may_be_silent() {
 }
 
 #[tokio::test]
-async fn a_web_page_may_connect_if_it_is_one_of_ours() {
+async fn a_web_socket_is_accepted_only_from_an_allowed_origin() {
     let web_origins = Some(vec!["example.com".to_owned()]);
     let bench = Bench::new(StreamOptions { web_origins, ..StreamOptions::default() });
     let local = bench.streams.listen(Transport::Ws, HERE).unwrap();

@@ -1,4 +1,5 @@
-//! Name servers, asked by hickory. It keeps no answers: the [`super::Locator`]'s cache does.
+//! A DNS client built on hickory. Its own cache is disabled, because [`super::Locator`] caches
+//! responses.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -15,14 +16,14 @@ use holdline_sip::locate::{DnsAnswer, DnsQuestion, DnsRecordKind, DnsReply, Napt
 
 use super::Resolver;
 
-/// Which name servers, and how patiently.
+/// The name servers to query, with timeout and retry settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DnsOptions {
-    /// Who is asked; empty: those of the system (`/etc/resolv.conf`).
+    /// The name servers. If empty, those in `/etc/resolv.conf` are used.
     pub servers: Vec<SocketAddr>,
-    /// How long one answer is waited for.
+    /// The timeout for one attempt.
     pub timeout: Duration,
-    /// How often a question is asked again.
+    /// The number of retries after a failed attempt.
     pub attempts: usize,
 }
 
@@ -32,14 +33,14 @@ impl Default for DnsOptions {
     }
 }
 
-/// Why names cannot be asked for.
+/// The DNS client could not be created.
 #[derive(Debug, thiserror::Error)]
-#[error("name servers cannot be asked: {reason}; name them in dns.servers")]
+#[error("cannot set up the DNS client: {reason}; list the name servers in dns.servers")]
 pub struct DnsError {
     reason: String,
 }
 
-/// Name servers.
+/// A [`Resolver`] that queries real name servers.
 #[derive(Clone)]
 pub struct NameServers {
     resolver: TokioResolver,
@@ -52,10 +53,10 @@ impl std::fmt::Debug for NameServers {
 }
 
 impl NameServers {
-    /// Gets ready; asks nobody yet. Call it within a tokio runtime.
+    /// Creates the client without sending a query. Must be called within a tokio runtime.
     ///
     /// # Errors
-    /// The system's name servers cannot be found out.
+    /// Fails if the system's resolver configuration cannot be read.
     pub fn new(options: &DnsOptions) -> Result<Self, DnsError> {
         let failed = |error: NetError| DnsError { reason: error.to_string() };
         let provider = TokioRuntimeProvider::default();
@@ -125,7 +126,8 @@ impl NameServers {
 #[async_trait]
 impl Resolver for NameServers {
     async fn ask(&self, question: &DnsQuestion) -> DnsReply {
-        // With a dot at the end no domain of the system's is searched.
+        // The trailing dot makes the name fully qualified, which disables the system's search
+        // domains.
         let name = match Name::from_ascii(format!("{}.", question.name)) {
             Ok(name) => name,
             Err(error) => return DnsReply::Failed { reason: error.to_string() },
@@ -153,7 +155,7 @@ fn reply(records: &[Record], answer: DnsAnswer, is_empty: bool) -> DnsReply {
     DnsReply::Answer { answer, ttl: Duration::from_secs(ttl.into()) }
 }
 
-/// A name in its one form; empty for the root.
+/// Returns the name in lower case without the trailing dot. The root becomes an empty string.
 fn plain(name: &Name) -> String {
     let name = name.to_ascii();
     name.strip_suffix('.').unwrap_or(&name).to_ascii_lowercase()

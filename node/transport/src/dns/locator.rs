@@ -1,4 +1,4 @@
-//! Where names lead: asked for as the walk says, remembered, shared.
+//! Resolves SIP hosts to addresses (RFC 3263), caching results and sharing concurrent queries.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -20,18 +20,18 @@ use tokio_util::task::TaskTracker;
 
 use super::Resolver;
 
-/// Limits and times of a [`Locator`].
+/// Limits and timeouts of a [`Locator`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocatorOptions {
-    /// How long answers are remembered.
+    /// Settings of the DNS record cache.
     pub cache: CacheOptions,
-    /// How long one question may take, all attempts together.
+    /// The timeout for one query, including retries and time spent queued.
     pub timeout: Duration,
-    /// Questions under way at the same time.
+    /// The maximum number of queries in flight.
     pub concurrent: usize,
-    /// Questions under way or waiting to be; what comes beyond fails at once.
+    /// The maximum number of queries in flight or queued. Further queries fail immediately.
     pub waiting: usize,
-    /// Hosts of which it is remembered where they lead.
+    /// The maximum number of hosts whose result is cached. The least recently used is evicted.
     pub capacity: usize,
 }
 
@@ -47,7 +47,7 @@ impl Default for LocatorOptions {
     }
 }
 
-/// Where names lead. Cloning gives another handle.
+/// A caching RFC 3263 resolver. Clones share the same state.
 #[derive(Clone)]
 pub struct Locator {
     inner: Arc<LocatorShared>,
@@ -57,7 +57,7 @@ struct LocatorShared {
     resolver: Option<Arc<dyn Resolver>>,
     means: LocateMeans,
     options: LocatorOptions,
-    /// Nothing waits while it is held.
+    /// Never held across an await.
     state: Mutex<LocatorState>,
     room: Semaphore,
     tasks: TaskTracker,
@@ -68,7 +68,7 @@ struct LocatorShared {
 struct LocatorState {
     cache: DnsCache,
     found: BTreeMap<LocateRequest, FoundServers>,
-    /// Questions under way; what waits for one is told by its end.
+    /// Pending queries. Each channel closes when its query completes.
     asking: HashMap<DnsQuestion, watch::Receiver<()>>,
 }
 
@@ -80,7 +80,8 @@ struct FoundServers {
 }
 
 impl Locator {
-    /// Knows nothing yet. Questions are asked on `tasks`, and given up when `stop` is cancelled.
+    /// Creates a locator with an empty cache. Queries run on `tasks` and are abandoned when `stop`
+    /// is cancelled.
     #[must_use]
     pub fn new(
         resolver: Arc<dyn Resolver>,
@@ -92,7 +93,7 @@ impl Locator {
         Self::build(Some(resolver), means, options, tasks, stop)
     }
 
-    /// Has nobody to ask: finds addresses only.
+    /// Creates a locator without a DNS client. It resolves only IP address literals.
     #[must_use]
     pub fn deaf(means: LocateMeans) -> Self {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
@@ -124,8 +125,8 @@ impl Locator {
         }
     }
 
-    /// Where a name led when it was asked for last; `None` if it never was. It may have expired: see
-    /// [`Locator::is_fresh`]. Never waits.
+    /// Returns the most recent result for a host, or `None` if there is none. The result may have
+    /// expired; see [`Locator::is_fresh`]. Never waits.
     #[must_use]
     pub fn last(&self, asked: &LocateRequest) -> Option<Result<Arc<Location>, LocateError>> {
         let now = self.inner.now();
@@ -135,18 +136,18 @@ impl Locator {
         Some(found.outcome.clone())
     }
 
-    /// Whether what is known of a name need not be asked for again within `ahead`.
+    /// Returns whether the cached result for a host remains valid for at least `ahead`.
     #[must_use]
     pub fn is_fresh(&self, asked: &LocateRequest, ahead: Duration) -> bool {
         let now = self.inner.now() + ahead;
         self.inner.state.lock().found.get(asked).is_some_and(|found| now < found.until)
     }
 
-    /// Finds out where a name leads; what is known for longer than `ahead` is not asked for again.
-    /// Cancel-safe: what was asked is remembered all the same.
+    /// Resolves a host. Cached records that remain valid for longer than `ahead` are not queried
+    /// again. Cancel-safe: queries already started still populate the cache.
     ///
     /// # Errors
-    /// Why it leads nowhere, naming the record.
+    /// Fails if the host does not resolve. The error names the records that were queried.
     pub async fn find(
         &self,
         asked: &LocateRequest,
@@ -162,21 +163,21 @@ impl Locator {
                 questions.into_iter().map(|question| self.ask(question)).collect();
             let Some(asking) = asking else {
                 let (asked, reason) =
-                    (asked.to_string(), "too many questions are under way".into());
+                    (asked.to_string(), "too many DNS queries are pending".into());
                 return Err(LocateError::Failed { asked, question: first, reason });
             };
             join_all(asking.into_iter().map(|mut end| async move {
-                // An error is the end: the other side is gone.
+                // `changed` fails once the query task drops the sender, which signals completion.
                 while end.changed().await.is_ok() {}
             }))
             .await;
         }
-        let (asked, question) = (asked.to_string(), "what was answered".to_owned());
-        let reason = "it expires faster than it can be asked for".to_owned();
+        let (asked, question) = (asked.to_string(), "the DNS records".to_owned());
+        let reason = "they expire before resolution completes".to_owned();
         Err(LocateError::Failed { asked, question, reason })
     }
 
-    /// Asks a question, unless it is being asked; `None` if there are too many.
+    /// Starts a query, or joins an identical pending one. Returns `None` if too many are pending.
     fn ask(&self, question: DnsQuestion) -> Option<watch::Receiver<()>> {
         let mut state = self.inner.state.lock();
         if let Some(end) = state.asking.get(&question) {
@@ -217,22 +218,23 @@ impl LocatorShared {
 
     async fn reply(&self, question: &DnsQuestion) -> DnsReply {
         let Some(resolver) = &self.resolver else {
-            return DnsReply::Failed { reason: "there is no name server".to_owned() };
+            return DnsReply::Failed { reason: "no name server is configured".to_owned() };
         };
         let asking = async {
-            // Closed by nobody.
+            // The semaphore is never closed, so `acquire` cannot fail.
             let _room = self.room.acquire().await;
             resolver.ask(question).await
         };
         tokio::select! {
-            () = self.stop.cancelled() => DnsReply::Failed { reason: "the node stops".to_owned() },
+            () = self.stop.cancelled() => DnsReply::Failed { reason: "the node is shutting down".to_owned() },
             asked = timeout(self.options.timeout, asking) => asked.unwrap_or_else(|_| DnsReply::Failed {
-                reason: "no name server answered in time".to_owned(),
+                reason: "the DNS query timed out".to_owned(),
             }),
         }
     }
 
-    /// What is known, or what has to be asked.
+    /// Resolves a host from the cache. Returns the missing queries as `Err` if the cache is not
+    /// sufficient.
     fn walk(
         &self,
         asked: &LocateRequest,
@@ -270,7 +272,7 @@ impl LocatorState {
     }
 }
 
-/// Notes which questions an outcome depends on.
+/// Records which DNS queries a result depends on, so that its expiry can be computed.
 struct RecordedLookups<K> {
     known: K,
     questions: RefCell<Vec<DnsQuestion>>,
@@ -290,5 +292,5 @@ impl fmt::Debug for Locator {
     }
 }
 
-/// NAPTR, SRV, addresses; each may have expired meanwhile.
+/// Resolution takes three rounds (NAPTR, SRV, A/AAAA), plus more if records expire in between.
 const MAX_ROUNDS: usize = 8;

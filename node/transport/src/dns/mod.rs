@@ -1,11 +1,12 @@
-//! Names: asking name servers, and remembering what they said.
+//! DNS resolution and caching.
 //!
-//! What has to be asked, and what follows from the answers, is [`holdline_sip::locate`]'s business. Here are
-//! the asking ([`Resolver`], with hickory behind [`NameServers`]) and the [`Locator`], which joins the two.
+//! [`holdline_sip::locate`] implements the RFC 3263 logic without I/O. This module adds the DNS
+//! client ([`Resolver`], implemented by [`NameServers`]) and the [`Locator`], which combines the
+//! two.
 //!
-//! Invariant: only [`Locator::find`] waits. [`Locator::last`] never does, so that whoever handles
-//! messages can ask it.
-//! Invariant: questions under way, and what is remembered, are bounded.
+//! Invariants:
+//! - Only [`Locator::find`] waits. [`Locator::last`] never does, so message handlers can call it.
+//! - The number of pending queries and the size of the caches are bounded.
 
 mod hickory;
 mod locator;
@@ -18,9 +19,9 @@ use holdline_sip::locate::{DnsQuestion, DnsReply};
 pub use hickory::{DnsError, DnsOptions, NameServers};
 pub use locator::{Locator, LocatorOptions};
 
-/// Whoever can be asked: name servers, or a test's own idea of them.
+/// A DNS client. Tests substitute their own implementation.
 #[async_trait]
 pub trait Resolver: Debug + Send + Sync {
-    /// Asks. Takes as long as it takes; the [`Locator`] gives up in time.
+    /// Sends one query. It needs no timeout of its own, because the [`Locator`] applies one.
     async fn ask(&self, question: &DnsQuestion) -> DnsReply;
 }

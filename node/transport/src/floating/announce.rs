@@ -1,5 +1,5 @@
-//! Sends announcements through a packet socket. The kernel does not do it when an address is added
-//! by netlink, unless `arp_notify` happens to be set.
+//! Sends gratuitous ARP and neighbor advertisements through a packet socket. The kernel does not
+//! send them for an address added through netlink unless `arp_notify` is set.
 
 use std::io;
 use std::net::IpAddr;
@@ -11,8 +11,8 @@ use nix::sys::socket::{AddressFamily, LinkAddr, MsgFlags, SockFlag, SockType, se
 
 use super::frame::announcements;
 
-/// Looks an interface up by name, in the network namespace of the calling thread; with whether anything can be
-/// sent through it: it is up, and there is a cable.
+/// Looks up an interface by name in the calling thread's network namespace. The flag is true if the
+/// interface is up and has a carrier.
 pub(crate) fn interface(name: &str) -> io::Result<Option<(LinkAddr, bool)>> {
     let mut interfaces = getifaddrs()?.filter(|entry| entry.interface_name == name);
     Ok(interfaces.find_map(|entry| {
@@ -21,11 +21,11 @@ pub(crate) fn interface(name: &str) -> io::Result<Option<(LinkAddr, bool)>> {
     }))
 }
 
-/// Tells everybody on the link that `addr` is at the interface `link`. Interfaces that are not
-/// Ethernet (such as loopback) have no neighbours to tell.
+/// Announces on the interface `link` that `addr` is on this host. Does nothing on interfaces other
+/// than Ethernet, such as loopback.
 pub(crate) fn announce(link: &LinkAddr, addr: IpAddr) -> io::Result<()> {
     let Some(mac) = link.addr().filter(|_| link.hatype() == ARPHRD_ETHER) else { return Ok(()) };
-    // Protocol 0: this socket only sends; it receives nothing.
+    // Protocol 0 makes the socket send-only.
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let socket = socket(AddressFamily::Packet, SockType::Raw, flags, None)?;
     for frame in announcements(mac, addr) {

@@ -1,5 +1,5 @@
-//! The kind `bind`: the address is on every node's host already, and whoever binds it gets its
-//! datagrams. For loopback addresses and for addresses that a router sends to all nodes.
+//! The `bind` method: the address is already available on every node's host, so binding the socket
+//! is enough. Use it for loopback addresses and for addresses that are routed to all nodes.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use async_trait::async_trait;
 
 use super::{AddressMover, MoveError};
 
-/// Needs nothing but the bound socket.
+/// An [`AddressMover`] that does nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bind;
 

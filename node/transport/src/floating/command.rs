@@ -1,10 +1,9 @@
-//! The kind `command`: a program of the operator's moves the address, for BGP, cloud APIs and
-//! whatever else there is.
+//! The `command` method: an external command moves the address, for example through BGP or a cloud
+//! API.
 //!
-//! The program is run with the configured arguments, then `acquire` or `release`, then the address
-//! without a port. It exits with 0 when the address is (or is no longer) this host's, and must
-//! accept being asked for what is already so. What it writes to standard error is reported if it
-//! fails; it has no standard input. It is killed, with its children, when it takes too long.
+//! The command runs with the configured arguments, followed by `acquire` or `release` and the IP
+//! address. It must be idempotent and exit with status 0 on success. It has no standard input. If
+//! it fails, its standard error is logged. If it times out, its whole process group is killed.
 
 use std::net::IpAddr;
 use std::process::{ExitStatus, Stdio};
@@ -18,25 +17,25 @@ use tokio::process::Child;
 
 use super::{AddressMover, MoveError};
 
-/// Which program, and how long it may take.
+/// The command to run, and its timeout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommandOptions {
-    /// Path of the program; no shell is involved.
+    /// The path of the executable. It is run directly, not through a shell.
     pub program: String,
-    /// Arguments in front of `acquire ADDR`.
+    /// Arguments that precede `acquire ADDR` or `release ADDR`.
     pub args: Vec<String>,
-    /// How long one run may take.
+    /// The timeout for one run.
     pub timeout: Duration,
 }
 
-/// Runs a program.
+/// An [`AddressMover`] that runs an external command.
 #[derive(Clone, Debug)]
 pub struct CommandMover {
     options: CommandOptions,
 }
 
 impl CommandMover {
-    /// A mover that runs the program named in `options`.
+    /// Creates a mover that runs the command in `options`.
     #[must_use]
     pub const fn new(options: CommandOptions) -> Self {
         Self { options }
@@ -64,7 +63,7 @@ impl CommandMover {
             return Err(MoveError::CommandTimeout { program: program(), action, addr, limit });
         };
         let (status, stderr) = outcome.map_err(start)?;
-        // What it left running in the background on purpose may go on.
+        // The command exited by itself, so leave any background processes it started running.
         group.spare();
         if status.success() {
             return Ok(());
@@ -84,7 +83,7 @@ impl AddressMover for CommandMover {
     }
 }
 
-/// Waits for the end of the program and collects the beginning of what it wrote.
+/// Waits for the command to exit. Returns its status and the start of its standard error.
 async fn finish(child: &mut Child) -> std::io::Result<(ExitStatus, String)> {
     let pipe = child.stderr.take();
     let mut said = Vec::new();
@@ -93,7 +92,7 @@ async fn finish(child: &mut Child) -> std::io::Result<(ExitStatus, String)> {
         tokio::pin!(reading);
         tokio::select! {
             status = child.wait() => {
-                // Its children may keep the pipe open for ever.
+                // A background child may keep the pipe open indefinitely.
                 let _read_enough = tokio::time::timeout(READ_AFTER_EXIT, &mut reading).await;
                 status?
             }
@@ -103,7 +102,8 @@ async fn finish(child: &mut Child) -> std::io::Result<(ExitStatus, String)> {
     Ok((status, String::from_utf8_lossy(&said).trim_end().to_owned()))
 }
 
-/// Keeps the first bytes and reads on to the end, so that the program never blocks on a full pipe.
+/// Keeps the first bytes of `pipe` and discards the rest, so that the command never blocks on a
+/// full pipe.
 async fn collect(pipe: Option<impl AsyncRead + Unpin>, said: &mut Vec<u8>) {
     let Some(mut pipe) = pipe else { return };
     let mut chunk = [0; 1024];
@@ -113,7 +113,8 @@ async fn collect(pipe: Option<impl AsyncRead + Unpin>, said: &mut Vec<u8>) {
     }
 }
 
-/// The process group of a running program; killed when dropped, so also when the caller is.
+/// The process group of a running command. It is killed on drop, which covers cancellation of the
+/// caller.
 struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
@@ -131,15 +132,15 @@ impl Drop for ProcessGroup {
         if let Some(group) = self.0
             && let Err(error) = killpg(group, Signal::SIGKILL)
         {
-            tracing::debug!(%group, %error, "cannot kill the program's process group");
+            tracing::debug!(%group, %error, "cannot kill the process group of the virtual IP command");
         }
     }
 }
 
-/// What is kept of a program's standard error.
+/// The number of bytes of standard error that are kept.
 const STDERR_LIMIT_BYTES: usize = 4096;
 
-/// How long to read on after the program has ended.
+/// How long to keep reading standard error after the command exits.
 const READ_AFTER_EXIT: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn runs_the_program_with_its_arguments_action_and_address() {
+    async fn runs_the_command_with_its_arguments_action_and_address() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         let program = script(dir.path(), &format!("echo \"$@\" >> {}", log.display()));
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_names_program_status_and_stderr() {
+    async fn a_failure_reports_the_command_status_and_stderr() {
         let dir = tempfile::tempdir().unwrap();
         let program = script(dir.path(), "echo 'no such route table' >&2; exit 3");
         let command = command(&program, &[], Duration::from_secs(5));
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_program_that_hangs_is_killed_with_its_children() {
+    async fn a_command_that_hangs_is_killed_with_its_children() {
         let dir = tempfile::tempdir().unwrap();
         let pid_file = dir.path().join("pid");
         let program =
@@ -209,11 +210,11 @@ mod tests {
             }
         })
         .await
-        .expect("the program's child is killed");
+        .expect("the command's child process is killed");
     }
 
     #[tokio::test]
-    async fn a_flood_on_stderr_neither_blocks_nor_grows() {
+    async fn large_stderr_output_is_truncated_and_does_not_block() {
         let dir = tempfile::tempdir().unwrap();
         let program = script(dir.path(), "head -c 1000000 /dev/zero | tr '\\0' x >&2; exit 1");
         let command = command(&program, &[], Duration::from_secs(10));
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_background_child_that_keeps_stderr_open_does_not_hold_up_the_answer() {
+    async fn a_background_child_that_keeps_stderr_open_does_not_delay_the_result() {
         let dir = tempfile::tempdir().unwrap();
         let program = script(dir.path(), "sleep 2 & exit 0");
         let command = command(&program, &[], Duration::from_millis(1500));
@@ -231,7 +232,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_missing_program_is_named() {
+    async fn the_error_for_a_missing_executable_includes_its_path() {
         let command = command(Path::new("/nonexistent/mover"), &[], Duration::from_secs(1));
         let error = command.release(ADDR.parse().unwrap()).await.unwrap_err();
         assert!(matches!(error, MoveError::CommandStart { .. }));

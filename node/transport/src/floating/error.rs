@@ -1,99 +1,79 @@
-//! Why an address could not be moved.
+//! Errors from moving a virtual IP.
 
 use std::io;
 use std::net::IpAddr;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-/// One failed attempt. The next one may succeed.
+/// A failed attempt to move a virtual IP. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum MoveError {
-    /// The interface does not exist, or is not a network interface with a hardware address.
-    #[error("there is no interface {interface:?} on this host; name another one for {addr}")]
+    /// The interface does not exist or has no hardware address.
+    #[error("cannot add {addr}: interface {interface:?} does not exist on this host; check sip.virtual_ip.netlink.interface")]
     NoInterface {
-        /// Its configured name.
         interface: String,
-        /// The address that was to be moved.
         addr: IpAddr,
     },
-    /// The interface is down, or has no carrier.
-    #[error("interface {interface:?} is down or has no carrier: nobody can be reached through it")]
+    /// The interface is down or has no carrier.
+    #[error("interface {interface:?} is down or has no carrier, so peers are unreachable")]
     NoCarrier {
-        /// Its configured name.
         interface: String,
     },
-    /// The prefix length does not fit the address.
-    #[error("a prefix of {prefix} bits does not fit {addr}")]
+    /// The prefix length exceeds the length of the address.
+    #[error("prefix length {prefix} is too long for {addr}; check sip.virtual_ip.netlink.prefix_length")]
     Prefix {
-        /// The configured length.
         prefix: u8,
-        /// The address that was to be moved.
         addr: IpAddr,
     },
-    /// The kernel could not be asked.
+    /// A netlink socket could not be opened.
     #[error("cannot open a netlink socket")]
     NetlinkSocket(#[source] io::Error),
-    /// The kernel refused. Changing addresses needs `CAP_NET_ADMIN`.
-    #[error("cannot {action} {addr} on interface {interface:?}; it needs CAP_NET_ADMIN")]
+    /// The kernel rejected the request. Changing addresses requires `CAP_NET_ADMIN`.
+    #[error("cannot {action} {addr} on interface {interface:?}; check that the process has CAP_NET_ADMIN")]
     Netlink {
         /// `add` or `remove`.
         action: &'static str,
-        /// The address.
         addr: IpAddr,
-        /// The interface.
         interface: String,
-        /// What the kernel said.
         #[source]
         source: io::Error,
     },
-    /// The neighbours could not be told. It needs `CAP_NET_RAW`.
-    #[error("cannot announce {addr} on interface {interface:?}; it needs CAP_NET_RAW")]
+    /// An announcement or ARP probe could not be sent. Both require `CAP_NET_RAW`.
+    #[error("cannot announce {addr} on interface {interface:?}; check that the process has CAP_NET_RAW")]
     Announce {
-        /// The address.
         addr: IpAddr,
-        /// The interface.
         interface: String,
-        /// What the kernel said.
         #[source]
         source: io::Error,
     },
-    /// The program could not be run.
+    /// The command could not be started.
     #[error("cannot run {program:?} to {action} {addr}")]
     CommandStart {
-        /// The program.
         program: String,
         /// `acquire` or `release`.
         action: &'static str,
-        /// The address.
         addr: IpAddr,
-        /// What the system said.
         #[source]
         source: io::Error,
     },
-    /// The program was killed because it took too long.
+    /// The command timed out and was killed.
     #[error("{program:?} did not {action} {addr} within {limit:?} and was killed")]
     CommandTimeout {
-        /// The program.
         program: String,
         /// `acquire` or `release`.
         action: &'static str,
-        /// The address.
         addr: IpAddr,
-        /// The limit.
         limit: Duration,
     },
-    /// The program said that it failed.
-    #[error("{program:?} did not {action} {addr}: {status}, it said: {stderr:?}")]
+    /// The command exited unsuccessfully.
+    #[error("{program:?} failed to {action} {addr} ({status}); standard error: {stderr:?}")]
     CommandFailed {
-        /// The program.
         program: String,
         /// `acquire` or `release`.
         action: &'static str,
-        /// The address.
         addr: IpAddr,
-        /// How it ended.
         status: ExitStatus,
-        /// The beginning of what it wrote to its standard error.
+        /// The start of the command's standard error.
         stderr: String,
     },
 }

@@ -1,15 +1,14 @@
-//! The Ethernet frames that tell neighbours where an address is now. Pure: bytes from addresses.
+//! Builds the Ethernet frames that announce a virtual IP. Performs no I/O.
 //!
-//! IPv4: gratuitous ARP (RFC 5227 section 3; RFC 826), as request and as reply, because some
-//! neighbours heed only the one and some only the other. IPv6: unsolicited neighbour advertisement
+//! IPv4 uses gratuitous ARP (RFC 5227 section 3; RFC 826). It is sent both as a request and as a
+//! reply, because some hosts honor only one form. IPv6 uses an unsolicited neighbor advertisement
 //! with the override flag (RFC 4861 section 7.2.6).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// A hardware address.
 pub(crate) type MacAddress = [u8; 6];
 
-/// The frames that announce `addr` at `mac`, each complete from the Ethernet header on.
+/// Returns the complete Ethernet frames that announce that `addr` is at `mac`.
 pub(crate) fn announcements(mac: MacAddress, addr: IpAddr) -> Vec<Vec<u8>> {
     match addr {
         IpAddr::V4(addr) => vec![arp(ARP_REQUEST, mac, addr), arp(ARP_REPLY, mac, addr)],
@@ -17,12 +16,12 @@ pub(crate) fn announcements(mac: MacAddress, addr: IpAddr) -> Vec<Vec<u8>> {
     }
 }
 
-/// The frame that asks who has `addr`, and changes nobody's cache (RFC 5227, section 2.1.1).
+/// Returns an ARP probe for `addr`, which does not update any ARP cache (RFC 5227 section 2.1.1).
 pub(crate) fn question(mac: MacAddress, addr: Ipv4Addr) -> Vec<u8> {
     arp_from(Ipv4Addr::UNSPECIFIED, ARP_REQUEST, mac, addr)
 }
 
-/// Who says in a frame that an address is there; `None` if it is no ARP reply.
+/// Returns the sender's IP and MAC addresses, or `None` if `frame` is not an ARP reply.
 pub(crate) fn answer(frame: &[u8]) -> Option<(Ipv4Addr, MacAddress)> {
     let is = |at: usize, value: u16| frame.get(at..at + 2) == Some(&value.to_be_bytes());
     if !is(12, ETHERTYPE_ARP) || !is(ETHERNET_HEADER + 6, ARP_REPLY) {
@@ -38,7 +37,7 @@ fn arp(operation: u16, mac: MacAddress, addr: Ipv4Addr) -> Vec<u8> {
 }
 
 fn arp_from(sender: Ipv4Addr, operation: u16, mac: MacAddress, addr: Ipv4Addr) -> Vec<u8> {
-    // A request leaves the target's hardware address open, a gratuitous reply repeats the sender's.
+    // The target hardware address is zero in a request, and the sender's own in a gratuitous reply.
     let target = if operation == ARP_REQUEST { [0; 6] } else { mac };
     let mut frame = ethernet(BROADCAST, mac, ETHERTYPE_ARP);
     frame.extend_from_slice(&[0, 1]); // hardware type: Ethernet
@@ -49,7 +48,7 @@ fn arp_from(sender: Ipv4Addr, operation: u16, mac: MacAddress, addr: Ipv4Addr) -
     frame.extend_from_slice(&sender.octets());
     frame.extend_from_slice(&target);
     frame.extend_from_slice(&addr.octets());
-    // The shortest Ethernet frame carries 46 bytes; virtual devices do not pad by themselves.
+    // The minimum Ethernet payload is 46 bytes, and virtual devices do not add padding.
     frame.resize(ETHERNET_HEADER + ETHERNET_MIN_PAYLOAD, 0);
     frame
 }
@@ -80,7 +79,7 @@ fn ethernet(to: MacAddress, from: MacAddress, ethertype: u16) -> Vec<u8> {
     frame
 }
 
-/// The checksum of RFC 4443 section 2.3, over the pseudo-header of RFC 8200 section 8.1.
+/// Computes the checksum of RFC 4443 section 2.3, using the pseudo-header of RFC 8200 section 8.1.
 fn icmp6_checksum(from: Ipv6Addr, to: Ipv6Addr, icmp: &[u8]) -> u16 {
     let mut bytes = Vec::with_capacity(40 + icmp.len());
     bytes.extend_from_slice(&from.octets());
@@ -113,7 +112,7 @@ const ICMP6_NEIGHBOUR_ADVERTISEMENT: u8 = 136;
 const ICMP6_LENGTH: u16 = 32;
 const NA_OVERRIDE: u8 = 0x20;
 const NEXT_HEADER_ICMP6: u8 = 58;
-/// Receivers drop neighbour discovery with any other value, because a router has touched it.
+/// Receivers discard neighbor discovery packets with any other hop limit (RFC 4861 section 7.1.2).
 const HOP_LIMIT: u8 = 255;
 
 #[cfg(test)]
@@ -135,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_claims_nothing_and_a_reply_says_who_has_it() {
+    fn an_arp_probe_has_no_sender_ip_and_only_replies_are_parsed() {
         let addr = Ipv4Addr::new(192, 0, 2, 7);
         let asked = question(MAC, addr);
         assert_eq!(hex::encode(&asked[28..42]), "00000000000000000000c0000207");
@@ -145,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbour_advertisement_overrides_and_its_checksum_is_right() {
+    fn a_neighbor_advertisement_has_the_override_flag_and_a_valid_checksum() {
         let addr: Ipv6Addr = "2001:db8::7".parse().unwrap();
         let frames = announcements(MAC, IpAddr::from(addr));
         let [frame] = frames.as_slice() else { panic!("one frame") };
@@ -157,7 +156,7 @@ mod tests {
         let icmp = &frame[54..];
         assert_eq!(hex::encode(&icmp[..2]), "8800");
         assert_eq!(hex::encode(&icmp[4..]), "2000000020010db8000000000000000000000007020102005e102030");
-        // Summing a message with its right checksum in place gives 0.
+        // The checksum over a message that already contains a valid checksum is 0.
         assert_eq!(icmp6_checksum(addr, ALL_NODES, icmp), 0);
     }
 }

@@ -1,23 +1,24 @@
-//! Floating addresses: they go where the slots go.
+//! Virtual IPs, which follow slot ownership from node to node.
 //!
-//! A [`AddressMover`] brings one address to this host or gives it up. There are three:
+//! An [`AddressMover`] adds one address to this host or removes it. There are three:
 //!
-//! | kind | what it does | for |
+//! | Method | Action | Use |
 //! |---|---|---|
-//! | [`Bind`] | nothing: binding the socket is enough | loopback, addresses routed to every node |
-//! | [`Netlink`] | adds the address to an interface and tells the neighbours | nodes on one layer-2 network |
-//! | [`CommandMover`] | runs a program with `acquire ADDR` or `release ADDR` | BGP, cloud APIs |
+//! | [`Bind`] | none: binding the socket is enough | loopback, addresses routed to every node |
+//! | [`Netlink`] | adds the address to an interface and announces it | nodes on one layer 2 network |
+//! | [`CommandMover`] | runs a command with `acquire ADDR` or `release ADDR` | BGP, cloud APIs |
 //!
-//! [`FloatingAddresses`] is told which addresses to hold, and keeps trying until that is so. It
-//! does not decide who holds what: that follows from the replicated slot table and from the lease.
+//! [`VirtualIps`] takes the desired set of addresses and retries until the host matches it. It does
+//! not decide ownership, which follows from the replicated slot table and the lease.
 //!
-//! A process that is killed leaves its addresses on its host. So [`Netlink`] gives each a lifetime, which is renewed
-//! while the address is held: the kernel takes it from a process that stays dead. One that is started again releases
-//! what it may have left ([`FloatingOptions::leftovers`]).
+//! A killed process cannot remove its addresses. [`Netlink`] therefore gives each address a short
+//! lifetime and keeps renewing it, so that the kernel removes the address if the process dies. A
+//! restarted process also releases any addresses it may have left
+//! ([`VirtualIpOptions::leftovers`]).
 //!
-//! Invariant: when [`FloatingAddresses::hold`] returns, no address is bound that is not in the set,
-//! and none will be until a later call names it. A node that lost its lease is therefore silent at
-//! once, even if removing the address from an interface takes longer.
+//! Invariant: once [`VirtualIps::hold`] returns, no address outside the given set is bound, and
+//! none will be until a later call includes it. A node that loses its lease therefore stops sending
+//! immediately, even if removing the address from the interface takes longer.
 
 mod announce;
 mod bind;
@@ -50,43 +51,45 @@ pub use options::FloatingOptions;
 use crate::Ports;
 use reconcile::Reconciler;
 
-/// Brings one address to this host, or gives it up. One implementation per kind.
+/// Adds a virtual IP to this host or removes it.
 #[async_trait]
 pub trait AddressMover: Debug + Send + Sync + 'static {
-    /// Makes `addr` an address of this host. Idempotent; one attempt, the caller repeats it.
+    /// Makes one attempt to add `addr` to this host. Must be idempotent; the caller retries.
     async fn acquire(&self, addr: IpAddr) -> Result<(), MoveError>;
 
-    /// Makes `addr` no address of this host. Idempotent; one attempt, the caller repeats it.
+    /// Makes one attempt to remove `addr` from this host. Must be idempotent; the caller retries.
     async fn release(&self, addr: IpAddr) -> Result<(), MoveError>;
 
-    /// Whether peers can be reached at addresses that this host holds.
+    /// Checks that the link that carries the virtual IPs is usable.
     fn check(&self) -> Result<(), MoveError> {
         Ok(())
     }
 
-    /// How often an address that is here has to be renewed with [`AddressMover::renew`], so that it stays; `None`: never.
+    /// Returns the interval at which to call [`AddressMover::renew`], or `None` if addresses do not
+    /// expire.
     fn renew_every(&self) -> Option<Duration> {
         None
     }
 
-    /// Keeps `addr` for another while. Says whether another host on the link has it, too, as one that was left behind.
+    /// Extends the lifetime of `addr`. Returns true if another host on the link also has the
+    /// address.
     async fn renew(&self, _addr: IpAddr) -> Result<bool, MoveError> {
         Ok(false)
     }
 
-    /// Tells the neighbours that `addr` is here. Called once its sockets are bound, and again at
-    /// each of [`AddressMover::announce_again_after`].
+    /// Announces to the link that `addr` is on this host. Called once its sockets are bound, and
+    /// again after each delay in [`AddressMover::announce_again_after`].
     fn announce(&self, _addr: IpAddr) -> Result<(), MoveError> {
         Ok(())
     }
 
-    /// When to announce again, counted from the first announcement.
+    /// Returns the delays, measured from the first announcement, after which it is repeated.
     fn announce_again_after(&self) -> &[Duration] {
         &[]
     }
 }
 
-/// The addresses that this node is to hold. Cloning gives another handle.
+/// The virtual IPs that this node should hold. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct FloatingAddresses {
     wish: Arc<WishedAddresses>,
@@ -96,8 +99,8 @@ pub struct FloatingAddresses {
     elsewhere: watch::Receiver<BTreeSet<IpAddr>>,
 }
 
-/// What is to be held. The lock also orders binding against the wish, so that an address that was
-/// just given up cannot be bound again by a move that began before.
+/// The desired set of addresses. The lock also serializes binding with changes to the set, so that
+/// a move already in flight cannot bind an address that was just removed.
 #[derive(Debug, Default)]
 struct WishedAddresses {
     addresses: Mutex<BTreeSet<SocketAddr>>,
@@ -105,10 +108,10 @@ struct WishedAddresses {
 }
 
 impl FloatingAddresses {
-    /// Starts to hold addresses; none at first.
+    /// Starts the reconciler task with an empty set of addresses.
     ///
-    /// When `stop` is cancelled, everything is given up, within
-    /// [`FloatingOptions::release_timeout`], and the task ends.
+    /// When `stop` is cancelled, the task releases all addresses within
+    /// [`VirtualIpOptions::release_timeout`] and exits.
     #[must_use]
     pub fn start(
         options: FloatingOptions,
@@ -133,9 +136,9 @@ impl FloatingAddresses {
         Self { wish, mover, ports, held, elsewhere }
     }
 
-    /// Says which addresses to hold from now on; replaces what was said before. Does not wait:
-    /// addresses no longer wanted are unbound when it returns, the rest happens in the background,
-    /// and is tried again, with growing pauses, for as long as it is wanted.
+    /// Replaces the desired set of addresses. Addresses removed from the set are unbound before
+    /// this returns. All other work happens in the background and is retried with exponential
+    /// backoff.
     pub fn hold(&self, addresses: BTreeSet<SocketAddr>) {
         self.ports.close_resting(&addresses);
         let mut wanted = self.wish.addresses.lock();
@@ -150,8 +153,9 @@ impl FloatingAddresses {
         self.wish.changed.notify_one();
     }
 
-    /// Holds nothing for a moment, as [`FloatingAddresses::hold`] with an empty set, but leaves connections open: they
-    /// go on when their address is held again, and end when it is said that others are held.
+    /// Releases all addresses, like [`VirtualIps::hold`] with an empty set, but keeps connections
+    /// open. The next call to `hold` resumes the connections whose address it includes and closes
+    /// the others.
     pub fn rest(&self) {
         let mut wanted = self.wish.addresses.lock();
         for addr in std::mem::take(&mut *wanted) {
@@ -160,21 +164,21 @@ impl FloatingAddresses {
         }
     }
 
-    /// The addresses that are on this host and bound, as far as they are wanted.
+    /// Returns a watch on the desired addresses that are currently on this host and bound.
     #[must_use]
     pub fn held(&self) -> watch::Receiver<BTreeSet<SocketAddr>> {
         self.held.clone()
     }
 
-    /// Whether peers can be reached at addresses that this host holds.
+    /// Checks that the link that carries the virtual IPs is usable.
     ///
     /// # Errors
-    /// Why not.
+    /// Fails if the interface is missing, down or has no carrier.
     pub fn check(&self) -> Result<(), MoveError> {
         self.mover.check()
     }
 
-    /// Those of the held addresses that another host has, too.
+    /// Returns the held addresses that another host also has.
     #[must_use]
     pub fn elsewhere(&self) -> BTreeSet<IpAddr> {
         self.elsewhere.borrow().clone()

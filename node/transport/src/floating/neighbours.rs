@@ -1,5 +1,6 @@
-//! Asks the link whether another host has an address that is held here: one that was left behind there by a process that
-//! was killed, or configured by hand. IPv4; the kernels of IPv6 hosts defend their addresses by themselves.
+//! Detects whether another host on the link has one of our virtual IPs, for example because a
+//! killed process left it there or it was configured by hand. IPv4 only: IPv6 hosts defend their
+//! addresses in the kernel.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -12,13 +13,13 @@ use socket2::{Domain, Protocol, Socket, Type};
 use super::frame::{answer, question};
 use crate::sockets::readable;
 
-/// Whether another host on the link answers for `addr` within a moment.
+/// Sends an ARP probe for `addr` and returns whether another host replies within [`WAIT`].
 pub(super) async fn has_another(link: &LinkAddr, addr: Ipv4Addr) -> io::Result<bool> {
     let Some(mac) = link.addr() else { return Ok(false) };
     let socket =
         Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(i32::from(ARP.to_be()))))?;
     socket.set_nonblocking(true)?;
-    // A socket is a socket: only what it receives is not what the type says.
+    // `UdpSocket` only wraps the file descriptor here; `recv` returns raw Ethernet frames.
     let socket = readable(UdpSocket::from(OwnedFd::from(socket)))?;
     sendto(socket.as_raw_fd(), &question(mac, addr), link, MsgFlags::empty())?;
     let other = async {
@@ -37,8 +38,8 @@ pub(super) async fn has_another(link: &LinkAddr, addr: Ipv4Addr) -> io::Result<b
     tokio::time::timeout(WAIT, other).await.unwrap_or(Ok(false))
 }
 
-/// The protocol's number on Ethernet.
+/// The EtherType of ARP.
 const ARP: u16 = 0x0806;
 
-/// How long an answer may take on a link.
+/// How long to wait for an ARP reply.
 const WAIT: Duration = Duration::from_millis(100);

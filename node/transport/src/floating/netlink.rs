@@ -1,10 +1,10 @@
-//! The kind `netlink`: the address is added to an interface of this host, and the neighbours are
-//! told, so that they do not go on sending to the dead node's hardware address until their caches
-//! time out (tens of seconds).
+//! The `netlink` method: adds the address to a local interface and announces it. Without the
+//! announcement, neighbors would keep sending to the failed node's MAC address until their caches
+//! expire, which takes tens of seconds.
 //!
-//! Needs `CAP_NET_ADMIN` and `CAP_NET_RAW`. The address gets a prefix of full length unless told
-//! otherwise, so it brings no route of its own. IPv6 duplicate address detection is switched off
-//! for it: the replicated slot table says whose it is, and waiting a second would cost calls.
+//! Requires `CAP_NET_ADMIN` and `CAP_NET_RAW`. By default the address has a full-length prefix, so
+//! it adds no subnet route. IPv6 duplicate address detection is disabled for it: the replicated
+//! slot table already determines the owner, and the one-second delay would lose calls.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -22,23 +22,23 @@ use super::announce::{announce, interface};
 use super::{AddressMover, MoveError, neighbours};
 use crate::mutant;
 
-/// Where addresses go, and how often neighbours are told.
+/// Options of [`Netlink`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetlinkOptions {
     /// The interface, such as `eth0`.
     pub interface: String,
-    /// Prefix length of the address, in bits; `None` for a host address (32 or 128).
+    /// The prefix length in bits, or `None` for a host address (32 or 128).
     pub prefix: Option<u8>,
-    /// When the announcement is repeated, counted from the first one: a frame can be lost, and a
-    /// switch may not have learned the new port yet.
+    /// The delays, measured from the first announcement, after which it is repeated. A frame can be
+    /// lost, and a switch may not have learned the new port yet.
     pub announce_again_after: Vec<Duration>,
-    /// How long the kernel leaves the address here unless it is renewed, in whole seconds: for when this process is
-    /// killed.
+    /// The time after which the kernel removes an address that is not renewed, rounded down to
+    /// whole seconds. This cleans up after a killed process.
     pub lifetime: Duration,
 }
 
 impl NetlinkOptions {
-    /// The defaults for an interface.
+    /// Returns the default options for `interface`.
     #[must_use]
     pub fn new(interface: impl Into<String>) -> Self {
         let again = [20, 100, 500, 2_000, 5_000].map(Duration::from_millis);
@@ -51,15 +51,15 @@ impl NetlinkOptions {
     }
 }
 
-/// Adds addresses to an interface.
+/// An [`AddressMover`] that adds addresses to a network interface.
 #[derive(Clone, Debug)]
 pub struct Netlink {
     options: NetlinkOptions,
 }
 
 impl Netlink {
-    /// A mover for the interface named in `options`. The interface is looked up at each use, so it
-    /// may come later.
+    /// Creates a mover for the interface in `options`. The interface is looked up on each use, so
+    /// it need not exist yet.
     #[must_use]
     pub const fn new(options: NetlinkOptions) -> Self {
         Self { options }
@@ -100,7 +100,7 @@ impl Netlink {
         })
     }
 
-    /// Runs one request on a netlink socket of its own; both end with the call.
+    /// Runs one request on a temporary netlink socket. The error code `harmless` counts as success.
     async fn ask<F>(
         &self,
         action: &'static str,
@@ -148,7 +148,7 @@ impl AddressMover for Netlink {
     async fn release(&self, addr: IpAddr) -> Result<(), MoveError> {
         let message = match self.message(addr) {
             Ok(message) => message,
-            // An interface that is gone has no addresses.
+            // The address disappeared with the interface.
             Err(MoveError::NoInterface { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };

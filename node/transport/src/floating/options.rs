@@ -1,4 +1,4 @@
-//! How floating addresses are held.
+//! Options for managing virtual IPs.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -7,17 +7,17 @@ use std::time::Duration;
 /// Options of [`super::FloatingAddresses`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FloatingOptions {
-    /// Addresses that an earlier run of this node may have left on the host when it was killed.
-    /// They are released at the start unless they are wanted by then; so name every address that
-    /// this node may ever hold.
+    /// Addresses that a killed earlier run of this node may have left on the host. They are
+    /// released at startup unless they are desired by then, so list every address that this node
+    /// could ever hold.
     pub leftovers: BTreeSet<IpAddr>,
-    /// Pause after the first failure; doubles with each further one.
+    /// The delay after the first failure. It doubles with each further failure.
     pub retry_pause: Duration,
-    /// Longest pause between two attempts.
+    /// The maximum delay between attempts.
     pub retry_pause_max: Duration,
-    /// Moves that run at the same time at most; the others wait their turn.
+    /// The maximum number of moves in flight.
     pub concurrent_moves: usize,
-    /// How long everything may take to be given up when the node stops.
+    /// The time allowed for releasing all addresses at shutdown.
     pub release_timeout: Duration,
 }
 

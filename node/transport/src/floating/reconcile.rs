@@ -1,8 +1,8 @@
-//! The task that makes what is held follow what is wanted: one state per address, at most one move
-//! in flight for each, failures repeated with growing pauses.
+//! The task that reconciles the addresses on this host with the desired set. Each address has at
+//! most one move in flight, and failed moves are retried with exponential backoff.
 //!
-//! It knows nothing for sure about the host: after a failed or interrupted move an address is in
-//! state `Unknown`, and the next move, whichever way, is made in full.
+//! The task never reads the host's actual state. After a failed or interrupted move an address is
+//! `Unknown`, and the next acquire or release runs in full.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use super::{AddressMover, FloatingOptions, MoveError, WishedAddresses};
 use crate::Ports;
 
-/// Owns the state of all floating addresses of this node.
+/// Owns the state of all virtual IPs of this node.
 pub(super) struct Reconciler {
     options: FloatingOptions,
     mover: Arc<dyn AddressMover>,
@@ -33,18 +33,18 @@ pub(super) struct Reconciler {
     moves: FuturesUnordered<BoxFuture<'static, MovedAddress>>,
 }
 
-/// One address of this host, or nearly.
+/// The state of one virtual IP on this host.
 struct HostAddress {
     place: AddressPlace,
     /// A move is in flight.
     moving: bool,
     failures: u32,
     next_try: Instant,
-    /// Due times of announcements, latest first.
+    /// The times of pending announcements, latest first.
     announcements: Vec<Instant>,
-    /// When it has to be renewed, if it has to.
+    /// The time of the next renewal, if addresses expire.
     renew_at: Option<Instant>,
-    /// Another host has it, too.
+    /// Another host also has the address.
     is_elsewhere: bool,
 }
 
@@ -58,7 +58,7 @@ enum AddressPlace {
 struct MovedAddress {
     addr: IpAddr,
     action: AddressAction,
-    /// Whether another host has it, too.
+    /// `Ok(true)` if a renewal found the address on another host.
     result: Result<bool, MoveError>,
 }
 
@@ -88,7 +88,7 @@ impl Reconciler {
         Self { options, mover, ports, wish, publish, elsewhere, stop, addresses, moves }
     }
 
-    /// Runs until told to stop, then gives everything up.
+    /// Runs until `stop` is cancelled, then releases all addresses.
     pub(super) async fn run(mut self) {
         let wish = Arc::clone(&self.wish);
         let stop = self.stop.clone();
@@ -106,7 +106,7 @@ impl Reconciler {
         self.give_up_all().await;
     }
 
-    /// Starts and does all that is due now.
+    /// Performs all work that is due.
     fn step(&mut self) {
         let now = Instant::now();
         let wanted = self.wanted();
@@ -197,11 +197,12 @@ impl Reconciler {
                 if is_elsewhere && !address.is_elsewhere {
                     warn!(
                         event = "virtual_ip.conflict", %addr,
-                        "another host has this address, too: remove it there"
+                        "another host also has this virtual IP; remove it from that host"
                     );
                 }
                 if is_elsewhere {
-                    // Whoever asks hears both: the last word is to be ours (RFC 5227, section 2.4).
+                    // Both hosts reply to ARP requests, so defend the address (RFC 5227 section
+                    // 2.4).
                     address.announcements.push(now);
                 }
                 address.is_elsewhere = is_elsewhere;
@@ -217,23 +218,24 @@ impl Reconciler {
                 address.next_try = now;
             }
             Err(error) => {
-                // One that was not renewed may be gone.
+                // Even after a failed renewal the state is unknown: the address may have expired.
                 address.place = AddressPlace::Unknown;
                 let pause = address.failed(&self.options, now);
                 let error = &error as &dyn std::error::Error;
                 warn!(
                     event = "virtual_ip.move_failed", %addr, action = action.as_str(), error, ?pause,
-                    "not moved; trying again"
+                    "cannot move the virtual IP; retrying"
                 );
             }
         }
     }
 
-    /// Binds what is wanted on an address that is here, and announces it once that is done.
+    /// Binds the desired ports on an acquired address, and schedules announcements if any was newly
+    /// bound.
     fn bind_wanted(&mut self, addr: IpAddr, now: Instant) {
         let mut newly_bound = false;
         let mut failed = false;
-        // The lock is held while binding: see `WishedAddresses`.
+        // The lock is held while binding; see `DesiredAddresses`.
         let wanted = self.wish.addresses.lock();
         for socket in wanted.iter().filter(|socket| socket.ip() == addr) {
             if self.ports.is_bound(*socket) {
@@ -246,7 +248,7 @@ impl Reconciler {
                     holdline_metrics::virtual_ip_bind_failures_total().increment(1);
                     warn!(
                         event = "virtual_ip.bind_failed", %socket, error = &error as &dyn std::error::Error,
-                        "not bound; trying again"
+                        "cannot bind to the virtual IP; retrying"
                     );
                 }
             }
@@ -261,7 +263,7 @@ impl Reconciler {
         }
         if failed {
             address.failed(&self.options, now);
-            // It may have been taken away from this host behind our back.
+            // Another process may have removed the address from this host, so acquire it again.
             address.place = AddressPlace::Unknown;
         }
     }
@@ -281,12 +283,12 @@ impl Reconciler {
         if let Err(error) = result {
             warn!(
                 event = "virtual_ip.announce_failed", %addr, error = &error as &dyn std::error::Error,
-                "not announced"
+                "cannot announce the virtual IP"
             );
         }
     }
 
-    /// A new wish is tried at once, however often an older one failed.
+    /// Resets the backoff, so that a change of the desired set takes effect immediately.
     fn forgive(&mut self) {
         let now = Instant::now();
         for address in self.addresses.values_mut() {
@@ -295,7 +297,7 @@ impl Reconciler {
         }
     }
 
-    /// When something is due that no event announces.
+    /// Returns the time of the next retry, announcement or renewal.
     fn next_wake(&self) -> Option<Instant> {
         let now = Instant::now();
         let idle = self.addresses.values().filter(|address| !address.moving);
@@ -316,7 +318,8 @@ impl Reconciler {
         self.publish.send_replace(BTreeSet::new());
         let deadline = Instant::now() + self.options.release_timeout;
         let all = async {
-            // A move in flight ends first: releasing next to it could lose against it.
+            // Let moves in flight finish first: an acquire could otherwise complete after the
+            // release.
             while let Some(moved) = self.moves.next().await {
                 self.moved(moved);
             }
@@ -332,7 +335,7 @@ impl Reconciler {
         if tokio::time::timeout_at(deadline, all).await.is_err() {
             warn!(
                 event = "virtual_ip.release_failed", timeout = ?self.options.release_timeout,
-                "stopping with addresses not given up"
+                "timed out releasing virtual IPs at shutdown"
             );
         }
     }
@@ -378,7 +381,7 @@ impl HostAddress {
         }
     }
 
-    /// Notes a failure; returns the pause until the next attempt.
+    /// Records a failure and returns the delay until the next attempt.
     fn failed(&mut self, options: &FloatingOptions, now: Instant) -> Duration {
         let factor = 1u32 << self.failures.min(16);
         let pause = options.retry_pause.saturating_mul(factor).min(options.retry_pause_max);
@@ -398,7 +401,7 @@ impl AddressAction {
     }
 }
 
-/// When addresses that are here have to be renewed.
+/// Returns the renewal times of acquired addresses that have no move in flight.
 fn idle_renewals<'a>(all: impl Iterator<Item = &'a HostAddress>) -> impl Iterator<Item = Instant> {
     let here = all.filter(|address| !address.moving && address.place == AddressPlace::Here);
     here.filter_map(|address| address.renew_at)

@@ -1,4 +1,4 @@
-//! Who has which place, and who has to go. PURE.
+//! Counts connections and selects the one to evict. Performs no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -7,29 +7,30 @@ use tokio_util::sync::CancellationToken;
 
 use super::{NoPlace, PlaceOptions};
 
-/// The books of a port.
+/// The connection counts of one port.
 #[derive(Debug, Default)]
 pub(super) struct PlaceBook {
     taken: usize,
     strangers: usize,
     last_id: u64,
-    /// Strangers that had to go, since it was asked last.
+    /// The number of evictions since the last call to `take_evicted`.
     turned_out: usize,
     sources: HashMap<IpAddr, PlaceSource>,
-    /// The addresses of strangers, by how many they are.
+    /// Source addresses, ordered by their number of unauthenticated connections.
     crowds: BTreeSet<(usize, IpAddr)>,
 }
 
-/// An address.
+/// The connections from one source address.
 #[derive(Debug, Default)]
 struct PlaceSource {
     places: usize,
-    /// By age; each is told when it has to go.
+    /// Unauthenticated connections, oldest first. Cancelling the token evicts the connection.
     strangers: BTreeMap<u64, CancellationToken>,
 }
 
 impl PlaceBook {
-    /// Gives a place to a connection from `source`; `stranger`, if it is one: how it is told to go.
+    /// Admits a connection from `source` and returns its ID. `eviction` is the token that evicts an
+    /// unauthenticated connection, or `None` for a trusted one.
     pub(super) fn take(
         &mut self,
         options: &PlaceOptions,
@@ -53,7 +54,7 @@ impl PlaceBook {
         Ok(self.enter(source, stranger))
     }
 
-    /// How many strangers had to go since this was asked last.
+    /// Returns the number of evictions since the last call.
     pub(super) fn turned_out(&mut self) -> usize {
         std::mem::take(&mut self.turned_out)
     }
@@ -72,7 +73,8 @@ impl PlaceBook {
         id
     }
 
-    /// Has the oldest stranger of an address go, or of the one that has most; false if there is none.
+    /// Evicts the oldest unauthenticated connection of `source` or, given `None`, of the address
+    /// that has the most. Returns false if there is none.
     fn turn_out(&mut self, source: Option<IpAddr>) -> bool {
         let Some(source) = source.or_else(|| Some(self.crowds.last()?.1)) else { return false };
         let Some(known) = self.sources.get_mut(&source) else { return false };
@@ -85,7 +87,7 @@ impl PlaceBook {
         true
     }
 
-    /// A stranger is one no more; false if it had to go.
+    /// Exempts a connection from eviction. Returns false if it was already evicted.
     pub(super) fn keep(&mut self, source: IpAddr, id: u64) -> bool {
         let Some(known) = self.sources.get_mut(&source) else { return false };
         let before = known.strangers.len();
@@ -94,7 +96,7 @@ impl PlaceBook {
         was_there
     }
 
-    /// A connection has ended. What had to go has given its place back before.
+    /// Removes a closed connection. An evicted connection was already subtracted at eviction.
     pub(super) fn leave(&mut self, source: IpAddr, id: u64, is_kept: bool) {
         if is_kept || self.keep(source, id) {
             self.give_back(source);
@@ -110,7 +112,8 @@ impl PlaceBook {
         }
     }
 
-    /// Strangers of an address have changed in number.
+    /// Updates the totals after the number of unauthenticated connections of `source` changed from
+    /// `before`.
     fn recount(&mut self, source: IpAddr, before: usize) {
         let after = self.sources.get(&source).map_or(0, |known| known.strangers.len());
         self.strangers = (self.strangers + after).saturating_sub(before);
@@ -121,8 +124,8 @@ impl PlaceBook {
     }
 }
 
-/// One place in so many is for known addresses alone.
+/// One in this many connections is reserved for known addresses.
 const KEPT: usize = 8;
 
-/// Strangers have one place in so many at most.
+/// At most one in this many connections may be unauthenticated.
 const STRANGERS: usize = 2;

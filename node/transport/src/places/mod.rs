@@ -1,17 +1,14 @@
-//! Places for the connections that others open: how many a port has, and who gets them when more want one.
+//! Connection quotas: limit the connections on a port and decide which to evict when it is full.
 //!
-//! Whoever connects is a stranger until it is known: by its address from the start, or by what it says, when
-//! somebody calls [`ConnectionPlace::keep`]. Strangers share half of the places, each for a short time, and are always let
-//! in: when there are too many, the oldest of the address that has most of them makes room. So nobody is kept out
-//! by connections that say nothing, and whoever has something to say has it said long before its turn comes.
-//! An eighth of the places is for known addresses alone.
+//! A connection is trusted if it comes from a known address, or once the application calls
+//! [`ConnectionPermit::mark_trusted`]. Until then it is unauthenticated. Unauthenticated
+//! connections may use half of the quota, each for a limited time. When that half is full, a new
+//! connection evicts the oldest one from the address that has the most. A flood of idle connections
+//! therefore cannot lock out a legitimate client, which authenticates long before it would be
+//! evicted. One eighth of the quota is reserved for known addresses.
 //!
-//! | file | what |
-//! |---|---|
-//! | `book` | who has which place |
-//! | `placed` | a connection that ends when its place is lost |
-//!
-//! Invariant: no more places are taken than there are, and a kept one is never lost.
+//! Invariant: the number of permits never exceeds the quota, and a trusted connection is never
+//! evicted.
 
 mod book;
 mod placed;
@@ -35,24 +32,25 @@ use book::PlaceBook;
 
 pub use placed::PlacedStream;
 
-/// How many places a port has, and for how long.
+/// The connection limits of one port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlaceOptions {
-    /// What the port is called in metrics and logs.
+    /// The name of the port in metrics and logs.
     pub name: &'static str,
-    /// All places.
+    /// The maximum number of connections.
     pub total: usize,
-    /// Those of one address, unless it is known; an IPv6 address counts by /64.
+    /// The maximum number of connections from one address, unless it is known. IPv6 addresses are
+    /// grouped by /64.
     pub per_source: usize,
-    /// How long a stranger has to become known; then it is closed.
+    /// The time after which a connection that is still unauthenticated is closed.
     pub patience: Duration,
 }
 
-/// The places of a port. Cloning gives another handle.
+/// The connection quota of one port. Clones share the same state.
 #[derive(Clone, Debug)]
 pub struct ConnectionPlaces {
     shared: Arc<PlacesShared>,
-    /// Whether an address says who somebody is.
+    /// Whether connections from known addresses are trusted immediately.
     knows_addresses: bool,
 }
 
@@ -60,11 +58,11 @@ pub struct ConnectionPlaces {
 struct PlacesShared {
     options: PlaceOptions,
     known: ArcSwap<Vec<Cidr>>,
-    /// Guards the books alone; nothing waits while it is held.
+    /// Never held across an await.
     book: Mutex<PlaceBook>,
 }
 
-/// A place. Dropping it gives it back.
+/// One connection's share of the quota. Dropping it frees the share.
 pub struct ConnectionPlace {
     shared: Arc<PlacesShared>,
     id: u64,
@@ -74,17 +72,17 @@ pub struct ConnectionPlace {
     lost: CancellationToken,
 }
 
-/// Why there is no place.
+/// The reason why a connection was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NoPlace {
-    /// All are kept by others.
+    /// The quota is used up by trusted connections.
     Total,
-    /// The address has kept as many as it may have.
+    /// The source address has reached its limit with trusted connections.
     Source,
 }
 
 impl ConnectionPlaces {
-    /// All free. `known`: addresses that are no strangers.
+    /// Creates an unused quota. Connections from `known` addresses are trusted immediately.
     #[must_use]
     pub fn new(options: PlaceOptions, known: Vec<Cidr>) -> Self {
         let shared = Arc::new(PlacesShared {
@@ -95,19 +93,19 @@ impl ConnectionPlaces {
         Self { shared, knows_addresses: true }
     }
 
-    /// Other addresses are no strangers from now on; whoever has a place keeps it.
+    /// Replaces the known addresses. Existing connections are not affected.
     pub fn set_known(&self, known: Vec<Cidr>) {
         self.shared.known.store(Arc::new(known));
     }
 
-    /// The same places for those whose address says nothing: a page in a browser speaks from wherever the browser
-    /// is.
+    /// Returns a handle to the same quota that never trusts a connection for its source address.
+    /// This is for WebSockets: any web page can make a browser at a known address connect.
     #[must_use]
     pub fn for_strangers(&self) -> Self {
         Self { knows_addresses: false, ..self.clone() }
     }
 
-    /// The next connection that finds a place. What cannot be accepted is counted, and never ends this.
+    /// Returns the next connection that fits the quota. Accept errors are counted and retried.
     /// Cancel-safe.
     pub async fn accept(&self, listener: &TcpListener) -> (PlacedStream<TcpStream>, SocketAddr) {
         loop {
@@ -122,7 +120,7 @@ impl ConnectionPlaces {
                     self.shared.turned_away("accept");
                     warn!(
                         event = "socket.accept_failed", port = name, %error,
-                        "cannot accept a connection; trying again"
+                        "cannot accept a connection; retrying"
                     );
                     tokio::time::sleep(PAUSE_AFTER_ERROR).await;
                 }
@@ -130,7 +128,8 @@ impl ConnectionPlaces {
         }
     }
 
-    /// Closes a listener, and gives the connections that waited in its backlog: the kernel would reset them.
+    /// Closes a listener and returns the connections in its backlog, which the kernel would
+    /// otherwise reset.
     pub(crate) fn accept_backlog(
         &self,
         listener: TcpListener,
@@ -144,7 +143,7 @@ impl ConnectionPlaces {
         placed.collect()
     }
 
-    /// Without a place the socket is dropped, which closes it.
+    /// Attaches a permit to `socket`, or closes it if the quota is exceeded.
     fn place(
         &self,
         socket: TcpStream,
@@ -154,20 +153,20 @@ impl ConnectionPlaces {
         Some((PlacedStream::new(socket, self.take(peer.ip()).ok()?), peer))
     }
 
-    /// Takes a place for a connection from this address.
+    /// Acquires a permit for an inbound connection from `peer`.
     ///
     /// # Errors
-    /// Why it is refused, which is counted.
+    /// Fails if the quota is exceeded. The rejection is counted.
     pub fn take(&self, peer: IpAddr) -> Result<Arc<ConnectionPlace>, NoPlace> {
         let is_known = self.knows_addresses
             && self.shared.known.load().iter().any(|block| block.contains(peer));
         self.take_as(peer, is_known)
     }
 
-    /// Takes a place for a connection that we open to this address.
+    /// Acquires a permit for an outbound connection to `peer`, which is always trusted.
     ///
     /// # Errors
-    /// See [`ConnectionPlaces::take`].
+    /// See [`ConnectionQuota::acquire`].
     pub fn take_for_ours(&self, peer: IpAddr) -> Result<Arc<ConnectionPlace>, NoPlace> {
         self.take_as(peer, true)
     }
@@ -201,20 +200,22 @@ impl PlacesShared {
 }
 
 impl ConnectionPlace {
-    /// Whoever has it is no stranger any more. Does nothing if the place is lost.
+    /// Exempts the connection from eviction and from the timeout. Does nothing if it was already
+    /// evicted.
     pub fn keep(&self) {
         if !self.is_kept() && self.shared.book.lock().keep(self.source, self.id) {
             self.is_kept.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Whether it cannot be lost.
+    /// Returns whether the connection is exempt from eviction and from the timeout.
     #[must_use]
     pub fn is_kept(&self) -> bool {
         self.is_kept.load(Ordering::Relaxed)
     }
 
-    /// Comes back when the place is lost: to another stranger, or because its time is over. Cancel-safe.
+    /// Completes when the connection is evicted or stays unauthenticated past the timeout.
+    /// Cancel-safe.
     pub async fn lost(&self) {
         if !self.is_kept() {
             tokio::select! {
@@ -242,10 +243,10 @@ impl fmt::Debug for ConnectionPlace {
     }
 }
 
-/// Keeps a host without file descriptors from using a whole core.
+/// Prevents a busy loop when the process runs out of file descriptors.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 
-/// Linux's `somaxconn`: a flood does not keep a listener open.
+/// Linux's default `somaxconn`. The bound prevents a flood from keeping a closing listener open.
 const LONGEST_BACKLOG: usize = 4_096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A connection that ends when its place is lost: nothing more can be read of it then.
+//! A stream whose reads fail once its connection permit is revoked.
 
 use std::fmt;
 use std::future::Future;
@@ -13,19 +13,19 @@ use tokio::net::TcpStream;
 
 use super::ConnectionPlace;
 
-/// See the module's page.
+/// A stream that holds a [`ConnectionPermit`]. Reads fail once the permit is revoked.
 pub struct PlacedStream<S> {
     stream: S,
     place: Arc<ConnectionPlace>,
     watch: PlaceWatch,
 }
 
-/// Whether the place is lost.
+/// The revocation state of the permit.
 enum PlaceWatch {
-    /// It comes back when it is.
+    /// The future completes when the permit is revoked.
     Open(Pin<Box<dyn Future<Output = ()> + Send>>),
     Lost,
-    /// It cannot be.
+    /// The permit can no longer be revoked.
     Kept,
 }
 
@@ -39,7 +39,7 @@ impl<S> PlacedStream<S> {
         Self { stream, place, watch }
     }
 
-    /// Its place.
+    /// Returns the connection's permit.
     #[must_use]
     pub const fn place(&self) -> &Arc<ConnectionPlace> {
         &self.place
@@ -56,20 +56,20 @@ impl<S> PlacedStream<S> {
         match self.watch {
             PlaceWatch::Open(_) | PlaceWatch::Kept => Ok(()),
             PlaceWatch::Lost => {
-                Err(io::Error::new(io::ErrorKind::TimedOut, "a stranger for too long"))
+                Err(io::Error::new(io::ErrorKind::TimedOut, "unauthenticated connection timed out or was evicted"))
             }
         }
     }
 }
 
 impl PlacedStream<TcpStream> {
-    /// The socket.
+    /// Returns the underlying socket.
     #[must_use]
     pub const fn socket(&self) -> &TcpStream {
         &self.stream
     }
 
-    /// Where it comes from, if the connection is open still.
+    /// Returns the remote address, if the connection is still open.
     #[must_use]
     pub fn peer_addr(&self) -> Option<SocketAddr> {
         self.stream.peer_addr().ok()

@@ -26,13 +26,13 @@ async fn count_lost(places: &[Arc<ConnectionPlace>]) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_crowd_that_says_nothing_makes_room_for_whoever_comes() {
+async fn a_flood_of_idle_connections_does_not_lock_out_another_source() {
     let places = places(OPTIONS);
     let crowd: Vec<_> = (0..100).map(|n| places.take(from(n % 3)).unwrap()).collect();
-    assert_eq!(count_lost(&crowd).await, 92, "strangers have half of the places");
+    assert_eq!(count_lost(&crowd).await, 92, "unauthenticated connections get half of the quota");
     let device = places.take(from(99)).unwrap();
     let more: Vec<_> = (0..100).map(|n| places.take(from(n % 3)).unwrap()).collect();
-    assert!(!is_lost(&device).await, "the crowd makes room, not the one that came alone");
+    assert!(!is_lost(&device).await, "only the flooding sources are evicted");
     device.keep();
     drop((crowd, more));
     tokio::time::sleep(OPTIONS.patience * 2).await;
@@ -40,7 +40,7 @@ async fn a_crowd_that_says_nothing_makes_room_for_whoever_comes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_has_so_much_time_to_become_known() {
+async fn an_unauthenticated_connection_times_out() {
     let places = places(OPTIONS);
     let (silent, known) =
         (places.take(from(1)).unwrap(), places.take([10, 0, 0, 1].into()).unwrap());
@@ -49,7 +49,7 @@ async fn a_stranger_has_so_much_time_to_become_known() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn places_are_left_for_known_addresses_and_none_is_given_twice() {
+async fn capacity_is_reserved_for_known_addresses_and_the_quota_is_never_exceeded() {
     let places = places(OPTIONS);
     let keep = |n| places.take(from(n)).inspect(|place| place.keep());
     let mut kept: Vec<_> = (0..14).map(|n| keep(n / 6).unwrap()).collect();
@@ -57,9 +57,9 @@ async fn places_are_left_for_known_addresses_and_none_is_given_twice() {
     kept.push(places.take([10, 0, 0, 1].into()).unwrap());
     kept.push(places.take_for_ours(from(0)).unwrap());
     assert_eq!(places.take([10, 0, 0, 1].into()).unwrap_err(), NoPlace::Total);
-    assert_eq!(count_lost(&kept).await, 0, "a kept place is never lost");
+    assert_eq!(count_lost(&kept).await, 0, "a trusted connection is never evicted");
     kept.truncate(6);
-    assert_eq!(keep(0).unwrap_err(), NoPlace::Source, "one address has so many at most");
+    assert_eq!(keep(0).unwrap_err(), NoPlace::Source, "the per-source limit applies");
     kept.pop();
     assert!(keep(0).is_ok());
     drop(kept);

@@ -1,4 +1,4 @@
-//! Connections that peers open.
+//! Inbound connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,8 +23,8 @@ use super::table::ListenerHandle;
 use super::{StreamsShared, origin};
 use crate::PlacedStream;
 
-/// Opens a listener. It shares its address: a survivor on the same host can bind the address of a
-/// process that still exists but is paused.
+/// Opens a listener with `SO_REUSEPORT`, so that another node on the same host can take over the
+/// address of a paused process.
 pub(super) fn open(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = Socket::new(Domain::for_address(addr), Type::STREAM, Some(Protocol::TCP))?;
     socket.set_nonblocking(true)?;
@@ -38,7 +38,7 @@ pub(super) fn open(addr: SocketAddr) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }
 
-/// Accepts until the listener ends or rests.
+/// Accepts connections until the listener is closed or suspended.
 pub(super) async fn run(
     inner: Arc<StreamsShared>,
     transport: Transport,
@@ -58,7 +58,8 @@ pub(super) async fn run(
             accepted = places.accept(&listener) => start(accepted),
         }
     }
-    // Without a handshake a peer has spoken already, and will not again.
+    // Over plain TCP, a peer in the backlog may already have sent a request, and it will not
+    // retransmit it.
     if transport == Transport::Tcp {
         places.accept_backlog(listener).into_iter().for_each(start);
     }
@@ -123,8 +124,8 @@ async fn encrypted(
     Some(stream)
 }
 
-/// The WebSocket handshake: the client has to ask for the subprotocol `sip` (RFC 7118 section 4), and to be no
-/// page of a stranger (RFC 6455 section 10.2).
+/// Performs the WebSocket handshake. The client must offer the `sip` subprotocol (RFC 7118 section
+/// 4), and its origin must be allowed (RFC 6455 section 10.2).
 async fn web_socket<S>(inner: &StreamsShared, hop: Hop, stream: S) -> Option<WebSocketStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -135,20 +136,20 @@ where
         .max_write_buffer_size(WS_MAX_WRITE_BYTES)
         .max_message_size(Some(holdline_sip::message::limits::MAX_MESSAGE_BYTES))
         .max_frame_size(Some(holdline_sip::message::limits::MAX_MESSAGE_BYTES));
-    #[allow(clippy::result_large_err, reason = "the callback's signature is the library's")]
+    #[allow(clippy::result_large_err, reason = "the library defines the callback's signature")]
     let check = |request: &Request, mut response: Response| {
         let headers = request.headers();
         let domains = inner.domains.read();
         let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
         if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, hop.peer.ip()) {
             StreamCounters::refused("origin");
-            let text = "this page may not connect: see sip.connections.web_origins\n";
+            let text = "this origin is not allowed; see sip.connections.web_origins\n";
             return Err(refusal(StatusCode::FORBIDDEN, text));
         }
         let offered = headers.get_all(PROTOCOL).iter().filter_map(|value| value.to_str().ok());
         let mut offered = offered.flat_map(|value| value.split(','));
         if !offered.any(|name| name.trim().eq_ignore_ascii_case("sip")) {
-            return Err(refusal(StatusCode::BAD_REQUEST, "the subprotocol sip is needed\n"));
+            return Err(refusal(StatusCode::BAD_REQUEST, "the WebSocket subprotocol sip is required\n"));
         }
         response.headers_mut().insert(PROTOCOL, HeaderValue::from_static("sip"));
         Ok(response)
@@ -162,9 +163,10 @@ fn refusal(status: StatusCode, text: &str) -> ErrorResponse {
     refusal
 }
 
-/// Small messages go at once, and a peer that vanished is found out before the idle time is over.
+/// Disables Nagle's algorithm, and enables TCP keepalive to detect dead peers before the idle
+/// timeout.
 pub(super) fn tune(socket: &TcpStream) {
-    // Neither can fail on a live socket; on a dead one the first read says so.
+    // Neither option can fail on a live socket. On a dead one, the first read reports the error.
     let _without = socket.set_nodelay(true);
     let probe = TcpKeepalive::new().with_time(PROBE_AFTER).with_interval(PROBE_EVERY);
     let _without = SockRef::from(socket).set_tcp_keepalive(&probe);
@@ -173,12 +175,12 @@ pub(super) fn tune(socket: &TcpStream) {
 const PROTOCOL: &str = "sec-websocket-protocol";
 const ORIGIN: &str = "origin";
 
-/// Connections that wait to be accepted.
+/// The listen backlog.
 const BACKLOG: i32 = 1_024;
 
 const PROBE_AFTER: Duration = Duration::from_secs(60);
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 
-/// The library would keep 128 KiB for each connection.
+/// The library's default is 128 KiB per connection.
 const WS_BUFFER_BYTES: usize = 4_096;
 const WS_MAX_WRITE_BYTES: usize = 256 << 10;

@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_says_whose_it_is_and_until_when() {
+    fn parses_the_subject_names_and_expiry_of_a_certificate() {
         let facts = facts(|params| {
             params.subject_alt_names = vec![
                 rcgen::SanType::DnsName("Example.org".try_into().unwrap()),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn sip_uris_alone_are_identities_if_there_are_any_and_the_common_name_only_if_nothing_is() {
+    fn sip_uris_take_precedence_over_dns_names_and_the_common_name_is_the_fallback() {
         let with_uri = facts(|params| {
             params.subject_alt_names = vec![
                 rcgen::SanType::DnsName("other.example.org".try_into().unwrap()),
@@ -137,6 +137,6 @@ mod tests {
             let name = "*.example.org".try_into().unwrap();
             params.subject_alt_names = vec![rcgen::SanType::DnsName(name)];
         });
-        assert!(!pattern.covers("a.example.org"), "RFC 5922 section 7.2: no patterns");
+        assert!(!pattern.covers("a.example.org"), "RFC 5922 section 7.2 forbids wildcards");
     }
 }

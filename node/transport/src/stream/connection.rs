@@ -1,7 +1,7 @@
-//! One connection: a task that reads messages and writes messages, both at once.
+//! The task that serves one connection, reading and writing concurrently.
 //!
-//! Invariant: it holds at most one message that is being read, and the bounded line of those that
-//! are to be written. A peer that does not take what it is sent is cut.
+//! Invariant: a connection holds at most one partly read message and a bounded write queue. A peer
+//! that stops reading is disconnected.
 
 use std::io;
 use std::sync::Arc;
@@ -22,26 +22,26 @@ use super::counters::StreamCounters;
 use super::table::ConnectionHandle;
 use super::{Packet, StreamOptions};
 
-/// Why a connection ended.
+/// The reason why a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConnectionEnd {
-    /// The peer closed it.
+    /// The peer closed the connection.
     Peer,
-    /// It broke.
+    /// A read or write failed.
     Broken,
-    /// Nothing went over it for too long.
+    /// The idle timeout expired.
     Idle,
-    /// The peer does not take what is written.
+    /// A write timed out because the peer is not reading.
     Slow,
-    /// A message began and did not end in time.
+    /// A partly received message was not completed in time.
     Stalled,
-    /// What came is not SIP, or its framing is in doubt.
+    /// The input is not SIP, or its framing is ambiguous.
     Framing(FramingError),
-    /// The handshake failed or took too long.
+    /// The TLS or WebSocket handshake failed or timed out.
     Handshake,
-    /// It could not be opened.
+    /// The outbound connection could not be established.
     Unreachable,
-    /// Its address is held no longer, or the node stops.
+    /// The local address was released, or the node is shutting down.
     Unbound,
 }
 
@@ -61,20 +61,20 @@ impl ConnectionEnd {
     }
 }
 
-/// What a connection's task works with.
+/// The state of a connection's task.
 pub(super) struct Connection {
     pub(super) hop: Hop,
     pub(super) options: Arc<StreamOptions>,
     pub(super) handle: ConnectionHandle,
     pub(super) packets: mpsc::Sender<Packet>,
     pub(super) counters: Arc<StreamCounters>,
-    /// When something last went either way, in milliseconds after `born`.
+    /// The time of the last read or write, in milliseconds since `created_at`.
     pub(super) active_ms: AtomicU64,
     pub(super) born: Instant,
 }
 
 impl Connection {
-    /// Serves a stream of bytes (TCP, TLS) until it ends.
+    /// Serves a TCP or TLS connection until it ends.
     pub(super) async fn run_bytes<S>(
         &self,
         stream: S,
@@ -91,7 +91,8 @@ impl Connection {
         self.why(end)
     }
 
-    /// Serves a WebSocket: each of its messages is one of SIP (RFC 7118 section 5).
+    /// Serves a WebSocket until it ends. Each WebSocket message carries one SIP message (RFC 7118
+    /// section 5).
     pub(super) async fn run_web_socket<S>(
         &self,
         socket: WebSocketStream<S>,
@@ -112,8 +113,10 @@ impl Connection {
         if self.handle.stop.is_cancelled() { ConnectionEnd::Unbound } else { end }
     }
 
-    /// The address is given up. The peer is told, and read until it closes: what it has said it says once, and a socket
-    /// that is closed with something unread takes back what was written, too.
+    /// Closes the write side after the local address was released, and lets the read side continue
+    /// until the peer closes or [`LINGER`] expires. The peer does not retransmit what it has sent,
+    /// and closing a socket with unread data resets the connection, which also discards data
+    /// already written.
     async fn linger(&self, tell: impl Future) -> ConnectionEnd {
         let told = async {
             tell.await;
@@ -158,7 +161,7 @@ impl Connection {
         }
     }
 
-    /// False if nobody takes messages any more.
+    /// Handles one frame. Returns false if the consumer was dropped.
     async fn frame(&self, frame: StreamFrame) -> bool {
         match frame {
             StreamFrame::Message(bytes) => self.deliver(bytes).await,
@@ -170,7 +173,8 @@ impl Connection {
         }
     }
 
-    /// Waits for the consumer: nothing repeats what is lost here, and the peer's window holds it back.
+    /// Passes a message to the consumer, waiting if its queue is full. A dropped message would not
+    /// be retransmitted, so this relies on TCP flow control instead.
     async fn deliver(&self, bytes: Bytes) -> bool {
         self.counters.received.increment(1);
         self.counters.received_bytes.increment(bytes.len() as u64);
@@ -207,7 +211,8 @@ impl Connection {
         self.linger(writer.shutdown()).await
     }
 
-    /// What is to be written next; nothing more when the address is given up: who has it now says it.
+    /// Returns the next message to write, or `None` once the local address is released. The new
+    /// owner resends whatever is still queued.
     async fn next(&self, queue: &mut mpsc::Receiver<Bytes>) -> Option<Bytes> {
         tokio::select! {
             biased;
@@ -233,7 +238,7 @@ impl Connection {
                 WsMessage::Text(text) => Bytes::copy_from_slice(text.as_bytes()),
                 WsMessage::Binary(bytes) => Bytes::copy_from_slice(&bytes),
                 WsMessage::Close(_) => return ConnectionEnd::Peer,
-                // A ping is answered by the library.
+                // The library responds to pings.
                 WsMessage::Ping(_) | WsMessage::Pong(_) | WsMessage::Frame(_) => continue,
             };
             if bytes.iter().all(|byte| matches!(byte, b'\r' | b'\n')) {
@@ -284,11 +289,12 @@ impl Connection {
     }
 }
 
-/// Room made for each read. An idle connection keeps this much.
+/// The buffer space reserved for each read. An idle connection keeps this much allocated.
 const READ_BYTES: usize = 2_048;
 
-/// Messages that wait are written together up to about this much.
+/// Queued messages are coalesced into writes of about this size.
 const BATCH_BYTES: usize = 16_384;
 
-/// How long a connection is read when its address is given up, if its peer does not close it.
+/// How long to keep reading after the local address is released, if the peer does not close the
+/// connection.
 const LINGER: Duration = Duration::from_secs(5);

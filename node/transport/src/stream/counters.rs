@@ -1,9 +1,9 @@
-//! The metrics of connections. Handles are made once, so that the hot path only adds.
+//! Connection metrics. The handles are created once, so the hot path only increments them.
 
 use holdline_model::Transport;
 use holdline_metrics::{Counter, Gauge};
 
-/// What happened to connections and to the messages on them.
+/// Counters for connections and the messages on them.
 pub(super) struct StreamCounters {
     pub(super) received: Counter,
     pub(super) received_bytes: Counter,

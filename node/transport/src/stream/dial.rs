@@ -1,4 +1,4 @@
-//! Connections that we open: over TCP and TLS. A WebSocket is always opened by its client (RFC 7118).
+//! Outbound TCP and TLS connections. WebSockets are only ever opened by the client (RFC 7118).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
 use super::{StreamOutcome, StreamsShared, Tls};
 
-/// Begins to open a connection; `first` is sent over it.
+/// Starts opening a connection and queues `first` on it.
 pub(super) fn start(
     inner: &Arc<StreamsShared>,
     hop: Hop,
@@ -87,14 +87,14 @@ async fn serve(
         }
         Ok(Err(error)) => {
             holdline_metrics::tls_handshake_failures_total().increment(1);
-            warn!(event = "tls.handshake_failed", %hop, %error, "no TLS with a peer that we connected to");
+            warn!(event = "tls.handshake_failed", %hop, %error, "TLS handshake failed on an outbound connection");
             ConnectionEnd::Handshake
         }
         Err(_) => ConnectionEnd::Handshake,
     }
 }
 
-/// Connects from our listener's address, at a port of the kernel's choice.
+/// Connects from the listener's IP address and an ephemeral port.
 async fn open(hop: Hop) -> std::io::Result<TcpStream> {
     let socket = match hop.peer {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,

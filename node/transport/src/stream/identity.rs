@@ -1,7 +1,8 @@
-//! Whether a server's certificate is good for the SIP domain that we meant (RFC 5922 section 7).
+//! Verifies that a server's certificate is valid for the intended SIP domain (RFC 5922 section 7).
 //!
-//! The chain is checked by rustls; which names count is SIP's: the `sip:` URIs of the certificate, else
-//! its DNS names, none of them as a pattern. An address is looked for among its addresses.
+//! rustls verifies the chain. The name is matched by SIP's rules: against the certificate's `sip:`
+//! URIs or, if it has none, its DNS names, without wildcards. An IP address is matched against the
+//! certificate's IP addresses.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, Sign
 
 use super::CertificateFacts;
 
-/// Checks certificates of servers.
+/// Verifies server certificates.
 #[derive(Debug)]
 pub(super) struct SipVerifier {
     roots: Arc<RootCertStore>,

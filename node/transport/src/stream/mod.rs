@@ -1,21 +1,22 @@
-//! Connections: TCP, TLS and WebSocket, accepted and opened, used again for as long as they live.
+//! Inbound and outbound TCP, TLS and WebSocket connections.
 //!
-//! | file | what |
+//! | Module | Contents |
 //! |---|---|
-//! | `options`, `counters` | limits and times; metrics |
-//! | `table` | which listeners and connections there are |
-//! | `accept`, `dial` | how a connection begins |
-//! | `connection` | reading and writing one |
-//! | `tls`, `certificate` | certificates, read again when they change |
-//! | `revoking` | refuses clients whose certificates were revoked |
-//! | `identity` | whether a server is the one that we meant |
-//! | `origin` | which web pages may connect |
+//! | `options`, `counters` | limits and timeouts; metrics |
+//! | `table` | the table of listeners and connections |
+//! | `accept`, `dial` | establishing connections |
+//! | `connection` | reading and writing |
+//! | `tls`, `certificate` | loading, reloading and parsing certificates |
+//! | `revocation`, `pinned` | client certificate verification |
+//! | `identity` | server certificate verification |
+//! | `origin` | the WebSocket origin check |
 //!
-//! A connection is named by its [`Hop`]: how, our listener's address, and the peer's. What is sent
-//! on a hop goes over that connection if it lives; [`Streams::dial`] opens one.
+//! A connection is identified by its [`Hop`]: the transport, the local listener address and the
+//! peer address. [`Streams::send`] uses an existing connection, and [`Streams::dial`] opens one if
+//! necessary.
 //!
-//! Invariant: the number of connections, what waits to be written to each, and what is read of each
-//! are bounded. What is more than that is counted; a peer that does not read, or sends no end, is cut.
+//! Invariant: the number of connections and the read and write buffers of each are bounded, and any
+//! excess is counted. A peer that stops reading or never completes a message is disconnected.
 
 mod accept;
 mod certificate;
@@ -56,39 +57,37 @@ pub use options::StreamOptions;
 pub use revoking::IsRevoked;
 pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity};
 
-/// A message that came over a connection.
+/// A message received on a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    /// Over which.
     pub hop: Hop,
-    /// The message; it owns exactly its own bytes.
+    /// The message, in its own allocation.
     pub bytes: Bytes,
 }
 
-/// A message that did not leave: its connection could not be opened, has ended, or was full.
+/// A message that was not sent because its connection could not be opened, was closed or had a full
+/// write queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsentMessage {
-    /// Over which.
     pub hop: Hop,
-    /// The message.
     pub bytes: Bytes,
 }
 
-/// What became of a message that was to be sent.
+/// The result of sending a message on a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StreamOutcome {
-    /// It is in line; it is lost if the connection breaks.
+    /// The message is queued. It can still be lost if the connection fails.
     Queued,
     /// There is no such connection.
     NoConnection,
-    /// Too much waits for the peer already. The message comes back in [`StreamEvents::unsent`].
+    /// The write queue is full. The message is returned through [`StreamEvents::unsent`].
     Slow,
-    /// No connection may be opened: a limit is reached, our address is not held, or the transport
-    /// cannot be dialled.
+    /// No connection can be opened: the quota is exceeded, the local address is not held, or the
+    /// transport does not support outbound connections.
     Refused,
 }
 
-/// All listeners and connections of a node. Cloning gives another handle.
+/// All listeners and connections of a node. Clones share the same state.
 #[derive(Clone)]
 pub struct Streams {
     inner: Arc<StreamsShared>,
@@ -97,10 +96,10 @@ pub struct Streams {
 struct StreamsShared {
     options: Arc<StreamOptions>,
     places: ConnectionPlaces,
-    /// Whose pages may connect if the options name none.
+    /// The allowed WebSocket origins if the options list none.
     domains: RwLock<Vec<String>>,
     tls: Tls,
-    /// Guards the table alone; nothing waits while it is held.
+    /// Never held across an await.
     table: RwLock<ConnectionTable>,
     packets: mpsc::Sender<Packet>,
     unsent: mpsc::Sender<UnsentMessage>,
@@ -109,17 +108,18 @@ struct StreamsShared {
     counters: Arc<StreamCounters>,
 }
 
-/// What connections bring.
+/// The queues through which connections report to the consumer.
 #[derive(Debug)]
 pub struct StreamEvents {
-    /// Messages.
+    /// Received messages.
     pub packets: mpsc::Receiver<Packet>,
-    /// Messages that did not leave, so that whoever sent them need not wait for an answer.
+    /// Messages that could not be sent, so that their transactions can fail without waiting for a
+    /// timeout.
     pub unsent: mpsc::Receiver<UnsentMessage>,
 }
 
 impl Streams {
-    /// Makes an empty set. Tasks run on `tasks` until `stop` is cancelled.
+    /// Creates an empty set of listeners. Tasks run on `tasks` until `stop` is cancelled.
     #[must_use]
     pub fn new(
         options: StreamOptions,
@@ -151,27 +151,29 @@ impl Streams {
         (Self { inner: Arc::new(inner) }, events)
     }
 
-    /// Other addresses are no strangers from now on, in place of [`StreamOptions::known`].
+    /// Replaces [`StreamOptions::known`] for new connections.
     pub fn set_known(&self, known: Vec<Cidr>) {
         self.inner.places.set_known(known);
     }
 
-    /// Pages of these domains may open WebSockets from now on, unless there are [`StreamOptions::web_origins`].
+    /// Sets the domains whose web pages may open WebSockets. Ignored if
+    /// [`StreamOptions::web_origins`] is set.
     pub fn set_domains(&self, domains: Vec<String>) {
         *self.inner.domains.write() = domains;
     }
 
-    /// Listens at `addr`; returns the address, which differs only if its port is 0. Listening twice
-    /// does nothing. Must be called within a tokio runtime; does not block.
+    /// Listens on `addr` and returns the bound address, which differs only if the port is 0. Does
+    /// nothing if already listening. Must be called within a tokio runtime. Does not block.
     ///
     /// # Errors
-    /// The operating system refuses, or TLS is asked for and there is no certificate.
+    /// Fails if the address cannot be bound, or if the transport uses TLS and no certificate is
+    /// loaded.
     pub fn listen(&self, transport: Transport, addr: SocketAddr) -> io::Result<SocketAddr> {
         if self.is_listening(transport, addr) {
             return Ok(addr);
         }
         if transport.is_secure() && self.inner.tls.current().is_none() {
-            return Err(io::Error::other("there is no certificate"));
+            return Err(io::Error::other("no TLS certificate is loaded"));
         }
         let listener = accept::open(addr)?;
         let local = listener.local_addr()?;
@@ -188,7 +190,8 @@ impl Streams {
         Ok(local)
     }
 
-    /// Stops listening at `addr` and closes its connections; false if nothing listened.
+    /// Stops listening on `addr` and closes its connections. Returns false if there was no
+    /// listener.
     pub fn close(&self, transport: Transport, addr: SocketAddr) -> bool {
         let mut table = self.inner.write();
         let listening = table.listeners.remove(&(transport, addr)).map(|listening| listening.all);
@@ -198,13 +201,13 @@ impl Streams {
         all.cancel();
         info!(
             event = "listener.closed", local = %addr, transport = transport.param(),
-            "not listening any more"
+            "stopped listening"
         );
         true
     }
 
-    /// Stops listening at `addr` for a while: its connections stay, and nothing is sent over them until
-    /// [`Streams::listen`]. [`Streams::close`] ends them.
+    /// Stops listening on `addr` but keeps its connections open. Nothing is sent on them until
+    /// [`Streams::listen`] resumes them or [`Streams::close`] closes them.
     pub fn rest(&self, transport: Transport, addr: SocketAddr) -> bool {
         let mut table = self.inner.write();
         let Some(listening) = table.listeners.remove(&(transport, addr)) else { return false };
@@ -213,57 +216,57 @@ impl Streams {
         true
     }
 
-    /// Where listeners rest.
+    /// Returns the addresses of suspended listeners.
     #[must_use]
     pub fn resting(&self) -> Vec<SocketAddr> {
         self.inner.read().resting.keys().map(|(_, addr)| *addr).collect()
     }
 
-    /// True if something listens at `addr`.
+    /// Returns whether there is an active listener on `addr`.
     #[must_use]
     pub fn is_listening(&self, transport: Transport, addr: SocketAddr) -> bool {
         self.inner.read().listeners.contains_key(&(transport, addr))
     }
 
-    /// Connections by transport, in the order of [`Transport::ALL`].
+    /// Returns the number of connections per transport, in the order of [`Transport::ALL`].
     #[must_use]
     pub fn connections(&self) -> [usize; Transport::ALL.len()] {
         self.inner.read().count_by_transport()
     }
 
-    /// Whether no connection is left, and all that they brought was taken.
+    /// Returns whether all connections are closed and all received messages have been consumed.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         let packets = &self.inner.packets;
         self.inner.read().len() == 0 && packets.capacity() == packets.max_capacity()
     }
 
-    /// The one connection of the same kind and listener from the same host as a hop's peer; `None` if
-    /// there is none, or if it cannot be told which.
+    /// Returns the connection with the same transport, listener and peer IP address, ignoring the
+    /// peer's port. Returns `None` unless there is exactly one.
     #[must_use]
     pub fn only_one_from(&self, hop: Hop) -> Option<Hop> {
         self.inner.read().only_one_from(hop)
     }
 
-    /// Who the peer of a connection is by the certificate that it has shown (RFC 5922 section 7.1), if it has
-    /// shown one and the connection is open.
+    /// Returns the SIP identities in the peer's certificate (RFC 5922 section 7.1), or `None` if
+    /// the connection is not open or the peer presented no certificate.
     #[must_use]
     pub fn identities(&self, hop: &Hop) -> Option<Arc<[String]>> {
         self.inner.read().get(hop)?.identities.get().cloned()
     }
 
-    /// The certificates.
+    /// Returns the TLS configuration.
     #[must_use]
     pub fn tls(&self) -> &Tls {
         &self.inner.tls
     }
 
-    /// Sends over the connection of this name, if there is one. Never waits.
+    /// Queues a message on an existing connection. Never waits.
     pub fn send(&self, hop: Hop, bytes: Bytes) -> StreamOutcome {
         let handle = self.inner.read().get(&hop).cloned();
         match handle {
             Some(handle) => {
-                // Everything else is sent to those alone that the cluster knows.
+                // Anything other than a rejection is only ever sent to an authenticated peer.
                 if !is_refusal(&bytes) {
                     handle.place.keep();
                 }
@@ -273,14 +276,15 @@ impl Streams {
         }
     }
 
-    /// The same, opening the connection to the hop's peer if there is none. `name`: whose
-    /// certificate is expected; by default the peer's address. What cannot be sent because the
-    /// connection cannot be opened comes back in [`StreamEvents::unsent`].
+    /// Like [`Streams::send`], but opens the connection if there is none. `name` is the identity
+    /// expected in the peer's certificate, and defaults to the peer's IP address. If the connection
+    /// cannot be established, the message is returned through [`StreamEvents::unsent`].
     pub fn dial(&self, hop: Hop, name: Option<&str>, bytes: Bytes) -> StreamOutcome {
         self.dial_as(hop, name, None, bytes)
     }
 
-    /// The same, showing another certificate than ours, if the peer asks for one.
+    /// Like [`Streams::dial`], but uses the TLS configuration `identity` instead of the node's
+    /// default.
     pub fn dial_as(
         &self,
         hop: Hop,
@@ -319,11 +323,12 @@ impl StreamsShared {
 
     fn give_back(&self, reason: &'static str, hop: Hop, bytes: Bytes) {
         StreamCounters::unsent(reason);
-        // Whoever sent it finds out by its own timer if even this is full.
+        // If this queue is also full, the sender's transaction times out instead.
         let _full = self.unsent.try_send(UnsentMessage { hop, bytes });
     }
 
-    /// Writes a connection in. It ends with its listener, which may have ended already.
+    /// Registers a connection. It is cancelled together with its listener, which may already be
+    /// closed.
     fn admit(
         &self,
         hop: Hop,
@@ -350,8 +355,8 @@ impl StreamsShared {
         }
     }
 
-    /// Strikes a connection out, and gives back what it had not written yet. If its address is another node's
-    /// by now, that says all of it again.
+    /// Unregisters a connection and reports its queued messages as unsent. If the local address was
+    /// released they are discarded instead, because the new owner resends them.
     fn ended(&self, hop: Hop, id: u64, end: ConnectionEnd, queue: &mut mpsc::Receiver<Bytes>) {
         let mut table = self.write();
         table.remove(&hop, id);
@@ -376,5 +381,6 @@ impl fmt::Debug for Streams {
     }
 }
 
-/// No message of SIP is much smaller, so that the bytes that wait are what is bounded.
+/// A lower bound on the size of a SIP message. It sizes the write channel so that the byte limit is
+/// reached first.
 const SMALL_MESSAGE_BYTES: usize = 256;

@@ -1,38 +1,41 @@
-//! How many connections there may be, and how long each thing may take.
+//! Connection limits and timeouts.
 
 use std::time::Duration;
 
 use holdline_model::Cidr;
 
-/// Options of [`crate::Streams`]; [`StreamOptions::default`] is the one set of defaults.
+/// Options of [`crate::Streams`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamOptions {
-    /// Connections of all listeners together; see [`crate::ConnectionPlaces`] for who gets them.
+    /// The maximum number of connections across all listeners. See [`crate::ConnectionQuota`].
     pub max_connections: usize,
-    /// Connections from one IP address that is not among `known`.
+    /// The maximum number of connections from one IP address that is not in `known`.
     pub max_connections_per_source: usize,
-    /// How long a connection may be a stranger's: one that nothing but refusals was answered to, from an
-    /// address that is not among `known`.
+    /// The time after which an unauthenticated connection is closed. A connection is
+    /// unauthenticated if its source is not in `known` and it has been sent nothing but rejections.
     pub stranger_timeout: Duration,
-    /// Addresses that are no strangers: those of trunks.
+    /// Source addresses that are trusted immediately, that is, those of trunks.
     pub known: Vec<Cidr>,
-    /// The web pages that may open WebSockets: origins (`https://phone.example.com`), or hosts with everything
-    /// beneath them (`example.com`), or `*`; `None`: those of the registrar's domains. Clients that are no
-    /// browsers name no page, and may.
+    /// The web pages that may open WebSockets. Each entry is an origin
+    /// (`https://phone.example.com`), a domain including its subdomains (`example.com`), or `*`.
+    /// `None` allows the registrar's domains. Clients that send no Origin header are always
+    /// allowed.
     pub web_origins: Option<Vec<String>>,
-    /// A connection over which nothing went either way for so long is closed.
+    /// The time without traffic in either direction after which a connection is closed.
     pub idle_timeout: Duration,
-    /// How long opening a connection may take, handshakes apart.
+    /// The timeout for establishing a TCP connection, excluding TLS and WebSocket handshakes.
     pub connect_timeout: Duration,
-    /// How long the TLS and WebSocket handshakes may take together.
+    /// The timeout for the TLS and WebSocket handshakes together.
     pub handshake_timeout: Duration,
-    /// How long a message may take from its first byte to its last.
+    /// The timeout for receiving a message, from its first byte to its last.
     pub message_timeout: Duration,
-    /// How long the peer may take to accept what is written; then it is cut.
+    /// The timeout for a write. When it expires, the connection is closed.
     pub write_timeout: Duration,
-    /// Bytes that wait to be written to one peer at most; what is more comes back. A stranger has a sixteenth.
+    /// The size of each connection's write queue. Messages that do not fit are reported as unsent.
+    /// An unauthenticated connection gets one sixteenth.
     pub write_queue_bytes: usize,
-    /// Messages of all connections that wait for the consumer; when full, reading pauses.
+    /// The capacity of the receive queue shared by all connections. Reading pauses while it is
+    /// full.
     pub queue_messages: usize,
 }
 

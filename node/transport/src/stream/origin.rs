@@ -1,12 +1,13 @@
-//! Which web pages may open WebSockets (RFC 6455 section 10.2). A browser names the page by its origin (RFC 6454),
-//! whatever the page wants; a client that is no browser names none. PURE.
+//! The WebSocket origin check (RFC 6455 section 10.2). A browser always sends the page's origin
+//! (RFC 6454), and the page cannot forge it. Other clients send none.
 
 use std::net::IpAddr;
 
 use tokio_tungstenite::tungstenite::http::HeaderValue;
 
-/// Whether a handshake with these Origin header fields may go on. See [`super::StreamOptions::web_origins`]. A page that
-/// this very host serves to a browser on it may always: whoever tries things out has one.
+/// Returns whether a handshake with these Origin headers is allowed. See
+/// [`super::StreamOptions::web_origins`]. For local testing, a loopback origin is always allowed
+/// from a loopback peer.
 pub(super) fn may_connect<'a>(
     origins: impl Iterator<Item = &'a HeaderValue>,
     allowed: &[String],
@@ -23,7 +24,7 @@ fn is_of_this_host(origin: &str) -> bool {
     address.is_some_and(|address| address.is_loopback()) || covers("localhost", origin)
 }
 
-/// The host of an origin, without its port.
+/// Returns the host of an origin, without the port.
 fn host_of(origin: &str) -> Option<&str> {
     let (_, host) = origin.split_once("://")?;
     Some(match host.rsplit_once(':') {
@@ -47,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_are_known_by_their_origin() {
+    fn origins_are_matched_against_the_allow_list() {
         let allowed = ["example.com", "https://partner.test:8443", "[::1]"].map(str::to_owned);
         let peer = IpAddr::from([192, 0, 2, 7]);
         for (origin, may) in [
@@ -71,14 +72,14 @@ mod tests {
             assert_eq!(
                 may_connect([&good, &header].into_iter(), &allowed, peer),
                 may,
-                "both count"
+                "every Origin header must be allowed"
             );
         }
-        assert!(may_connect([].into_iter(), &[], peer), "no browser");
+        assert!(may_connect([].into_iter(), &[], peer), "a client without an Origin header is allowed");
     }
 
     #[test]
-    fn a_page_of_this_host_may_connect_from_it() {
+    fn a_loopback_origin_is_allowed_only_from_a_loopback_peer() {
         let here = IpAddr::from([127, 0, 0, 9]);
         for (origin, peer, may) in [
             ("http://127.0.0.1:8080", here, true),

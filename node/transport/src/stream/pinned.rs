@@ -1,4 +1,5 @@
-//! Client certificates that are pinned by their fingerprints: the handshake proves only that a client has the key.
+//! Client certificates that are pinned by fingerprint. The handshake only proves that the client
+//! has the private key.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{self, WebPkiSupportedAlgorithms};
@@ -6,7 +7,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// Takes a certificate of any issuer, or none.
+/// Accepts a certificate from any issuer, or no certificate.
 #[derive(Debug)]
 pub(super) struct PossessionVerifier(pub(super) WebPkiSupportedAlgorithms);
 

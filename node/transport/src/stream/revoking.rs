@@ -1,4 +1,5 @@
-//! Refuses certificates of clients that were revoked, in the handshake: so that they hear it.
+//! Rejects revoked client certificates during the handshake, so that the client receives a TLS
+//! alert with the reason.
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,10 +9,10 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// Whether a certificate, which is good otherwise, was revoked.
+/// Returns whether an otherwise valid DER-encoded certificate is revoked.
 pub type IsRevoked = Arc<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
-/// Checks as another one does, and for revocation then.
+/// Wraps a verifier and adds a revocation check.
 pub(super) struct RevocationVerifier {
     pub(super) inner: Arc<dyn ClientCertVerifier>,
     pub(super) is_revoked: IsRevoked,

@@ -1,8 +1,8 @@
-//! Which listeners and connections there are.
+//! The table of listeners and connections.
 //!
-//! Invariant: a connection belongs to a listener, whoever opened it, and ends with it. So the node
-//! that holds an address has all connections of that address. A listener may rest for a moment, in which nobody
-//! is answered; its connections wait for it.
+//! Invariant: every connection, inbound or outbound, belongs to a listener and is closed with it.
+//! The node that holds an address therefore has all of its connections. While a listener is
+//! suspended, its connections stay open but nothing is sent on them.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,26 +18,26 @@ use tokio_util::sync::CancellationToken;
 use super::CertificateFacts;
 use crate::ConnectionPlace;
 
-/// All of them.
+/// All listeners and connections of a node.
 #[derive(Default)]
 pub(super) struct ConnectionTable {
     pub(super) listeners: HashMap<(Transport, SocketAddr), ListenerHandle>,
-    /// What ends the connections of listeners that rest.
+    /// The tokens that close the connections of suspended listeners.
     pub(super) resting: HashMap<(Transport, SocketAddr), CancellationToken>,
     connections: HashMap<Hop, ConnectionHandle>,
     last_id: u64,
 }
 
-/// What ends a listener.
+/// The cancellation tokens of a listener.
 #[derive(Clone)]
 pub(super) struct ListenerHandle {
-    /// Ends it and its connections.
+    /// Closes the listener and its connections.
     pub(super) all: CancellationToken,
-    /// Ends it alone.
+    /// Closes only the listener.
     pub(super) accepting: CancellationToken,
 }
 
-/// The way to a connection's task.
+/// A handle to a connection's task.
 #[derive(Clone)]
 pub(super) struct ConnectionHandle {
     pub(super) id: u64,
@@ -45,12 +45,12 @@ pub(super) struct ConnectionHandle {
     pub(super) queued_bytes: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
     pub(super) place: Arc<ConnectionPlace>,
-    /// Who the peer is, by its certificate; not known before the handshake is over.
+    /// The identities in the peer's certificate. Set when the handshake completes.
     pub(super) identities: Arc<OnceLock<Arc<[String]>>>,
 }
 
 impl ConnectionTable {
-    /// A connection whose listener does not rest.
+    /// Returns a connection, unless its listener is suspended.
     pub(super) fn get(&self, hop: &Hop) -> Option<&ConnectionHandle> {
         let handle = self.connections.get(hop)?;
         self.listeners.contains_key(&(hop.transport, hop.local)).then_some(handle)
@@ -75,7 +75,8 @@ impl ConnectionTable {
         Transport::ALL.map(of)
     }
 
-    /// Adds a connection; one that is there under the same name is dead, and is told to end.
+    /// Adds a connection. An existing connection with the same addresses must be dead, and is
+    /// cancelled.
     pub(super) fn insert(
         &mut self,
         hop: Hop,
@@ -94,7 +95,7 @@ impl ConnectionTable {
         handle
     }
 
-    /// Removes a connection, unless another has taken its name.
+    /// Removes a connection, unless a newer one has replaced it.
     pub(super) fn remove(&mut self, hop: &Hop, id: u64) {
         if self.connections.get(hop).is_some_and(|handle| handle.id == id) {
             self.connections.remove(hop);
@@ -103,16 +104,17 @@ impl ConnectionTable {
 }
 
 impl ConnectionHandle {
-    /// The peer has shown these certificates, its own first, and the handshake has checked them.
+    /// Records the peer's identities from its verified certificate chain, whose first element is
+    /// the leaf.
     pub(super) fn certify(&self, chain: Option<&[CertificateDer<'_>]>) {
         let own = chain.and_then(<[_]>::first);
         if let Some(facts) = own.and_then(|der| CertificateFacts::read(der)) {
-            // Said once: a connection has one handshake.
+            // This cannot fail, because a connection has only one handshake.
             let _known = self.identities.set(facts.identities().into());
         }
     }
 
-    /// Puts a message in line; false if the line is too long.
+    /// Queues a message for writing. Returns false if the queue is full.
     pub(super) fn enqueue(&self, bytes: Bytes, max_bytes: usize) -> bool {
         let length = bytes.len();
         let max_bytes = if self.place.is_kept() { max_bytes } else { max_bytes / 16 };

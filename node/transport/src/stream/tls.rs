@@ -1,5 +1,5 @@
-//! Certificates and keys: read from files, read again when these change, without dropping
-//! connections (those that are open keep what they began with).
+//! Loads certificates and keys, and reloads them when the files change. Open connections keep the
+//! certificate they were established with.
 
 use std::fmt;
 use std::io;
@@ -20,103 +20,97 @@ use super::identity::SipVerifier;
 use super::pinned::PossessionVerifier;
 use super::revoking::{IsRevoked, RevocationVerifier};
 
-/// Where certificates come from, and whom we ask for one.
+/// The paths of the TLS files, and the client certificate policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// Our certificate and those between it and the root, in PEM.
+    /// The PEM file with the certificate and its intermediates.
     pub certificate: PathBuf,
-    /// Its key, in PEM.
+    /// The PEM file with the private key.
     pub key: PathBuf,
-    /// Whom we trust, in PEM: for connections that we open, and for certificates of clients.
+    /// The PEM file with the trusted CAs, used to verify both servers and clients.
     pub ca: Option<PathBuf>,
-    /// Whether clients have to show a certificate.
     pub clients: ClientCertificates,
 }
 
-/// The same, read or made.
+/// The in-memory equivalent of [`TlsFiles`].
 #[derive(Debug)]
 pub struct TlsIdentity {
-    /// Our certificate and those between it and the root.
+    /// The certificate followed by its intermediates.
     pub chain: Vec<CertificateDer<'static>>,
-    /// Its key.
     pub key: PrivateKeyDer<'static>,
-    /// Whom we trust.
+    /// The trusted CAs.
     pub roots: RootCertStore,
-    /// Whether clients have to show a certificate.
     pub clients: ClientCertificates,
 }
 
-/// Whether clients show a certificate.
+/// The policy for client certificates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientCertificates {
-    /// They are not asked.
+    /// No certificate is requested.
     #[default]
     Ignored,
-    /// They are asked; one that is shown has to be good.
+    /// A certificate is requested. If the client presents one, it must be valid.
     Asked,
-    /// Without a good one there is no connection.
+    /// The client must present a valid certificate.
     Required,
-    /// They are asked, and any issuer will do: whoever accepts the connection goes by the fingerprint.
+    /// A certificate is requested and any issuer is accepted. The application checks its
+    /// fingerprint.
     Pinned,
 }
 
-/// Why certificates cannot be used.
+/// The TLS files cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// A file cannot be read, or holds no PEM of the kind it should.
-    #[error("{} cannot be read: {reason}; give a PEM file with {holds}", path.display())]
+    /// A file cannot be read or does not contain the expected PEM data.
+    #[error("cannot read {}: {reason}; expected a PEM file with {expected}", path.display())]
     File {
-        /// Which file.
         path: PathBuf,
-        /// What it should hold.
-        holds: &'static str,
-        /// What is wrong.
+        /// A description of the expected contents.
+        expected: &'static str,
         reason: String,
     },
-    /// rustls refuses what the files hold.
-    #[error("the certificate {} cannot be used: {source}", path.display())]
+    /// rustls rejected the certificate or key.
+    #[error("cannot use the certificate {}: {source}", path.display())]
     Unusable {
-        /// The certificate's file.
         path: PathBuf,
-        /// What it said.
         source: rustls::Error,
     },
-    /// Certificates of clients are to be checked, and nobody is trusted.
+    /// Client certificates are to be verified, but no CA is configured.
     #[error(
-        "certificates of clients cannot be checked: name the file of those that are trusted (ca)"
+        "cannot verify client certificates: no trusted CA is configured; set ca to a PEM file of CA certificates"
     )]
     NoTrust,
 }
 
-/// What the files held when they were last read well.
+/// The most recent TLS configuration that loaded successfully. Clones share the same state.
 #[derive(Clone)]
 pub struct Tls {
     current: Arc<ArcSwapOption<LoadedTls>>,
-    /// The trunk that it is shown to; `None`: ours.
+    /// The trunk that this certificate is presented to, or `None` for the node's default.
     trunk: Option<Arc<str>>,
     port: &'static str,
     is_revoked: Option<IsRevoked>,
 }
 
 impl Default for Tls {
-    /// For connections with SIP peers.
+    /// Creates an empty TLS configuration for SIP.
     fn default() -> Self {
         Self::for_port("sip")
     }
 }
 
-/// What rustls needs.
+/// The rustls configurations built from one [`TlsIdentity`].
 pub(super) struct LoadedTls {
     pub(super) server: Arc<ServerConfig>,
     pub(super) client: Arc<ClientConfig>,
     plain_client: Arc<ClientConfig>,
     not_after: Duration,
-    /// Our own certificate, then those between it and the root.
+    /// The certificate followed by its intermediates.
     facts: Vec<CertificateFacts>,
 }
 
 impl Tls {
-    /// What is shown to one trunk only.
+    /// Creates an empty TLS configuration for connections to one trunk.
     #[must_use]
     pub fn for_trunk(trunk: &str) -> Self {
         Self { trunk: Some(trunk.into()), ..Self::default() }
@@ -128,36 +122,36 @@ impl Tls {
         Self { current: Arc::default(), trunk: None, port, is_revoked: None }
     }
 
-    /// Refuses clients whose certificates were revoked; asked in each handshake that is not the
-    /// continuation of an earlier one.
+    /// Rejects clients whose certificate is revoked. The check runs in every full handshake, but
+    /// not on session resumption.
     #[must_use]
     pub fn revoking(self, is_revoked: IsRevoked) -> Self {
         Self { is_revoked: Some(is_revoked), ..self }
     }
 
-    /// The trunk that it is shown to; `None`: to all.
+    /// Returns the trunk that this certificate is presented to, or `None` for the node's default.
     #[must_use]
     pub fn trunk(&self) -> Option<&str> {
         self.trunk.as_deref()
     }
 
-    /// What to accept connections with.
+    /// Returns the configuration for inbound connections.
     #[must_use]
     pub fn server(&self) -> Option<Arc<ServerConfig>> {
         self.current().map(|loaded| Arc::clone(&loaded.server))
     }
 
-    /// What to open connections with to whoever has a certificate of the trusted authority for the
-    /// name that is asked for (RFC 6125); SIP's rules for identities are not applied.
+    /// Returns a configuration for outbound connections that verifies server names by RFC 6125
+    /// instead of by SIP's rules.
     #[must_use]
     pub fn plain_client(&self) -> Option<Arc<ClientConfig>> {
         self.current().map(|loaded| Arc::clone(&loaded.plain_client))
     }
 
-    /// Reads the files.
+    /// Loads the files.
     ///
     /// # Errors
-    /// See [`TlsError`]; what was read before stays in force.
+    /// See [`TlsError`]. The previous configuration stays active.
     pub fn load(&self, files: &TlsFiles) -> Result<(), TlsError> {
         let unusable = |source| TlsError::Unusable { path: files.certificate.clone(), source };
         let loaded = load(read(files)?, self.is_revoked.as_ref()).map_err(unusable)?;
@@ -168,23 +162,22 @@ impl Tls {
         Ok(())
     }
 
-    /// Takes an identity that lies in no files. Sessions of connections that were opened before are not
-    /// resumed.
+    /// Loads an in-memory identity. Earlier TLS sessions can no longer be resumed.
     ///
     /// # Errors
-    /// rustls refuses it; what was in force stays.
+    /// Fails if rustls rejects the identity. The previous configuration stays active.
     pub fn set(&self, identity: TlsIdentity) -> Result<(), rustls::Error> {
         self.current.store(Some(Arc::new(load(identity, self.is_revoked.as_ref())?)));
         Ok(())
     }
 
-    /// Time from the Unix epoch to the end of our certificate's validity, if there is one.
+    /// Returns the earliest expiry in the certificate chain, as time since the Unix epoch.
     #[must_use]
     pub fn not_after(&self) -> Option<Duration> {
         self.current.load().as_ref().map(|loaded| loaded.not_after)
     }
 
-    /// The certificates: our own first, then those between it and the root.
+    /// Returns the certificate followed by its intermediates.
     #[must_use]
     pub fn facts(&self) -> Vec<CertificateFacts> {
         self.current.load().as_ref().map(|loaded| loaded.facts.clone()).unwrap_or_default()
@@ -194,8 +187,8 @@ impl Tls {
         self.current.load_full()
     }
 
-    /// Looks every `every` whether the files changed, and reads them again. Files that cannot be used
-    /// are counted and logged; what was read before stays in force.
+    /// Polls the files at the interval `every` and reloads them when they change. A failed reload
+    /// is counted and logged, and the previous configuration stays active.
     pub async fn follow(self, files: TlsFiles, every: Duration, stop: CancellationToken) {
         let mut known = stamp(&files).await;
         loop {
@@ -213,12 +206,12 @@ impl Tls {
                     holdline_metrics::tls_reloads_total("ok").increment(1);
                     info!(
                         event = "certificate.reloaded", certificate = %files.certificate.display(),
-                        "certificate read again"
+                        "certificate reloaded"
                     );
                 }
                 Err(error) => {
                     holdline_metrics::tls_reloads_total("failed").increment(1);
-                    warn!(event = "certificate.reload_failed", %error, "the certificate stays as it was");
+                    warn!(event = "certificate.reload_failed", %error, "cannot reload the certificate; keeping the previous one");
                 }
             }
         }
@@ -276,7 +269,7 @@ fn load(
     let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?;
     let plain_client = client.clone().with_root_certificates(Arc::clone(&roots));
-    // Without roots nobody is trusted, whatever name a certificate has.
+    // `SipVerifier` cannot be built without CAs. The fallback then trusts no server.
     let client = match SipVerifier::new(Arc::clone(&roots), provider) {
         Ok(verifier) => client.dangerous().with_custom_certificate_verifier(Arc::new(verifier)),
         Err(_) => client.with_root_certificates(roots),
@@ -298,8 +291,8 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     match read {
         Ok(chain) if chain.is_empty() => Err(TlsError::File {
             path: path.to_owned(),
-            holds: CERTIFICATES,
-            reason: "it holds none".to_owned(),
+            expected: CERTIFICATES,
+            reason: "no certificate found".to_owned(),
         }),
         Ok(chain) => Ok(chain),
         Err(error) => Err(unreadable(path, CERTIFICATES, &error)),
@@ -316,11 +309,11 @@ fn roots(ca: Option<&Path>) -> Result<RootCertStore, TlsError> {
     Ok(roots)
 }
 
-fn unreadable(path: &Path, holds: &'static str, error: &dyn fmt::Display) -> TlsError {
-    TlsError::File { path: path.to_owned(), holds, reason: error.to_string() }
+fn unreadable(path: &Path, expected: &'static str, error: &dyn fmt::Display) -> TlsError {
+    TlsError::File { path: path.to_owned(), expected, reason: error.to_string() }
 }
 
-/// What tells that a file was written again: when, and how long it is.
+/// Returns the modification time and size of each file, for detecting changes.
 async fn stamp(files: &TlsFiles) -> Vec<Option<(SystemTime, u64)>> {
     let paths = [Some(&files.certificate), Some(&files.key), files.ca.as_ref()];
     let mut stamps = Vec::with_capacity(paths.len());
@@ -344,7 +337,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_authority_that_is_no_certificate_is_named_by_its_file() {
+    fn the_error_for_an_invalid_ca_certificate_names_its_file() {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, kind: &str| {
             let path = folder.path().join(name);
