@@ -15,7 +15,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdline_model::Millis;
 use holdline_model::access::Sha256Hash;
-use holdline_transport::ConnectionPlace;
+use holdline_transport::ConnectionPermit;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
@@ -76,8 +76,8 @@ pub(super) async fn check(
         }
     };
     // Nobody else keeps its place: not who asks for what is open to all.
-    if let Some(place) = request.extensions().get::<Arc<ConnectionPlace>>() {
-        place.keep();
+    if let Some(permit) = request.extensions().get::<Arc<ConnectionPermit>>() {
+        permit.mark_trusted();
     }
     // Without a route it is answered with 404.
     let Some(right) = right else { return next.run(request).await };

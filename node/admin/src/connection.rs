@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
-use holdline_transport::ConnectionPlace;
+use holdline_transport::ConnectionPermit;
 
 use crate::auth::ChannelSecurity;
 use crate::metered::RequestSource;
@@ -15,7 +15,7 @@ use crate::metered::RequestSource;
 pub struct ClientConnection {
     source: Option<RequestSource>,
     channel: Option<ChannelSecurity>,
-    place: Option<Arc<ConnectionPlace>>,
+    permit: Option<Arc<ConnectionPermit>>,
 }
 
 impl ClientConnection {
@@ -33,7 +33,7 @@ impl ClientConnection {
 
     /// From now on it need not make room for others.
     pub fn keep(&self) {
-        self.place.iter().for_each(|place| place.keep());
+        self.permit.iter().for_each(|permit| permit.mark_trusted());
     }
 
     /// The request as if it had come over this connection, which is not kept for it.
@@ -52,7 +52,7 @@ impl ClientConnection {
     #[cfg(feature = "testing")]
     #[must_use]
     pub fn exposed(request: Request) -> Request {
-        Self { source: None, channel: Some(ChannelSecurity::Exposed), place: None }.carry(request)
+        Self { source: None, channel: Some(ChannelSecurity::Exposed), permit: None }.carry(request)
     }
 }
 
@@ -64,7 +64,7 @@ impl<S: Send + Sync> FromRequestParts<S> for ClientConnection {
         Ok(Self {
             source: known.get().copied(),
             channel: known.get().copied(),
-            place: known.get().cloned(),
+            permit: known.get().cloned(),
         })
     }
 }

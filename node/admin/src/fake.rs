@@ -33,7 +33,7 @@ use holdline_routing::{TrunkState, TrunkHealth, Reachability};
 use holdline_storage::CdrQuery;
 use parking_lot::Mutex;
 
-use holdline_transport::CertificateFacts;
+use holdline_transport::CertificateInfo;
 
 pub use local::local_facts;
 pub use protection::{FakeTokens, TRUSTED};
@@ -311,7 +311,7 @@ impl ClusterApi for Fake {
     }
 
     fn certificates(&self) -> Vec<NodeCertificate> {
-        let facts = CertificateFacts {
+        let facts = CertificateInfo {
             subject: "CN=sip.example.com".to_owned(),
             issuer: "CN=Example CA".to_owned(),
             names: vec!["sip.example.com".to_owned()],

@@ -78,7 +78,7 @@ impl std::fmt::Debug for AdminOptions {
 /// Bounds of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdminLimits {
-    /// Connections at a time; see [`holdline_transport::ConnectionPlaces`] for who gets them.
+    /// Connections at a time; see [`holdline_transport::ConnectionQuota`] for who gets them.
     pub connections: usize,
     /// Requests being answered at a time, probes aside; more get 503 with Retry-After.
     pub requests: usize,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use holdline_model::Millis;
-use holdline_transport::{CertificateFacts, ConnectionPlaces, PlaceOptions, PlacedStream, Tls};
+use holdline_transport::{CertificateInfo, ConnectionQuota, QuotaOptions, QuotaStream, Tls};
 use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -99,16 +99,16 @@ async fn accept(
     tasks: TaskTracker,
     stop: CancellationToken,
 ) {
-    let places = PlaceOptions {
+    let quota = QuotaOptions {
         name: "admin",
         total: limits.connections,
         per_source: limits.connections,
-        patience: limits.head_timeout,
+        unauthenticated_timeout: limits.head_timeout,
     };
-    let places = ConnectionPlaces::new(places, Vec::new());
+    let quota = ConnectionQuota::new(quota, Vec::new());
     loop {
         let (stream, peer) = tokio::select! {
-            accepted = places.accept(&listener) => accepted,
+            accepted = quota.accept(&listener) => accepted,
             () = stop.cancelled() => return,
         };
         let (router, stop) = (router.clone(), stop.clone());
@@ -117,7 +117,7 @@ async fn accept(
 }
 
 async fn serve(
-    stream: PlacedStream<TcpStream>,
+    stream: QuotaStream<TcpStream>,
     peer: RequestSource,
     router: Router,
     tls: Tls,
@@ -125,7 +125,7 @@ async fn serve(
     stop: CancellationToken,
 ) {
     let router = TowerToHyperService::new(router);
-    let place = Arc::clone(stream.place());
+    let permit = Arc::clone(stream.permit());
     // A place that is not kept ends by itself, and so does a handshake that takes too long.
     let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, &tls)).await {
         Some(Ok(secured)) => secured,
@@ -135,7 +135,7 @@ async fn serve(
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(channel);
-        request.extensions_mut().insert(Arc::clone(&place));
+        request.extensions_mut().insert(Arc::clone(&permit));
         router.call(request)
     });
     let connection = http1::Builder::new()
@@ -161,7 +161,7 @@ async fn serve(
 
 /// Makes the handshake, if the client begins one.
 async fn secure(
-    stream: PlacedStream<TcpStream>,
+    stream: QuotaStream<TcpStream>,
     peer: IpAddr,
     tls: &Tls,
 ) -> io::Result<(impl AsyncRead + AsyncWrite + Unpin + use<>, ChannelSecurity)> {
@@ -177,7 +177,7 @@ async fn secure(
     })?;
     let certified = stream.get_ref().1.peer_certificates().and_then(|chain| {
         let own = chain.first()?;
-        let not_after = Millis::from(CertificateFacts::read(own)?.not_after);
+        let not_after = Millis::from(CertificateInfo::read(own)?.not_after);
         Some(ChannelSecurity::Certified { fingerprint: Sha256::digest(own).into(), not_after })
     });
     Ok((Either::Right(Box::new(stream)), certified.unwrap_or(ChannelSecurity::Private)))

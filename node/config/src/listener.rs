@@ -113,7 +113,7 @@ impl RawTls {
     pub(super) fn build(self, check: &mut ConfigChecker<'_>) -> TlsFiles {
         let clients = match self.clients.as_ref().map(|raw| (raw.get_ref().as_str(), raw.span())) {
             None | Some(("off", _)) => ClientCertificates::Ignored,
-            Some(("optional", _)) => ClientCertificates::Asked,
+            Some(("optional", _)) => ClientCertificates::Optional,
             Some(("required", _)) => ClientCertificates::Required,
             Some((found, span)) => {
                 let fault = ConfigFault::NotAClientRule { found: found.to_owned() };
@@ -144,7 +144,7 @@ impl RawConnections {
             cluster::duration(check, key, raw.as_ref(), default)
         };
         let key = "sip.connections.unauthenticated_timeout_ms";
-        let stranger_timeout = time(key, &self.unauthenticated_timeout_ms, default.stranger_timeout);
+        let unauthenticated_timeout = time(key, &self.unauthenticated_timeout_ms, default.unauthenticated_timeout);
         let key = "sip.connections.idle_timeout_ms";
         let idle_timeout = time(key, &self.idle_timeout_ms, default.idle_timeout);
         let key = "sip.connections.connect_timeout_ms";
@@ -164,7 +164,7 @@ impl RawConnections {
                 &self.max_per_source,
                 per_source,
             ),
-            stranger_timeout,
+            unauthenticated_timeout,
             web_origins: self.web_origins.clone(),
             idle_timeout,
             connect_timeout,

@@ -5,7 +5,7 @@ use holdline_admin::AdminLimits;
 use holdline_config::Config;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::bootstrap::PLACES;
+use crate::bootstrap::QUOTA;
 
 /// The limit is too low for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,7 +48,7 @@ pub fn make_room(config: &mut Config) -> Result<(), TooFewFiles> {
 
 fn for_connections(limit: Option<u64>, store: usize) -> Result<usize, TooFewFiles> {
     let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-    let own = store + PLACES.total + AdminLimits::default().connections + OTHERS;
+    let own = store + QUOTA.total + AdminLimits::default().connections + OTHERS;
     let least = own + FEWEST_CONNECTIONS;
     if limit < least { Err(TooFewFiles { limit, least }) } else { Ok(limit - own) }
 }

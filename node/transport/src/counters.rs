@@ -18,7 +18,7 @@ pub(crate) struct DatagramCounters {
     pub(crate) unsent_too_long: Counter,
     pub(crate) unsent_unreachable: Counter,
     pub(crate) unsent_failed: Counter,
-    pub(crate) send_refused: Counter,
+    pub(crate) icmp_errors: Counter,
     pub(crate) sockets: Gauge,
 }
 
@@ -41,7 +41,7 @@ impl DatagramCounters {
             unsent_too_long: unsent("too_long"),
             unsent_unreachable: unsent("unreachable"),
             unsent_failed: unsent("other"),
-            send_refused: holdline_metrics::udp_icmp_errors_total(),
+            icmp_errors: holdline_metrics::udp_icmp_errors_total(),
             sockets: holdline_metrics::udp_sockets(),
         }
     }

@@ -20,7 +20,7 @@ use nix::sys::time::TimeSpec;
 use crate::Datagram;
 
 /// Enables the error queue of a socket bound to `local`.
-pub(crate) fn ask_for_errors(socket: &impl AsFd, local: SocketAddr) -> io::Result<()> {
+pub(crate) fn enable_error_queue(socket: &impl AsFd, local: SocketAddr) -> io::Result<()> {
     match local {
         SocketAddr::V4(_) => setsockopt(socket, sockopt::Ipv4RecvErr, &true)?,
         SocketAddr::V6(_) => setsockopt(socket, sockopt::Ipv6RecvErr, &true)?,
@@ -29,7 +29,7 @@ pub(crate) fn ask_for_errors(socket: &impl AsFd, local: SocketAddr) -> io::Resul
 }
 
 /// Returns whether `error` may belong to an earlier datagram, in which case a retry may succeed.
-pub(crate) fn may_be_of_before(error: &io::Error) -> bool {
+pub(crate) fn may_be_deferred(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error().map(Errno::from_raw),
         Some(
@@ -58,15 +58,15 @@ pub(crate) fn next_error(socket: &impl AsRawFd, local: SocketAddr) -> Option<Opt
     let read =
         recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut slices, Some(&mut control), flags);
     let read = read.ok()?;
-    let is_refusal = read.cmsgs().is_ok_and(|mut messages| messages.any(|it| says_refused(&it)));
+    let is_unreachable = read.cmsgs().is_ok_and(|mut messages| messages.any(|it| is_icmp_unreachable(&it)));
     let (peer, length) = (read.address.and_then(address), read.bytes);
-    let peer = peer.filter(|_| is_refusal);
+    let peer = peer.filter(|_| is_unreachable);
     let quoted = space.get(..length).unwrap_or_default();
     Some(peer.map(|peer| Datagram { local, peer, bytes: Bytes::copy_from_slice(quoted) }))
 }
 
 /// Returns whether `message` is an ICMP error for an unreachable network, host or port.
-fn says_refused(message: &ControlMessageOwned) -> bool {
+fn is_icmp_unreachable(message: &ControlMessageOwned) -> bool {
     let (ControlMessageOwned::Ipv4RecvErr(error, _) | ControlMessageOwned::Ipv6RecvErr(error, _)) =
         message
     else {
@@ -74,11 +74,11 @@ fn says_refused(message: &ControlMessageOwned) -> bool {
     };
     let is_icmp = matches!(error.ee_origin, SO_EE_ORIGIN_ICMP | SO_EE_ORIGIN_ICMP6);
     let errno = i32::try_from(error.ee_errno).map(Errno::from_raw);
-    let is_refused = matches!(
+    let is_unreachable = matches!(
         errno,
         Ok(Errno::ECONNREFUSED | Errno::EHOSTUNREACH | Errno::ENETUNREACH | Errno::EHOSTDOWN)
     );
-    is_icmp && is_refused
+    is_icmp && is_unreachable
 }
 
 fn address(storage: SockaddrStorage) -> Option<SocketAddr> {

@@ -13,28 +13,28 @@
 mod counters;
 mod datagram;
 pub mod dns;
-pub mod floating;
+pub mod virtual_ip;
 mod icmp;
 mod mutant;
 mod options;
-mod places;
+mod quota;
 mod ports;
 mod receive;
 mod receive_many;
 mod send_many;
 mod sockets;
 mod stream;
-mod waiting;
+mod kernel_queue;
 mod wire;
 
 pub use datagram::Datagram;
 pub use options::SocketOptions;
-pub use places::{ConnectionPlace, ConnectionPlaces, PlaceOptions, PlacedStream};
+pub use quota::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 pub use ports::{ListenerTransports, Ports};
 pub use sockets::{BindError, SendOutcome, Sockets};
 pub use stream::{
-    CertificateFacts, ClientCertificates, IsRevoked, Packet, StreamEvents, StreamOptions,
+    CertificateInfo, ClientCertificates, IsRevoked, Packet, StreamEvents, StreamOptions,
     StreamOutcome, Streams, Tls, TlsError, TlsFiles, TlsIdentity, UnsentMessage,
 };
-pub use waiting::KernelQueues;
+pub use kernel_queue::KernelQueues;
 pub use wire::Wire;

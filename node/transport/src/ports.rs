@@ -55,7 +55,7 @@ impl Ports {
                 (_, Some(streams)) => streams
                     .listen(transport, addr)
                     .map(drop)
-                    .map_err(|source| BindError::Refused { addr, source }),
+                    .map_err(|source| BindError::Io { addr, source }),
                 (_, None) => Ok(()),
             };
             outcome = outcome.and(opened);
@@ -76,19 +76,19 @@ impl Ports {
 
     /// Unbinds UDP and stops accepting and sending on `addr`, but keeps its connections open so
     /// that [`Ports::bind`] can resume them.
-    pub fn rest(&self, addr: SocketAddr) {
+    pub fn suspend(&self, addr: SocketAddr) {
         self.sockets.unbind(addr);
         for transport in Transport::ALL.into_iter().filter(|each| each.is_reliable()) {
             if let Some(streams) = &self.streams {
-                streams.rest(transport, addr);
+                streams.suspend(transport, addr);
             }
         }
     }
 
-    /// Closes the connections of all suspended addresses except those in `but`.
-    pub fn close_resting(&self, but: &BTreeSet<SocketAddr>) {
-        let resting = self.streams.as_ref().map(Streams::resting).unwrap_or_default();
-        for addr in resting.into_iter().filter(|addr| !but.contains(addr)) {
+    /// Closes the connections of all suspended addresses except those in `except`.
+    pub fn close_suspended(&self, except: &BTreeSet<SocketAddr>) {
+        let suspended = self.streams.as_ref().map(Streams::suspended).unwrap_or_default();
+        for addr in suspended.into_iter().filter(|addr| !except.contains(addr)) {
             self.unbind(addr);
         }
     }

@@ -16,9 +16,9 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use crate::counters::DatagramCounters;
-use crate::icmp::{may_be_of_before, next_error};
+use crate::icmp::{may_be_deferred, next_error};
 use crate::receive_many::{BatchSize, receive_many};
-use crate::waiting::SocketBacklog;
+use crate::kernel_queue::SocketBacklog;
 use crate::{Datagram, SocketOptions};
 
 /// Reads from one socket until it is stopped.
@@ -28,9 +28,9 @@ pub(crate) struct Receiver {
     pub(crate) options: SocketOptions,
     pub(crate) batches: mpsc::Sender<Vec<Datagram>>,
     pub(crate) counters: Arc<DatagramCounters>,
-    pub(crate) waiting: Arc<SocketBacklog>,
+    pub(crate) backlog: Arc<SocketBacklog>,
     /// The subscriber to datagrams that ICMP reported as undeliverable.
-    pub(crate) refused: Arc<OnceLock<mpsc::Sender<Datagram>>>,
+    pub(crate) undelivered: Arc<OnceLock<mpsc::Sender<Datagram>>>,
     pub(crate) stop: CancellationToken,
 }
 
@@ -76,7 +76,7 @@ impl Receiver {
             let (count, stamp) = receive_many(socket, self.local, size, |peer, payload| {
                 batch.extend(self.accept(peer, payload));
             })?;
-            self.counters.dropped_by_kernel.increment(self.waiting.read(stamp).into());
+            self.counters.dropped_by_kernel.increment(self.backlog.read(stamp).into());
             // A partial batch means that the socket is empty, so skip the system call that would
             // confirm it. This is safe because a new datagram makes the socket ready again, and so
             // does an error that ends a batch early.
@@ -87,11 +87,11 @@ impl Receiver {
 
     /// Drains the socket's error queue and forwards the undeliverable datagrams to the subscriber.
     fn take_errors(&self) {
-        while let Some(refused) = next_error(self.socket.get_ref(), self.local) {
-            self.counters.send_refused.increment(1);
-            if let (Some(refused), Some(tell)) = (refused, self.refused.get()) {
+        while let Some(undelivered) = next_error(self.socket.get_ref(), self.local) {
+            self.counters.icmp_errors.increment(1);
+            if let (Some(undelivered), Some(subscriber)) = (undelivered, self.undelivered.get()) {
                 // If the queue is full, the sender's transaction times out instead.
-                let _full = tell.try_send(refused);
+                let _full = subscriber.try_send(undelivered);
             }
         }
     }
@@ -126,7 +126,7 @@ impl Receiver {
     }
 
     async fn pause_after(&self, error: &io::Error) {
-        if may_be_of_before(error) {
+        if may_be_deferred(error) {
             return;
         }
         self.counters.receive_failed.increment(1);

@@ -10,7 +10,7 @@ use std::os::fd::AsRawFd;
 
 use nix::sys::socket::{MsgFlags, MultiHeaders, SockaddrIn, SockaddrIn6, SockaddrLike, recvmmsg};
 
-use crate::waiting::{self, KernelStamp};
+use crate::kernel_queue::{self, KernelStamp};
 
 /// The capacity of one `recvmmsg` call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Buffers {
 }
 
 fn headers<S: SockaddrLike + Copy>(size: BatchSize) -> MultiHeaders<S> {
-    MultiHeaders::preallocate(size.datagrams, Some(waiting::room()))
+    MultiHeaders::preallocate(size.datagrams, Some(kernel_queue::control_buffer()))
 }
 
 fn read<S: SockaddrLike + Copy>(
@@ -96,7 +96,7 @@ fn read<S: SockaddrLike + Copy>(
         let Some(peer) = message.address.map(&address) else { continue };
         take(peer, message.iovs().next().unwrap_or_default());
     }
-    if count >= SEVERAL {
+    if count >= HEADER_RESET_THRESHOLD {
         // The kernel shrinks each header's control length to the size it used. A header that
         // carried no drop count then has no space for one later. Drops accompany long queues, so
         // reset the headers after a large batch.
@@ -106,7 +106,7 @@ fn read<S: SockaddrLike + Copy>(
 }
 
 /// The batch size from which the headers are reallocated.
-const SEVERAL: usize = 4;
+const HEADER_RESET_THRESHOLD: usize = 4;
 
 thread_local! {
     static BUFFERS: RefCell<Option<Buffers>> = const { RefCell::new(None) };

@@ -16,7 +16,7 @@ pub(crate) fn send_many(
     mut sent: impl FnMut(&Datagram, io::Result<()>),
 ) {
     while !datagrams.is_empty() {
-        let (now, _) = datagrams.split_at(datagrams.len().min(MOST));
+        let (now, _) = datagrams.split_at(datagrams.len().min(MAX_BATCH));
         match send_some(socket, now) {
             Ok(count) => {
                 let (done, rest) = datagrams.split_at(count.min(datagrams.len()));
@@ -51,4 +51,4 @@ fn send_some(socket: &impl AsFd, datagrams: &[Datagram]) -> io::Result<usize> {
 }
 
 /// The maximum number of datagrams per system call.
-const MOST: usize = 64;
+const MAX_BATCH: usize = 64;

@@ -25,10 +25,10 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::counters::DatagramCounters;
-use crate::icmp::{ask_for_errors, may_be_of_before};
+use crate::icmp::{enable_error_queue, may_be_deferred};
 use crate::receive::Receiver;
 use crate::send_many::send_many;
-use crate::waiting::{KernelQueues, SocketBacklog, ask_for_stamps};
+use crate::kernel_queue::{KernelQueues, SocketBacklog, enable_timestamps};
 use crate::{Datagram, SocketOptions, Wire};
 
 /// All UDP sockets of a node. Clones share the same sockets.
@@ -48,7 +48,7 @@ struct SocketsShared {
     stop: CancellationToken,
     counters: Arc<DatagramCounters>,
     /// The subscriber to datagrams that ICMP reported as undeliverable.
-    refused: Arc<OnceLock<mpsc::Sender<Datagram>>>,
+    undelivered: Arc<OnceLock<mpsc::Sender<Datagram>>>,
     /// The simulated network, if one replaces the kernel's.
     wire: Option<Arc<dyn Wire>>,
 }
@@ -95,7 +95,7 @@ pub enum BindError {
     },
     /// The operating system returned an error.
     #[error("cannot bind UDP {addr}")]
-    Refused {
+    Io {
         addr: SocketAddr,
         #[source]
         source: io::Error,
@@ -146,7 +146,7 @@ impl Sockets {
             tasks,
             stop,
             counters: Arc::new(DatagramCounters::new()),
-            refused: Arc::default(),
+            undelivered: Arc::default(),
             wire,
         };
         (Self { inner: Arc::new(inner) }, receiver)
@@ -156,11 +156,11 @@ impl Sockets {
     /// the ICMP error quoted. Reports are dropped while the queue is full. Only the first caller
     /// receives any.
     #[must_use]
-    pub fn refused(&self) -> mpsc::Receiver<Datagram> {
-        let (tell, refused) = mpsc::channel(REFUSED_QUEUE);
+    pub fn undelivered(&self) -> mpsc::Receiver<Datagram> {
+        let (subscriber, undelivered) = mpsc::channel(UNDELIVERED_QUEUE);
         // For later callers the sender is dropped, which closes their channel.
-        let _second = self.inner.refused.set(tell);
-        refused
+        let _second = self.inner.undelivered.set(subscriber);
+        undelivered
     }
 
     /// Binds `addr` and starts receiving on it. Returns the bound address, which differs from
@@ -186,7 +186,7 @@ impl Sockets {
         let (local, port) = match &self.inner.wire {
             Some(wire) => {
                 let bound = wire.bind(addr, self.inner.batches.clone());
-                bound.map_err(|source| BindError::Refused { addr, source })?;
+                bound.map_err(|source| BindError::Io { addr, source })?;
                 (addr, BoundPort::Wire(Arc::clone(wire)))
             }
             None => self.listen(addr, &stop)?,
@@ -204,23 +204,23 @@ impl Sockets {
         addr: SocketAddr,
         stop: &CancellationToken,
     ) -> Result<(SocketAddr, BoundPort), BindError> {
-        let refused = |source| BindError::Refused { addr, source };
-        let socket = open(addr, self.inner.options).map_err(refused)?;
-        let local = socket.local_addr().map_err(refused)?;
-        let socket = Arc::new(readable(socket).map_err(refused)?);
-        let waiting = Arc::new(SocketBacklog::default());
+        let failed = |source| BindError::Io { addr, source };
+        let socket = open(addr, self.inner.options).map_err(failed)?;
+        let local = socket.local_addr().map_err(failed)?;
+        let socket = Arc::new(readable(socket).map_err(failed)?);
+        let backlog = Arc::new(SocketBacklog::default());
         let receiver = Receiver {
             local,
             socket: Arc::clone(&socket),
             options: self.inner.options,
             batches: self.inner.batches.clone(),
             counters: Arc::clone(&self.inner.counters),
-            waiting: Arc::clone(&waiting),
-            refused: Arc::clone(&self.inner.refused),
+            backlog: Arc::clone(&backlog),
+            undelivered: Arc::clone(&self.inner.undelivered),
             stop: stop.clone(),
         };
         self.inner.tasks.spawn(receiver.run());
-        Ok((local, BoundPort::Kernel(socket, waiting)))
+        Ok((local, BoundPort::Kernel(socket, backlog)))
     }
 
     /// Stops receiving and sending on `addr`. Returns false if it was not bound. Once this returns,
@@ -257,11 +257,11 @@ impl Sockets {
     #[must_use]
     pub fn kernel_queues(&self) -> KernelQueues {
         let table = self.inner.table.load();
-        let waiting = table.values().filter_map(|bound| match &bound.port {
-            BoundPort::Kernel(_, waiting) => Some(waiting.take()),
+        let backlog = table.values().filter_map(|bound| match &bound.port {
+            BoundPort::Kernel(_, backlog) => Some(backlog.take()),
             BoundPort::Wire(_) => None,
         });
-        waiting.fold(KernelQueues::default(), KernelQueues::and)
+        backlog.fold(KernelQueues::default(), KernelQueues::merge)
     }
 
     /// Sends one datagram from the bound address `from`. Never blocks.
@@ -294,7 +294,7 @@ impl Sockets {
     fn send_run(&self, socket: &UdpSocket, run: &[Datagram]) {
         send_many(socket, run, |Datagram { local, peer, bytes }, result| {
             let result = match result {
-                Err(error) if may_be_of_before(&error) => self.send_by_kernel(socket, *peer, bytes),
+                Err(error) if may_be_deferred(&error) => self.send_by_kernel(socket, *peer, bytes),
                 result => result,
             };
             self.sent(*local, bytes.len(), result);
@@ -336,7 +336,7 @@ impl Sockets {
         let socket = SockRef::from(socket);
         let to = SockAddr::from(to);
         let mut result = socket.send_to(bytes, &to);
-        if result.as_ref().is_err_and(may_be_of_before) {
+        if result.as_ref().is_err_and(may_be_deferred) {
             // The error may belong to an earlier datagram. Reporting it has cleared it, so retry
             // once.
             result = socket.send_to(bytes, &to);
@@ -381,7 +381,7 @@ impl fmt::Debug for Sockets {
 }
 
 /// The capacity of the queue of undeliverable datagrams.
-const REFUSED_QUEUE: usize = 256;
+const UNDELIVERED_QUEUE: usize = 256;
 
 /// Registers a socket for read and error readiness only. Sends never wait, and write readiness
 /// would cause a wake-up for every datagram sent.
@@ -406,7 +406,7 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
             SocketAddr::V6(_) => socket.set_freebind_v6(true)?,
         }
     }
-    if let Err(error) = ask_for_stamps(&socket) {
+    if let Err(error) = enable_timestamps(&socket) {
         warn!(
             event = "socket.no_timestamps",
             local = %addr,
@@ -414,7 +414,7 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
             "kernel receive timestamps are unavailable; overload detection will ignore socket queuing delay"
         );
     }
-    ask_for_errors(&socket, addr)?;
+    enable_error_queue(&socket, addr)?;
     socket.set_recv_buffer_size(options.receive_buffer_bytes)?;
     socket.set_send_buffer_size(options.send_buffer_bytes)?;
     // Linux silently caps the requested size, then doubles it to allow for its own overhead.
@@ -423,7 +423,7 @@ fn open(addr: SocketAddr, options: SocketOptions) -> io::Result<UdpSocket> {
         warn!(
             event = "socket.small_buffer",
             local = %addr,
-            asked_bytes = options.receive_buffer_bytes,
+            requested_bytes = options.receive_buffer_bytes,
             granted_bytes,
             "the UDP receive buffer is smaller than requested; raise net.core.rmem_max"
         );

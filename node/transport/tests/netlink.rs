@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use holdline_transport::floating::{
-    AddressMover, FloatingAddresses, FloatingOptions, MoveError, Netlink, NetlinkOptions,
+use holdline_transport::virtual_ip::{
+    AddressMover, VirtualIps, VirtualIpOptions, MoveError, Netlink, NetlinkOptions,
 };
 use holdline_transport::{SocketOptions, Sockets};
 use nix::sched::{CloneFlags, setns};
@@ -62,7 +62,7 @@ impl Lan {
     }
 
     /// Like [`Lan::build`], but reports the test as skipped if namespaces are unavailable.
-    fn or_say(test: &str) -> Option<Self> {
+    fn or_skip(test: &str) -> Option<Self> {
         match Self::build(test) {
             Ok(lan) => Some(lan),
             Err(reason) if std::env::var_os("HOLDLINE_REQUIRE_NETNS").is_some() => {
@@ -143,14 +143,14 @@ async fn serve(addr: SocketAddr, name: &'static str, announce: bool, stop: Cance
     let netlink = Netlink::new(NetlinkOptions::new("eth0"));
     let mover: Arc<dyn AddressMover> =
         if announce { Arc::new(netlink) } else { Arc::new(Silent(netlink)) };
-    let floating = FloatingAddresses::start(
-        FloatingOptions::default(),
+    let virtual_ips = VirtualIps::start(
+        VirtualIpOptions::default(),
         mover,
         sockets.clone(),
         &tasks,
         CancellationToken::new(),
     );
-    floating.hold(BTreeSet::from([addr]));
+    virtual_ips.hold(BTreeSet::from([addr]));
     loop {
         let batch = tokio::select! {
             batch = batches.recv() => batch.unwrap(),
@@ -180,13 +180,13 @@ impl AddressMover for Silent {
 
 /// Polls `server` every millisecond until the host `until` responds. Returns the elapsed time, or
 /// `None` after `limit`.
-fn ask(socket: &UdpSocket, server: SocketAddr, until: &str, limit: Duration) -> Option<Duration> {
+fn poll(socket: &UdpSocket, server: SocketAddr, until: &str, limit: Duration) -> Option<Duration> {
     let begin = Instant::now();
     socket.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     let mut buffer = [0; 16];
     while begin.elapsed() < limit {
         // ICMP errors from the host that just lost the address are expected.
-        let _may_be_refused = socket.send_to(b"who?", server);
+        let _may_fail = socket.send_to(b"who?", server);
         if let Ok((length, from)) = socket.recv_from(&mut buffer)
             && from == server
             && &buffer[..length] == until.as_bytes()
@@ -203,16 +203,16 @@ fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
     let (stop_old, stop_new) = (CancellationToken::new(), CancellationToken::new());
     let stop = stop_old.clone();
     let old = lan.on(OLD, async move || serve(addr, OLD, true, stop).await);
-    let (say, said) = std::sync::mpsc::sync_channel(1);
+    let (first_tx, first_rx) = std::sync::mpsc::sync_channel(1);
     let (go, gone) = std::sync::mpsc::sync_channel(1);
     let client = lan.on(CLIENT, async move || {
         let any = if addr.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
         let socket = UdpSocket::bind(any).unwrap();
-        say.send(ask(&socket, addr, OLD, Duration::from_secs(5))).unwrap();
+        first_tx.send(poll(&socket, addr, OLD, Duration::from_secs(5))).unwrap();
         gone.recv().unwrap();
-        ask(&socket, addr, NEW, Duration::from_secs(2))
+        poll(&socket, addr, NEW, Duration::from_secs(2))
     });
-    let first = said.recv().unwrap();
+    let first = first_rx.recv().unwrap();
     assert!(first.is_some(), "the client reaches the first owner");
     stop_old.cancel();
     old.join().unwrap();
@@ -227,12 +227,12 @@ fn take_over(lan: &Lan, addr: SocketAddr, announce: bool) -> Option<Duration> {
 
 #[test]
 fn an_ipv4_client_follows_a_takeover_immediately_only_with_gratuitous_arp() {
-    let Some(lan) = Lan::or_say("arp") else { return };
+    let Some(lan) = Lan::or_skip("arp") else { return };
     let addr = "10.77.0.100:5060".parse().unwrap();
     let silence = take_over(&lan, addr, true).expect("a response within 2 s");
     eprintln!("IPv4: the client received no response for {silence:?}");
     assert!(silence < Duration::from_millis(500), "{silence:?}");
-    let Some(quiet) = Lan::or_say("noarp") else { return };
+    let Some(quiet) = Lan::or_skip("noarp") else { return };
     let silence = take_over(&quiet, addr, false);
     eprintln!("IPv4 without announcement: first response after {silence:?} (limit 2 s)");
     assert_eq!(silence, None, "the takeover depends on the announcement");
@@ -240,12 +240,12 @@ fn an_ipv4_client_follows_a_takeover_immediately_only_with_gratuitous_arp() {
 
 #[test]
 fn an_ipv6_client_follows_a_takeover_immediately_only_with_a_neighbor_advertisement() {
-    let Some(lan) = Lan::or_say("nd") else { return };
+    let Some(lan) = Lan::or_skip("nd") else { return };
     let addr = "[fd77::100]:5060".parse().unwrap();
     let silence = take_over(&lan, addr, true).expect("a response within 2 s");
     eprintln!("IPv6: the client received no response for {silence:?}");
     assert!(silence < Duration::from_millis(500), "{silence:?}");
-    let Some(quiet) = Lan::or_say("nond") else { return };
+    let Some(quiet) = Lan::or_skip("nond") else { return };
     let silence = take_over(&quiet, addr, false);
     eprintln!("IPv6 without announcement: first response after {silence:?} (limit 2 s)");
     assert_eq!(silence, None, "the takeover depends on the announcement");
@@ -253,7 +253,7 @@ fn an_ipv6_client_follows_a_takeover_immediately_only_with_a_neighbor_advertisem
 
 #[test]
 fn acquire_and_release_are_idempotent() {
-    let Some(lan) = Lan::or_say("twice") else { return };
+    let Some(lan) = Lan::or_skip("twice") else { return };
     for addr in ["10.77.0.101", "fd77::101"] {
         let work = async move || {
             let netlink = Netlink::new(NetlinkOptions::new("eth0"));
@@ -289,11 +289,11 @@ fn a_missing_interface_fails_acquire_but_not_release() {
 
 #[test]
 fn the_kernel_removes_an_address_only_after_renewals_stop() {
-    let Some(lan) = Lan::or_say("life") else { return };
+    let Some(lan) = Lan::or_skip("life") else { return };
     let addr = "10.77.0.102:5060".parse().unwrap();
     let stop = CancellationToken::new();
-    let told = stop.clone();
-    let holder = lan.on(OLD, async move || serve(addr, OLD, true, told).await);
+    let token = stop.clone();
+    let holder = lan.on(OLD, async move || serve(addr, OLD, true, token).await);
     let has = || lan.addresses(OLD).contains("10.77.0.102");
     let wait = |held: bool, limit_s: u64| {
         let begun = Instant::now();
@@ -313,15 +313,15 @@ fn the_kernel_removes_an_address_only_after_renewals_stop() {
 
 #[test]
 fn renewal_detects_an_address_conflict() {
-    let Some(lan) = Lan::or_say("two") else { return };
+    let Some(lan) = Lan::or_skip("two") else { return };
     let addr: IpAddr = "10.77.0.103".parse().unwrap();
     let renew = || {
-        let asked = async move || {
+        let work = async move || {
             let netlink = Netlink::new(NetlinkOptions::new("eth0"));
             netlink.acquire(addr).await.unwrap();
             netlink.renew(addr).await.unwrap()
         };
-        lan.on(NEW, asked).join().unwrap()
+        lan.on(NEW, work).join().unwrap()
     };
     assert!(!renew());
     ip(&format!("-n {} address add {addr}/32 dev eth0", lan.ns(OLD))).unwrap();
@@ -330,7 +330,7 @@ fn renewal_detects_an_address_conflict() {
 
 #[test]
 fn the_check_fails_on_an_interface_without_a_carrier() {
-    let Some(lan) = Lan::or_say("down") else { return };
+    let Some(lan) = Lan::or_skip("down") else { return };
     let check =
         || lan.on(NEW, async || Netlink::new(NetlinkOptions::new("eth0")).check()).join().unwrap();
     check().unwrap();

@@ -173,7 +173,7 @@ async fn without_reuse_binding_an_address_in_use_fails_and_names_it() {
     let (second, _more) = sockets(options);
     let local = first.bind(addr("127.0.1.5:0")).unwrap();
     let error = second.bind(local).unwrap_err();
-    assert!(matches!(&error, BindError::Refused { addr, .. } if *addr == local), "{error:?}");
+    assert!(matches!(&error, BindError::Io { addr, .. } if *addr == local), "{error:?}");
     assert!(error.to_string().contains(&local.to_string()), "{error}");
 }
 
@@ -185,7 +185,7 @@ async fn wildcard_and_nonlocal_addresses_are_rejected() {
         assert!(matches!(error, BindError::Wildcard { .. }), "{error:?}");
     }
     let error = sockets.bind(addr("192.0.2.1:0")).unwrap_err();
-    assert!(matches!(error, BindError::Refused { .. }), "{error:?}");
+    assert!(matches!(error, BindError::Io { .. }), "{error:?}");
     let free = SocketOptions { free_bind: true, ..SocketOptions::default() };
     let (free, _more) = self::sockets(free);
     assert!(free.bind(addr("192.0.2.1:0")).is_ok());
@@ -406,7 +406,7 @@ async fn sockets_work_on_a_simulated_network() {
 async fn undeliverable_datagrams_are_reported_and_do_not_affect_others() {
     for ip in ["127.0.1.20", "::1"] {
         let (sockets, mut batches) = sockets(SocketOptions::default());
-        let mut refused = sockets.refused();
+        let mut undelivered = sockets.undelivered();
         let local = sockets.bind(SocketAddr::new(ip.parse().unwrap(), 0)).unwrap();
         let (closed, peer) = (client(ip).local_addr().unwrap(), client(ip));
         let to = peer.local_addr().unwrap();
@@ -414,9 +414,9 @@ async fn undeliverable_datagrams_are_reported_and_do_not_affect_others() {
             assert_eq!(sockets.send(local, closed, b"INVITE"), SendOutcome::Sent);
             assert_eq!(sockets.send(local, to, b"BYE"), SendOutcome::Sent);
             assert_eq!(peer.recv(&mut [0; 9]).unwrap(), 3);
-            let told = tokio::time::timeout(Duration::from_secs(5), refused.recv()).await;
+            let report = tokio::time::timeout(Duration::from_secs(5), undelivered.recv()).await;
             let expected = Datagram { local, peer: closed, bytes: Bytes::from_static(b"INVITE") };
-            assert_eq!(told.unwrap().unwrap(), expected);
+            assert_eq!(report.unwrap().unwrap(), expected);
             peer.send_to(b"200", local).unwrap();
             assert_eq!(next(&mut batches).await.bytes, "200");
         }

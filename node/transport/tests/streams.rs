@@ -30,7 +30,7 @@ use tokio_util::task::TaskTracker;
 const LIMIT: Duration = Duration::from_secs(10);
 const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 const OPTIONS: &str = "OPTIONS sip:a@h SIP/2.0\r\nCall-ID: 1\r\nContent-Length: 4\r\n\r\nbody";
-const REFUSAL: &str = "SIP/2.0 403 Forbidden\r\nCall-ID: 1\r\nContent-Length: 0\r\n\r\n";
+const REJECTION: &str = "SIP/2.0 403 Forbidden\r\nCall-ID: 1\r\nContent-Length: 0\r\n\r\n";
 const OK: &str = "SIP/2.0 200 OK\r\nCall-ID: 1\r\nContent-Length: 0\r\n\r\n";
 
 trait TestWire: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -43,11 +43,11 @@ enum Client {
 }
 
 impl Client {
-    async fn connect(transport: Transport, to: SocketAddr, folder: &Path) -> Self {
+    async fn connect(transport: Transport, to: SocketAddr, dir: &Path) -> Self {
         let socket = TcpStream::connect(to).await.unwrap();
         let wire: Box<dyn TestWire> = if transport.is_secure() {
             let name = ServerName::IpAddress(to.ip().into());
-            let connector = TlsConnector::from(Arc::new(client_config(folder)));
+            let connector = TlsConnector::from(Arc::new(client_config(dir)));
             Box::new(connector.connect(name, socket).await.unwrap())
         } else {
             Box::new(socket)
@@ -57,8 +57,8 @@ impl Client {
         }
         let mut request = format!("ws://{to}/").into_client_request().unwrap();
         request.headers_mut().insert("Sec-WebSocket-Protocol", "sip".parse().unwrap());
-        let (socket, answer) = tokio_tungstenite::client_async(request, wire).await.unwrap();
-        assert_eq!(answer.headers().get("Sec-WebSocket-Protocol").unwrap(), "sip");
+        let (socket, response) = tokio_tungstenite::client_async(request, wire).await.unwrap();
+        assert_eq!(response.headers().get("Sec-WebSocket-Protocol").unwrap(), "sip");
         Self::WebSocket(Box::new(socket))
     }
 
@@ -101,9 +101,9 @@ impl Client {
     }
 }
 
-fn client_config(folder: &Path) -> ClientConfig {
+fn client_config(dir: &Path) -> ClientConfig {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(folder.join("ca.pem")).unwrap()).unwrap();
+    roots.add(CertificateDer::from_pem_file(dir.join("ca.pem")).unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -113,12 +113,12 @@ fn client_config(folder: &Path) -> ClientConfig {
 }
 
 /// Writes a new CA and a certificate for 127.0.0.1 that expires in the year `until`.
-fn write_certificate(folder: &Path, until: i32) {
-    write_certificate_for(folder, until, Vec::new());
+fn write_certificate(dir: &Path, until: i32) {
+    write_certificate_for(dir, until, Vec::new());
 }
 
 /// Like [`write_certificate`], with additional subject alternative names.
-fn write_certificate_for(folder: &Path, until: i32, names: Vec<rcgen::SanType>) {
+fn write_certificate_for(dir: &Path, until: i32, names: Vec<rcgen::SanType>) {
     let mut params = rcgen::CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let authority_key = rcgen::KeyPair::generate().unwrap();
@@ -129,24 +129,24 @@ fn write_certificate_for(folder: &Path, until: i32, names: Vec<rcgen::SanType>) 
     leaf.subject_alt_names.extend(names);
     let key = rcgen::KeyPair::generate().unwrap();
     let leaf = leaf.signed_by(&key, &issuer).unwrap();
-    std::fs::write(folder.join("ca.pem"), authority.pem()).unwrap();
-    std::fs::write(folder.join("key.pem"), key.serialize_pem()).unwrap();
-    std::fs::write(folder.join("certificate.pem"), leaf.pem()).unwrap();
+    std::fs::write(dir.join("ca.pem"), authority.pem()).unwrap();
+    std::fs::write(dir.join("key.pem"), key.serialize_pem()).unwrap();
+    std::fs::write(dir.join("certificate.pem"), leaf.pem()).unwrap();
 }
 
 struct Bench {
     streams: Streams,
     events: StreamEvents,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     files: TlsFiles,
     stop: CancellationToken,
 }
 
 impl Bench {
     fn new(options: StreamOptions) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        write_certificate(folder.path(), 2040);
-        let path = |name: &str| folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        write_certificate(dir.path(), 2040);
+        let path = |name: &str| dir.path().join(name);
         let files = TlsFiles {
             certificate: path("certificate.pem"),
             key: path("key.pem"),
@@ -157,7 +157,7 @@ impl Bench {
         tls.load(&files).unwrap();
         let stop = CancellationToken::new();
         let (streams, events) = Streams::new(options, tls, TaskTracker::new(), stop.clone());
-        Self { streams, events, folder, files, stop }
+        Self { streams, events, dir, files, stop }
     }
 
     async fn packet(&mut self) -> (Hop, String) {
@@ -184,7 +184,7 @@ impl Drop for Bench {
 async fn suite(transport: Transport) {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(transport, HERE).unwrap();
-    let mut client = Client::connect(transport, local, bench.folder.path()).await;
+    let mut client = Client::connect(transport, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
     let (hop, text) = bench.packet().await;
     assert_eq!((hop.transport, hop.local, text.as_str()), (transport, local, OPTIONS));
@@ -194,8 +194,8 @@ async fn suite(transport: Transport) {
     client.expect("\r\n").await;
     client.send(OPTIONS).await;
     assert_eq!(bench.packet().await.0, hop, "the same connection");
-    let stranger = hop.to("127.0.0.1:1".parse().unwrap());
-    assert_eq!(bench.streams.send(stranger, Bytes::new()), StreamOutcome::NoConnection);
+    let unknown = hop.to("127.0.0.1:1".parse().unwrap());
+    assert_eq!(bench.streams.send(unknown, Bytes::new()), StreamOutcome::NoConnection);
     assert!(bench.streams.close(transport, local));
     client.expect_end().await;
     bench.until_connections(0).await;
@@ -207,19 +207,19 @@ async fn suite(transport: Transport) {
 async fn connections_survive_a_suspended_listener_and_close_with_it() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let mut client = Client::connect(Transport::Tcp, local, bench.folder.path()).await;
+    let mut client = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
     let (hop, _) = bench.packet().await;
-    let answer = || bench.streams.send(hop, Bytes::from_static(OK.as_bytes()));
-    assert!(bench.streams.rest(Transport::Tcp, local));
-    assert_eq!(answer(), StreamOutcome::NoConnection, "nothing is sent while suspended");
-    let refused = async { while TcpStream::connect(local).await.is_ok() {} };
-    timeout(LIMIT, refused).await.expect("new connections are rejected");
+    let response = || bench.streams.send(hop, Bytes::from_static(OK.as_bytes()));
+    assert!(bench.streams.suspend(Transport::Tcp, local));
+    assert_eq!(response(), StreamOutcome::NoConnection, "nothing is sent while suspended");
+    let rejected = async { while TcpStream::connect(local).await.is_ok() {} };
+    timeout(LIMIT, rejected).await.expect("new connections are rejected");
     assert_eq!(bench.streams.listen(Transport::Tcp, local).unwrap(), local);
-    assert_eq!(answer(), StreamOutcome::Queued);
+    assert_eq!(response(), StreamOutcome::Queued);
     client.expect(OK).await;
-    assert!(bench.streams.rest(Transport::Tcp, local));
-    assert_eq!(bench.streams.resting(), [local]);
+    assert!(bench.streams.suspend(Transport::Tcp, local));
+    assert_eq!(bench.streams.suspended(), [local]);
     assert!(bench.streams.close(Transport::Tcp, local));
     client.expect_end().await;
 }
@@ -269,16 +269,16 @@ async fn a_connection_is_opened_once_and_used_for_both_directions() {
 #[tokio::test]
 async fn a_message_is_reported_as_unsent_if_the_connection_cannot_be_opened() {
     let mut bench = Bench::new(StreamOptions::default());
-    let nobody = TcpListener::bind(HERE).await.unwrap().local_addr().unwrap();
+    let closed_port = TcpListener::bind(HERE).await.unwrap().local_addr().unwrap();
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let hop = Hop { transport: Transport::Tcp, local, peer: nobody };
+    let hop = Hop { transport: Transport::Tcp, local, peer: closed_port };
     bench.streams.dial(hop, None, Bytes::from_static(b"lost"));
     let unsent = timeout(LIMIT, bench.events.unsent.recv()).await.unwrap().unwrap();
     assert_eq!((unsent.hop, unsent.bytes.as_ref()), (hop, b"lost".as_slice()));
     bench.until_connections(0).await;
     let web_socket = Hop { transport: Transport::Ws, ..hop };
     let outcome = bench.streams.dial(web_socket, None, Bytes::new());
-    assert_eq!(outcome, StreamOutcome::Refused, "only clients open WebSockets");
+    assert_eq!(outcome, StreamOutcome::Rejected, "only clients open WebSockets");
 }
 
 /// Peers do not retransmit over reliable transports. A BYE left unread when its address moves would
@@ -288,7 +288,7 @@ async fn messages_received_before_an_address_is_released_are_still_delivered() {
     for transport in [Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss] {
         let mut bench = Bench::new(StreamOptions { queue_messages: 1, ..StreamOptions::default() });
         let local = bench.streams.listen(transport, HERE).unwrap();
-        let mut client = Client::connect(transport, local, bench.folder.path()).await;
+        let mut client = Client::connect(transport, local, bench.dir.path()).await;
         for _ in 0..100 {
             client.send(OPTIONS).await;
         }
@@ -309,12 +309,12 @@ async fn messages_received_before_an_address_is_released_are_still_delivered() {
 /// after a close.
 #[tokio::test]
 async fn messages_on_connections_in_the_backlog_are_delivered_when_the_listener_stops() {
-    for give_up in [Streams::close, Streams::rest] {
+    for stop_listening in [Streams::close, Streams::suspend] {
         let mut bench = Bench::new(StreamOptions::default());
         let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
         let mut client = std::net::TcpStream::connect(local).unwrap();
         std::io::Write::write_all(&mut client, OPTIONS.as_bytes()).unwrap();
-        give_up(&bench.streams, Transport::Tcp, local);
+        stop_listening(&bench.streams, Transport::Tcp, local);
         assert_eq!(bench.packet().await.1, OPTIONS);
     }
 }
@@ -390,7 +390,7 @@ async fn a_server_certificate_must_match_the_intended_sip_domain() {
         (vec![dns], "other.test", "carrier.test"),
     ] {
         let mut far = Bench::new(StreamOptions::default());
-        write_certificate_for(far.folder.path(), 2040, names);
+        write_certificate_for(far.dir.path(), 2040, names);
         far.streams.tls().load(&far.files).unwrap();
         let mut near = Bench::new(StreamOptions::default());
         near.streams.tls().load(&far.files).unwrap();
@@ -417,7 +417,7 @@ async fn a_trunk_can_have_its_own_client_certificate() {
     far.streams.tls().load(&files).unwrap();
     let identity = Tls::for_trunk("carrier");
     identity.load(&far.files).unwrap();
-    assert_eq!(identity.facts()[0].names, ["127.0.0.1"]);
+    assert_eq!(identity.certificates()[0].names, ["127.0.0.1"]);
     let mut far = far;
     let hop = Hop { transport: Transport::Tls, local, peer };
     let message = Bytes::from_static(OPTIONS.as_bytes());
@@ -438,10 +438,10 @@ async fn a_trunk_can_have_its_own_client_certificate() {
 #[tokio::test]
 async fn a_client_without_a_certificate_has_no_identities() {
     let mut bench = Bench::new(StreamOptions::default());
-    let files = TlsFiles { clients: ClientCertificates::Asked, ..bench.files.clone() };
+    let files = TlsFiles { clients: ClientCertificates::Optional, ..bench.files.clone() };
     bench.streams.tls().load(&files).unwrap();
     let local = bench.streams.listen(Transport::Tls, HERE).unwrap();
-    let mut client = Client::connect(Transport::Tls, local, bench.folder.path()).await;
+    let mut client = Client::connect(Transport::Tls, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
     let (hop, _) = bench.packet().await;
     assert_eq!(bench.streams.identities(&hop), None);
@@ -453,11 +453,11 @@ async fn a_connection_is_found_by_peer_ip_only_if_it_is_unique() {
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
     let gone = Hop { transport: Transport::Tcp, local, peer: "127.0.0.1:1".parse().unwrap() };
     assert_eq!(bench.streams.only_one_from(gone), None);
-    let mut one = Client::connect(Transport::Tcp, local, bench.folder.path()).await;
+    let mut one = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     one.send(OPTIONS).await;
     let (hop, _) = bench.packet().await;
     assert_eq!(bench.streams.only_one_from(gone), Some(hop));
-    let _two = Client::connect(Transport::Tcp, local, bench.folder.path()).await;
+    let _two = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     bench.until_connections(2).await;
     assert_eq!(bench.streams.only_one_from(gone), None);
 }
@@ -469,7 +469,7 @@ async fn clients_without_a_certificate_are_rejected_if_one_is_required() {
     bench.streams.tls().load(&files).unwrap();
     let local = bench.streams.listen(Transport::Tls, HERE).unwrap();
     let socket = TcpStream::connect(local).await.unwrap();
-    let connector = TlsConnector::from(Arc::new(client_config(bench.folder.path())));
+    let connector = TlsConnector::from(Arc::new(client_config(bench.dir.path())));
     // With TLS 1.3 the client only sees the rejection on its first read.
     let connected = connector.connect(ServerName::IpAddress(local.ip().into()), socket).await;
     if let Ok(mut stream) = connected {
@@ -483,19 +483,19 @@ async fn reloading_a_certificate_keeps_connections_open() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tls, HERE).unwrap();
     let every = Duration::from_millis(20);
-    let follow = bench.streams.tls().clone().follow(bench.files.clone(), every, bench.stop.clone());
-    TaskTracker::new().spawn(follow);
-    let mut old = Client::connect(Transport::Tls, local, bench.folder.path()).await;
+    let watch = bench.streams.tls().clone().watch(bench.files.clone(), every, bench.stop.clone());
+    TaskTracker::new().spawn(watch);
+    let mut old = Client::connect(Transport::Tls, local, bench.dir.path()).await;
     let before = bench.streams.tls().not_after().unwrap();
     tokio::time::sleep(every).await;
-    write_certificate(bench.folder.path(), 2050);
+    write_certificate(bench.dir.path(), 2050);
     let read = async {
         while bench.streams.tls().not_after() == Some(before) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     timeout(LIMIT, read).await.unwrap();
-    let mut new = Client::connect(Transport::Tls, local, bench.folder.path()).await;
+    let mut new = Client::connect(Transport::Tls, local, bench.dir.path()).await;
     for client in [&mut old, &mut new] {
         client.send(OPTIONS).await;
         assert_eq!(bench.packet().await.1, OPTIONS);
@@ -532,27 +532,27 @@ async fn idle_and_rejected_connections_are_evicted_but_authenticated_ones_are_no
     };
     let mut bench = Bench::new(options);
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let folder = bench.folder.path().to_owned();
+    let dir = bench.dir.path().to_owned();
     let mut known = Vec::new();
-    for answer in [OK, REFUSAL] {
-        let mut silent = Client::connect(Transport::Tcp, local, &folder).await;
-        let _one_more = Client::connect(Transport::Tcp, local, &folder).await;
-        let mut client = Client::connect(Transport::Tcp, local, &folder).await;
+    for response in [OK, REJECTION] {
+        let mut silent = Client::connect(Transport::Tcp, local, &dir).await;
+        let _one_more = Client::connect(Transport::Tcp, local, &dir).await;
+        let mut client = Client::connect(Transport::Tcp, local, &dir).await;
         silent.expect_end().await;
         client.send(OPTIONS).await;
         let (hop, _) = bench.packet().await;
-        bench.streams.send(hop, Bytes::from_static(answer.as_bytes()));
-        client.expect(answer).await;
+        bench.streams.send(hop, Bytes::from_static(response.as_bytes()));
+        client.expect(response).await;
         known.push(client);
     }
-    let mut last = Client::connect(Transport::Tcp, local, &folder).await;
+    let mut last = Client::connect(Transport::Tcp, local, &dir).await;
     known.pop().unwrap().expect_end().await;
     last.send(OPTIONS).await;
     let (hop, _) = bench.packet().await;
     bench.streams.send(hop, Bytes::from_static(OK.as_bytes()));
     last.expect(OK).await;
-    let mut refused = Client::connect(Transport::Tcp, local, &folder).await;
-    refused.expect_end().await;
+    let mut rejected = Client::connect(Transport::Tcp, local, &dir).await;
+    rejected.expect_end().await;
     for client in [&mut known[0], &mut last] {
         client.send("\r\n\r\n").await;
         client.expect("\r\n").await;
@@ -562,11 +562,11 @@ async fn idle_and_rejected_connections_are_evicted_but_authenticated_ones_are_no
 #[tokio::test]
 async fn an_idle_connection_times_out_unless_its_source_is_known() {
     for (known, is_closed) in [(vec![], true), (vec!["127.0.0.0/8".parse().unwrap()], false)] {
-        let stranger_timeout = Duration::from_millis(100);
-        let options = StreamOptions { known, stranger_timeout, ..StreamOptions::default() };
+        let unauthenticated_timeout = Duration::from_millis(100);
+        let options = StreamOptions { known, unauthenticated_timeout, ..StreamOptions::default() };
         let bench = Bench::new(options);
         let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-        let mut client = Client::connect(Transport::Tcp, local, bench.folder.path()).await;
+        let mut client = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
         let ended = timeout(Duration::from_secs(1), client.expect_end()).await;
         assert_eq!(ended.is_ok(), is_closed);
     }
@@ -583,8 +583,8 @@ async fn a_web_socket_is_accepted_only_from_an_allowed_origin() {
         request.headers_mut().insert("Sec-WebSocket-Protocol", "sip".parse().unwrap());
         request.headers_mut().insert("Origin", origin.parse().unwrap());
         let found = match tokio_tungstenite::client_async(request, socket).await {
-            Ok((_, answer)) => answer.status(),
-            Err(tokio_tungstenite::tungstenite::Error::Http(answer)) => answer.status(),
+            Ok((_, response)) => response.status(),
+            Err(tokio_tungstenite::tungstenite::Error::Http(response)) => response.status(),
             Err(error) => panic!("{error}"),
         };
         assert_eq!(found.as_u16(), status, "{origin}");

@@ -10,7 +10,7 @@ use std::time::Duration;
 use holdline_model::{Format, Listener, Millis, Name, NodeId, NodeRecord, NodeRole, Roster};
 use holdline_routing::TrunkHealth;
 use holdline_sip::locate::Location;
-use holdline_transport::CertificateFacts;
+use holdline_transport::CertificateInfo;
 
 /// What a node knows of itself without asking anybody.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -234,7 +234,7 @@ pub struct NodeCertificate {
     /// The trunk that it is shown to; `None`: it is the listeners', and shown to everybody else.
     pub trunk: Option<String>,
     /// What it says.
-    pub facts: CertificateFacts,
+    pub facts: CertificateInfo,
 }
 
 /// What a node knows of one trunk.

@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::{HeaderName, Method, StatusCode, header};
 use holdline_model::access::{AccessCommand, AccessRole, ApiToken, Sha256Hash};
 use holdline_model::{Millis, Name, limits};
-use holdline_transport::CertificateFacts;
+use holdline_transport::CertificateInfo;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -281,7 +281,7 @@ fn new_secret() -> Result<(Sha256Hash, Option<String>), Problem> {
 
 fn fingerprint(pem: &str) -> Result<Sha256Hash, Problem> {
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok();
-    let der = der.filter(|der| CertificateFacts::read(der).is_some());
+    let der = der.filter(|der| CertificateInfo::read(der).is_some());
     der.map(|der| Sha256::digest(der).into()).ok_or_else(|| {
         BadRequest::problem("the certificate cannot be read", "send it in PEM, without its key")
     })

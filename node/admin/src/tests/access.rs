@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_transport::{ConnectionPlaces, PlaceOptions};
+use holdline_transport::{ConnectionQuota, QuotaOptions};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -75,10 +75,10 @@ async fn open_metrics_are_for_programs_and_not_for_web_pages() {
 #[tokio::test]
 async fn only_who_shows_the_token_keeps_a_place() {
     let fake = Fake::populated().shared();
-    let places = PlaceOptions { name: "admin", total: 8, per_source: 8, patience: LIMIT };
-    let places = ConnectionPlaces::new(places, Vec::new());
+    let quota = QuotaOptions { name: "admin", total: 8, per_source: 8, unauthenticated_timeout: LIMIT };
+    let quota = ConnectionQuota::new(quota, Vec::new());
     let token = ("authorization", "Bearer 0123456789abcdef");
-    for (path, headers, is_kept) in [
+    for (path, headers, is_trusted) in [
         ("/livez", vec![], false),
         ("/metrics", vec![], false),
         ("/v1/nodes", vec![], false),
@@ -86,12 +86,12 @@ async fn only_who_shows_the_token_keeps_a_place() {
         ("/metrics", vec![token], true),
         ("/v1/nodes", vec![token], true),
     ] {
-        let place = places.take([127, 0, 0, 1].into()).unwrap();
+        let permit = quota.acquire([127, 0, 0, 1].into()).unwrap();
         let mut request = request(path, &headers);
-        request.extensions_mut().insert(Arc::clone(&place));
+        request.extensions_mut().insert(Arc::clone(&permit));
         let options = AdminOptions { metrics_are_open: true, ..options(&fake) };
         send_as_it_is(options, request).await;
-        assert_eq!(place.is_kept(), is_kept, "{path} {headers:?}");
+        assert_eq!(permit.is_trusted(), is_trusted, "{path} {headers:?}");
     }
 }
 

@@ -309,7 +309,7 @@ impl ClusterApi for NodeApi {
     fn certificates(&self) -> Vec<NodeCertificate> {
         let of_file = |(path, tls): (PathBuf, Tls)| {
             let (path, trunk) = (path, tls.trunk().map(str::to_owned));
-            let facts = tls.facts().into_iter();
+            let facts = tls.certificates().into_iter();
             let all = facts.map(move |facts| NodeCertificate {
                 path: path.clone(),
                 trunk: trunk.clone(),

@@ -47,7 +47,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
     let of_sip = api.certificates().into_iter().map(|it| (it.path, it.facts));
     let others = certificates
         .iter()
-        .flat_map(|(path, tls)| tls.facts().into_iter().map(move |facts| (path.clone(), facts)));
+        .flat_map(|(path, tls)| tls.certificates().into_iter().map(move |facts| (path.clone(), facts)));
     let all = of_sip.chain(others);
     let in_force = api.config.borrow().version;
     NodeVitals {

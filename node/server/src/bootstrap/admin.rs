@@ -30,7 +30,7 @@ pub(super) async fn start(
     match &admin.tls {
         Some(files) => {
             tls.load(files).map_err(NodeError::AdminTls)?;
-            context.tasks.spawn(tls.clone().follow(
+            context.tasks.spawn(tls.clone().watch(
                 files.clone(),
                 CERTIFICATES_EVERY,
                 halt.clone(),

@@ -101,9 +101,9 @@ pub(super) fn serve<M: Machine>(
     };
     tasks.spawn(trust.book.clone().follow(state, context.clock.clone(), halt.clone()));
     if let Some(files) = files {
-        tasks.spawn(trust.tls.clone().follow(files, CERTIFICATES_EVERY, halt.clone()));
+        tasks.spawn(trust.tls.clone().watch(files, CERTIFICATES_EVERY, halt.clone()));
     }
-    let look = ConnectionInspector { peer_of: M::peer_of, place_of: M::place_of };
+    let look = ConnectionInspector { peer_of: M::peer_of, permit_of: M::permit_of };
     let incoming = secure(incoming, trust, look);
     rpc::serve(Box::pin(incoming), routes, tasks, halt.clone());
 }

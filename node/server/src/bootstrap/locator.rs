@@ -30,6 +30,6 @@ pub(super) fn locator<M: Machine>(
             let tasks = context.tasks.clone();
             Locator::new(resolver, means, locator.clone(), tasks, halt.clone())
         }
-        None => Locator::deaf(means),
+        None => Locator::without_dns(means),
     })
 }

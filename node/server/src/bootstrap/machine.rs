@@ -28,7 +28,7 @@ use holdline_storage::{
 };
 use holdline_transport::dns::{DnsOptions, NameServers, Resolver};
 use holdline_transport::{
-    ConnectionPlace, Datagram, SocketOptions, Sockets, StreamEvents, StreamOptions, Streams, Tls,
+    ConnectionPermit, Datagram, SocketOptions, Sockets, StreamEvents, StreamOptions, Streams, Tls,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
@@ -75,7 +75,7 @@ pub trait Machine: Debug + Send + Sync + 'static {
     }
 
     /// The place that a connection has, if they are few.
-    fn place_of(_connection: &Self::Connection) -> Option<Arc<ConnectionPlace>> {
+    fn permit_of(_connection: &Self::Connection) -> Option<Arc<ConnectionPermit>> {
         None
     }
 
@@ -222,8 +222,8 @@ impl Machine for RealMachine {
         connection.peer_addr()
     }
 
-    fn place_of(connection: &Self::Connection) -> Option<Arc<ConnectionPlace>> {
-        Some(connection.place())
+    fn permit_of(connection: &Self::Connection) -> Option<Arc<ConnectionPermit>> {
+        Some(connection.permit())
     }
 
     async fn distance(&self, to: &[SocketAddr]) -> Option<Duration> {

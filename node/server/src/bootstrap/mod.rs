@@ -52,5 +52,5 @@ pub use crate::alarms::AlarmSender;
 pub use error::NodeError;
 pub use machine::{Machine, RealMachine};
 pub use machine::{OpenedEngine, open_engine};
-pub(crate) use rpc::PLACES;
+pub(crate) use rpc::QUOTA;
 pub use runner::Node;

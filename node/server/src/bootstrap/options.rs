@@ -9,7 +9,7 @@ use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
 use holdline_raft::{Member, WallClock};
 use holdline_rpc::{ClusterSecret, ActiveFormat};
 use holdline_storage::{DataDir, StateReader};
-use holdline_transport::floating::{
+use holdline_transport::virtual_ip::{
     AddressMover, Bind, CommandMover, CommandOptions, Netlink, NetlinkOptions,
 };
 

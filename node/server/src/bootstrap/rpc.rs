@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::Stream;
 use futures::stream::{BoxStream, StreamExt, unfold};
-use holdline_transport::{ConnectionPlace, ConnectionPlaces, PlaceOptions, PlacedStream};
+use holdline_transport::{ConnectionPermit, ConnectionQuota, QuotaOptions, QuotaStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -23,7 +23,7 @@ use super::NodeError;
 
 /// A connection from another node, or from whoever else found the port.
 #[derive(Debug)]
-pub struct NodeConnection(PlacedStream<TcpStream>);
+pub struct NodeConnection(QuotaStream<TcpStream>);
 
 impl NodeConnection {
     /// Where it comes from.
@@ -31,8 +31,8 @@ impl NodeConnection {
         self.0.peer_addr()
     }
 
-    pub(super) fn place(&self) -> Arc<ConnectionPlace> {
-        Arc::clone(self.0.place())
+    pub(super) fn permit(&self) -> Arc<ConnectionPermit> {
+        Arc::clone(self.0.permit())
     }
 }
 
@@ -42,12 +42,12 @@ pub(super) async fn listen(
 ) -> Result<BoxStream<'static, io::Result<NodeConnection>>, NodeError> {
     let listener = TcpListener::bind(address).await;
     let listener = listener.map_err(|source| NodeError::Rpc { address, source })?;
-    let places = ConnectionPlaces::new(PLACES, Vec::new());
-    let callers = unfold((listener, places), |(listener, places)| async move {
-        let (socket, _) = places.accept(&listener).await;
+    let quota = ConnectionQuota::new(QUOTA, Vec::new());
+    let callers = unfold((listener, quota), |(listener, quota)| async move {
+        let (socket, _) = quota.accept(&listener).await;
         // On a dead socket the first read says so.
         let _without = socket.socket().set_nodelay(true);
-        Some((Ok(NodeConnection(socket)), (listener, places)))
+        Some((Ok(NodeConnection(socket)), (listener, quota)))
     });
     Ok(callers.boxed())
 }
@@ -125,12 +125,12 @@ impl AsyncWrite for NodeConnection {
 }
 
 /// A node has about ten connections to each other one.
-pub(crate) const PLACES: PlaceOptions = PlaceOptions {
+pub(crate) const QUOTA: QuotaOptions = QuotaOptions {
     name: "cluster",
     total: 512,
     per_source: 256,
     // A handshake and the first call.
-    patience: Duration::from_secs(5),
+    unauthenticated_timeout: Duration::from_secs(5),
 };
 
 /// How long a node that stops still answers. The streams of other nodes never end by themselves.

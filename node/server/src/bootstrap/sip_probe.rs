@@ -36,7 +36,7 @@ fn shared(address: SocketAddr) -> Result<(), NodeError> {
             sockets.unbind(address);
             Ok(())
         }
-        Err(BindError::Refused { addr, source }) => Err(NodeError::Sip { address: addr, source }),
+        Err(BindError::Io { addr, source }) => Err(NodeError::Sip { address: addr, source }),
         // Neither can happen: the configuration refuses wildcards, and nothing is stopping.
         Err(BindError::Wildcard { .. } | BindError::Stopping { .. }) => Ok(()),
     }

@@ -17,7 +17,7 @@ use holdline_raft::{RaftHandle, RaftNode};
 use holdline_routing::{Trunks, TrunksView};
 use holdline_storage::{DataDir, Space};
 use holdline_transport::dns::Locator;
-use holdline_transport::floating::{FloatingAddresses, FloatingOptions};
+use holdline_transport::virtual_ip::{VirtualIps, VirtualIpOptions};
 use holdline_transport::{Ports, Tls};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -190,7 +190,7 @@ impl RunningNode {
         links::serve::<M>(links.trust, incoming, routes, state, context, halt);
         let (wires, announcement) = (TrunkChannels::new(), announcement(config)?);
         let ShardCounts { calls, trunk_calls } = shared.start_shards(inputs, &wires)?;
-        let refused = shared.ports.sockets().refused();
+        let refused = shared.ports.sockets().undelivered();
         let sources = Sources { sockets: datagrams, refused, streams, nodes: from_nodes };
         shared.start_dispatcher(sources, wires.tell.clone(), put_by);
         let gossip = shared.start_gossip(machine, &announcement, calls).await?;
@@ -412,8 +412,8 @@ impl NodeShared<'_> {
         failed: mpsc::Sender<String>,
     ) -> watch::Receiver<OwnershipProgress> {
         let (publish, progress) = watch::channel(OwnershipProgress::default());
-        let floating = FloatingAddresses::start(
-            FloatingOptions { leftovers: self.all_addresses(), ..FloatingOptions::default() },
+        let virtual_ips = VirtualIps::start(
+            VirtualIpOptions { leftovers: self.all_addresses(), ..VirtualIpOptions::default() },
             mover(&self.config().sip.floating),
             self.ports.clone(),
             &self.context.tasks,
@@ -428,7 +428,7 @@ impl NodeShared<'_> {
             applied,
             table: self.table.clone(),
             shards: self.shards.clone(),
-            floating,
+            virtual_ips,
             ports: self.ports.clone(),
             protection: Arc::clone(&self.protection),
             config_changed: Arc::clone(&self.config_changed),

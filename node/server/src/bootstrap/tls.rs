@@ -24,7 +24,7 @@ pub(super) fn tls(
     let tls = Tls::default();
     if let Some(files) = &config.sip.tls {
         tls.load(files)?;
-        tasks.spawn(tls.clone().follow(files.clone(), CERTIFICATES_EVERY, halt.clone()));
+        tasks.spawn(tls.clone().watch(files.clone(), CERTIFICATES_EVERY, halt.clone()));
     }
     Ok(tls)
 }
@@ -67,7 +67,7 @@ pub(crate) fn trunk_certificates(
             let tls = Tls::for_trunk(trunk.name.as_str());
             faults.extend(tls.load(&files).err());
             all.shown.push((files.certificate.clone(), tls.clone()));
-            tasks.spawn(tls.clone().follow(files, CERTIFICATES_EVERY, followed.clone()));
+            tasks.spawn(tls.clone().watch(files, CERTIFICATES_EVERY, followed.clone()));
             tls
         });
         let is_name = host.parse::<std::net::IpAddr>().is_err();

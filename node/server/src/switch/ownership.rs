@@ -20,7 +20,7 @@ use holdline_model::{Command, Epoch, Incarnation, NodeId, NodeUp, SlotId, Transf
 use holdline_raft::{Action, AppliedEffect, Lease, RaftHandle};
 use holdline_routing::Listeners;
 use holdline_storage::StateReader;
-use holdline_transport::floating::FloatingAddresses;
+use holdline_transport::virtual_ip::VirtualIps;
 use holdline_transport::{ListenerTransports, Ports};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -45,7 +45,7 @@ pub(crate) struct SlotReconciler {
     pub(crate) applied: mpsc::Receiver<AppliedEffect>,
     pub(crate) table: SharedTable,
     pub(crate) shards: Vec<mpsc::Sender<ToShard>>,
-    pub(crate) floating: FloatingAddresses,
+    pub(crate) virtual_ips: VirtualIps,
     pub(crate) ports: Ports,
     pub(crate) protection: Arc<Protection>,
     /// Told that the configuration may have changed.
@@ -114,7 +114,7 @@ pub(crate) async fn run(mut keeper: SlotReconciler, stop: CancellationToken) {
         keeper.follow_lease();
         keeper.announce(&mut announced);
     }
-    keeper.floating.hold(BTreeSet::new());
+    keeper.virtual_ips.hold(BTreeSet::new());
 }
 
 impl SlotReconciler {
@@ -164,7 +164,7 @@ impl SlotReconciler {
             return;
         }
         *looked = now;
-        let fault = self.floating.check().err();
+        let fault = self.virtual_ips.check().err();
         if self.lease.decline(fault.is_some()) == fault.is_some() {
             return;
         }
@@ -297,7 +297,7 @@ impl SlotReconciler {
     /// what the shards send first has an address to leave from.
     async fn take_addresses(&self) {
         let wanted = self.follow_lease();
-        let mut held = self.floating.held();
+        let mut held = self.virtual_ips.held();
         let arrived = held.wait_for(|held| wanted.is_subset(held));
         if tokio::time::timeout(ADDRESS_WAIT, arrived).await.is_err() {
             let missing: Vec<_> = wanted.iter().map(SocketAddr::to_string).collect();
@@ -314,12 +314,12 @@ impl SlotReconciler {
         let may = self.progress.borrow().is_live && self.lease.is_valid(self.clock.monotonic());
         let wanted = if may { self.table.load().addresses_of(self.me) } else { BTreeSet::new() };
         if may || !self.may_come_back() {
-            self.floating.hold(wanted.clone());
+            self.virtual_ips.hold(wanted.clone());
         } else {
-            self.floating.rest();
+            self.virtual_ips.suspend();
         }
-        let missing = wanted.difference(&self.floating.held().borrow()).count();
-        let elsewhere = self.floating.elsewhere().len();
+        let missing = wanted.difference(&self.virtual_ips.held().borrow()).count();
+        let elsewhere = self.virtual_ips.conflicts().len();
         self.progress.send_if_modified(|progress| {
             let before = (progress.addresses_missing, progress.addresses_elsewhere);
             (progress.addresses_missing, progress.addresses_elsewhere) = (missing, elsewhere);

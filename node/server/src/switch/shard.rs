@@ -21,7 +21,7 @@ use holdline_model::{
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
 use holdline_routing::{Listeners, TrunksView};
-use holdline_sip::message::is_refusal;
+use holdline_sip::message::is_rejection;
 use holdline_transport::Datagram;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
@@ -487,7 +487,7 @@ impl Shard {
     }
 
     fn send(&mut self, hop: Hop, bytes: Bytes) {
-        if !is_refusal(&bytes) {
+        if !is_rejection(&bytes) {
             self.parts.lookups.let_in();
         }
         if hop.transport != Transport::Udp {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use holdline_transport::ConnectionPlace;
+use holdline_transport::ConnectionPermit;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -59,7 +59,7 @@ pub(crate) struct ConnectionInspector<C> {
     /// Where it comes from, for words about it.
     pub(crate) peer_of: fn(&C) -> Option<SocketAddr>,
     /// Its place, which is its own once it has shown that it belongs to the cluster.
-    pub(crate) place_of: fn(&C) -> Option<Arc<ConnectionPlace>>,
+    pub(crate) permit_of: fn(&C) -> Option<Arc<ConnectionPermit>>,
 }
 
 impl NodeTls {
@@ -86,8 +86,8 @@ impl NodeTls {
         };
         let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let peer = self.judge(shown.map(AsRef::as_ref))?;
-        if let Some(place) = (look.place_of)(stream.get_ref().0) {
-            place.keep();
+        if let Some(permit) = (look.permit_of)(stream.get_ref().0) {
+            permit.mark_trusted();
         }
         Ok(GuardedConnection::new(stream, peer, self.book.clone(), age))
     }

@@ -105,7 +105,7 @@ impl NodeTls {
                 named.filter(|named| cluster.is_none_or(|cluster| named.cluster == cluster));
             named.is_some_and(|named| removed.is_removed(named.node))
         };
-        Self { cluster, tls: tls.revoking(Arc::new(is_revoked)), book, told: Arc::default() }
+        Self { cluster, tls: tls.with_revocation(Arc::new(is_revoked)), book, told: Arc::default() }
     }
 
     /// Counts who was refused, and says it, but not more than once a second: anybody can come as often as

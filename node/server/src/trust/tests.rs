@@ -66,7 +66,7 @@ async fn listening(
     let address = listener.local_addr().unwrap();
     let look = ConnectionInspector {
         peer_of: |it: &TcpStream| it.peer_addr().ok(),
-        place_of: |_| None,
+        permit_of: |_| None,
     };
     let accepted = secure(TcpIncoming::from(listener), trust, look);
     (address, Box::pin(accepted))

@@ -7,13 +7,13 @@
 //!
 //! | file | what |
 //! |---|---|
-//! | `asked` | what is looked for: host, port, transport, security |
+//! | `request` | what is looked for: host, port, transport, security |
 //! | `record` | questions and the answers to them |
 //! | `walk` | the way from one to the other |
 //! | `location` | what is found; the order by priority and weight |
 //! | `cache` | what is known, for how long, and what is served when no server answers |
 
-mod asked;
+mod request;
 mod cache;
 mod location;
 mod record;
@@ -22,7 +22,7 @@ mod walk;
 #[cfg(test)]
 mod tests;
 
-pub use asked::{InvalidHost, LocateRequest};
+pub use request::{InvalidHost, LocateRequest};
 pub use cache::{CacheOptions, DnsCache, DnsReply};
 pub use location::{LocatedServer, Location, ServerAddress};
 pub use record::{DnsAnswer, DnsKnowledge, DnsQuestion, DnsRecordKind, KnownAnswer, Naptr, Srv};

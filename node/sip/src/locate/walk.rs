@@ -33,18 +33,18 @@ pub enum LocateStep {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LocateError {
     /// We do not have the transport.
-    #[error("{asked} is to be reached over {transport}, for which this node has no listener")]
+    #[error("{request} is to be reached over {transport}, for which this node has no listener")]
     NoTransport {
         /// What was looked for.
-        asked: String,
+        request: String,
         /// The transport.
         transport: Transport,
     },
     /// A `sips:` URI cannot be reached over this transport.
-    #[error("{asked} has to be reached securely, which {transport} is not")]
+    #[error("{request} has to be reached securely, which {transport} is not")]
     NotSecure {
         /// What was looked for.
-        asked: String,
+        request: String,
         /// The transport.
         transport: Transport,
     },
@@ -55,26 +55,26 @@ pub enum LocateError {
         question: String,
     },
     /// There are no such records.
-    #[error("{asked}: there is no {}", questions.join(", no "))]
+    #[error("{request}: there is no {}", questions.join(", no "))]
     Nothing {
         /// What was looked for.
-        asked: String,
+        request: String,
         /// The records that do not exist, in the order in which they were asked for.
         questions: Vec<String>,
     },
     /// There are addresses, but none that we could reach.
-    #[error("{asked}: {question} has only addresses of a kind that no listener of this node has")]
+    #[error("{request}: {question} has only addresses of a kind that no listener of this node has")]
     NoFamily {
         /// What was looked for.
-        asked: String,
+        request: String,
         /// The record.
         question: String,
     },
     /// A name server did not answer, or not with an answer.
-    #[error("{asked}: {question} cannot be asked: {reason}")]
+    #[error("{request}: {question} cannot be asked: {reason}")]
     Failed {
         /// What was looked for.
-        asked: String,
+        request: String,
         /// The record.
         question: String,
         /// What went wrong.
@@ -83,9 +83,9 @@ pub enum LocateError {
 }
 
 /// Goes on from what is known.
-pub fn locate(asked: &LocateRequest, means: &LocateMeans, known: &impl DnsKnowledge) -> LocateStep {
+pub fn locate(request: &LocateRequest, means: &LocateMeans, known: &impl DnsKnowledge) -> LocateStep {
     let mut walk =
-        LocateWalk { asked, means, known, missing: Vec::new(), nothing: Vec::new(), failed: None };
+        LocateWalk { request, means, known, missing: Vec::new(), nothing: Vec::new(), failed: None };
     let found = walk.find();
     if !walk.missing.is_empty() {
         return LocateStep::Ask(walk.missing);
@@ -98,7 +98,7 @@ pub fn locate(asked: &LocateRequest, means: &LocateMeans, known: &impl DnsKnowle
 }
 
 struct LocateWalk<'a, K> {
-    asked: &'a LocateRequest,
+    request: &'a LocateRequest,
     means: &'a LocateMeans,
     known: &'a K,
     missing: Vec<DnsQuestion>,
@@ -110,18 +110,18 @@ type Groups = Vec<Vec<LocatedServer>>;
 
 impl<K: DnsKnowledge> LocateWalk<'_, K> {
     fn find(&mut self) -> Result<Groups, LocateError> {
-        if let Some(ip) = self.asked.ip() {
+        if let Some(ip) = self.request.ip() {
             let transport = self.by_rule()?;
-            let port = self.asked.port.unwrap_or(transport.default_port());
+            let port = self.request.port.unwrap_or(transport.default_port());
             return Ok(Location::at(transport, (ip.to_canonical(), port).into()).groups);
         }
-        if let Some(port) = self.asked.port {
+        if let Some(port) = self.request.port {
             let transport = self.by_rule()?;
             return self.single(transport, port);
         }
-        if self.asked.transport.is_some() {
+        if self.request.transport.is_some() {
             let transport = self.by_rule()?;
-            return match self.servers(transport, &srv_name(transport, &self.asked.host))? {
+            return match self.servers(transport, &srv_name(transport, &self.request.host))? {
                 Some(groups) => Ok(groups),
                 None => self.single(transport, transport.default_port()),
             };
@@ -131,22 +131,22 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
 
     /// The transport that is named; else UDP, or TLS if it has to be secure (section 4.1).
     fn by_rule(&self) -> Result<Transport, LocateError> {
-        let asked = || self.asked.to_string();
-        let default = if self.asked.secure { Transport::Tls } else { Transport::Udp };
-        let transport = self.asked.transport.unwrap_or(default);
-        if self.asked.secure && !transport.is_secure() {
-            return Err(LocateError::NotSecure { asked: asked(), transport });
+        let request = || self.request.to_string();
+        let default = if self.request.secure { Transport::Tls } else { Transport::Udp };
+        let transport = self.request.transport.unwrap_or(default);
+        if self.request.secure && !transport.is_secure() {
+            return Err(LocateError::NotSecure { request: request(), transport });
         }
         if self.means.transports.contains(&transport) {
             Ok(transport)
         } else {
-            Err(LocateError::NoTransport { asked: asked(), transport })
+            Err(LocateError::NoTransport { request: request(), transport })
         }
     }
 
     /// Section 4.1: the domain says which transports it offers, and which it prefers.
     fn by_naptr(&mut self) -> Result<Groups, LocateError> {
-        let question = DnsQuestion::new(DnsRecordKind::Naptr, &self.asked.host);
+        let question = DnsQuestion::new(DnsRecordKind::Naptr, &self.request.host);
         let offered = match self.answer(&question)? {
             Some(DnsAnswer::Naptr(records)) => self.usable(records),
             Some(DnsAnswer::Srv(_) | DnsAnswer::Host(_)) | None => Vec::new(),
@@ -157,7 +157,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         if !offered.is_empty() {
             return Ok(self.all_servers(offered)?.unwrap_or_default());
         }
-        let host = &self.asked.host;
+        let host = &self.request.host;
         let named = self.transports().into_iter().map(|each| (each, srv_name(each, host)));
         match self.all_servers(named.collect())? {
             Some(groups) => Ok(groups),
@@ -198,7 +198,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         let mut usable = Vec::new();
         for record in records {
             let Some(transport) = service(&record) else { continue };
-            let allowed = !self.asked.secure || transport.is_secure();
+            let allowed = !self.request.secure || transport.is_secure();
             if !allowed || !self.means.transports.contains(&transport) {
                 continue;
             }
@@ -214,7 +214,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
     fn transports(&self) -> Vec<Transport> {
         let dialled = [Transport::Udp, Transport::Tcp, Transport::Tls];
         let ours = self.means.transports.iter().copied();
-        ours.filter(|ours| dialled.contains(ours) && (!self.asked.secure || ours.is_secure()))
+        ours.filter(|ours| dialled.contains(ours) && (!self.request.secure || ours.is_secure()))
             .collect()
     }
 
@@ -255,11 +255,11 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
 
     /// The host itself, at this port.
     fn single(&mut self, transport: Transport, port: u16) -> Result<Groups, LocateError> {
-        let addresses = self.addresses(&self.asked.host)?;
+        let addresses = self.addresses(&self.request.host)?;
         if addresses.is_empty() {
             return Ok(Groups::new());
         }
-        let name = self.asked.host.clone();
+        let name = self.request.host.clone();
         Ok(vec![vec![LocatedServer { name, transport, port, weight: 0, addresses }]])
     }
 
@@ -273,7 +273,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         let all = match self.answer(&question) {
             Ok(Some(DnsAnswer::Host(all))) => all,
             Ok(Some(DnsAnswer::Naptr(_) | DnsAnswer::Srv(_)) | None) => return Ok(Vec::new()),
-            Err(error) if host == self.asked.host => return Err(error),
+            Err(error) if host == self.request.host => return Err(error),
             Err(error) => {
                 self.failed.get_or_insert(error);
                 return Ok(Vec::new());
@@ -285,8 +285,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         usable.dedup();
         usable.truncate(MAX_ADDRESSES);
         if usable.is_empty() && !all.is_empty() {
-            let (asked, question) = (self.asked.to_string(), question.to_string());
-            self.failed.get_or_insert(LocateError::NoFamily { asked, question });
+            let (request, question) = (self.request.to_string(), question.to_string());
+            self.failed.get_or_insert(LocateError::NoFamily { request, question });
         }
         Ok(usable)
     }
@@ -300,8 +300,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
                 Ok(None)
             }
             KnownAnswer::Failed(reason) => {
-                let (asked, question) = (self.asked.to_string(), question.to_string());
-                Err(LocateError::Failed { asked, question, reason })
+                let (request, question) = (self.request.to_string(), question.to_string());
+                Err(LocateError::Failed { request, question, reason })
             }
             KnownAnswer::Unknown => {
                 if !self.missing.contains(question) {
@@ -313,8 +313,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
     }
 
     fn why_not(self) -> LocateError {
-        let (asked, questions) = (self.asked.to_string(), self.nothing);
-        self.failed.unwrap_or(LocateError::Nothing { asked, questions })
+        let (request, questions) = (self.request.to_string(), self.nothing);
+        self.failed.unwrap_or(LocateError::Nothing { request, questions })
     }
 }
 

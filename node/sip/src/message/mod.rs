@@ -80,7 +80,7 @@ pub use identity::Identity;
 pub use method::Method;
 pub use quoted::quoted_invite;
 pub use reason::reason_phrase;
-pub use start::{Start, is_refusal};
+pub use start::{Start, is_rejection};
 pub use text::{ListItems, SyntaxError};
 pub use uri::{Uri, UriError};
 pub use via::{BRANCH_COOKIE, Rport, Via, ViaError};

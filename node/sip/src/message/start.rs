@@ -107,7 +107,7 @@ impl StartLine {
 
 /// Whether a message of ours says no more than that its peer gets nothing: an answer of 3xx to 6xx.
 #[must_use]
-pub fn is_refusal(message: &[u8]) -> bool {
+pub fn is_rejection(message: &[u8]) -> bool {
     let status = message.strip_prefix(b"SIP/2.0 ").and_then(<[u8]>::first);
     status.is_some_and(|class| (b'3'..=b'6').contains(class))
 }

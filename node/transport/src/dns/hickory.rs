@@ -97,7 +97,7 @@ impl NameServers {
                 preference: naptr.preference,
                 flags: text(&naptr.flags),
                 services: text(&naptr.services),
-                replacement: plain(&naptr.replacement),
+                replacement: normalize(&naptr.replacement),
             }),
             _ => None,
         });
@@ -113,7 +113,7 @@ impl NameServers {
                 priority: srv.priority,
                 weight: srv.weight,
                 port: srv.port,
-                target: plain(&srv.target),
+                target: normalize(&srv.target),
             }),
             _ => None,
         });
@@ -125,19 +125,19 @@ impl NameServers {
 
 #[async_trait]
 impl Resolver for NameServers {
-    async fn ask(&self, question: &DnsQuestion) -> DnsReply {
+    async fn query(&self, question: &DnsQuestion) -> DnsReply {
         // The trailing dot makes the name fully qualified, which disables the system's search
         // domains.
         let name = match Name::from_ascii(format!("{}.", question.name)) {
             Ok(name) => name,
             Err(error) => return DnsReply::Failed { reason: error.to_string() },
         };
-        let asked = match question.kind {
+        let result = match question.kind {
             DnsRecordKind::Host => self.hosts(name).await,
             DnsRecordKind::Naptr => self.naptrs(name).await,
             DnsRecordKind::Srv => self.srvs(name).await,
         };
-        asked.unwrap_or_else(|error| match error {
+        result.unwrap_or_else(|error| match error {
             NetError::Dns(HickoryError::NoRecordsFound(none)) => {
                 let ttl = none.negative_ttl.map(|seconds| Duration::from_secs(seconds.into()));
                 DnsReply::Nothing { ttl }
@@ -156,7 +156,7 @@ fn reply(records: &[Record], answer: DnsAnswer, is_empty: bool) -> DnsReply {
 }
 
 /// Returns the name in lower case without the trailing dot. The root becomes an empty string.
-fn plain(name: &Name) -> String {
+fn normalize(name: &Name) -> String {
     let name = name.to_ascii();
     name.strip_suffix('.').unwrap_or(&name).to_ascii_lowercase()
 }

@@ -59,17 +59,17 @@ struct LocatorShared {
     options: LocatorOptions,
     /// Never held across an await.
     state: Mutex<LocatorState>,
-    room: Semaphore,
+    semaphore: Semaphore,
     tasks: TaskTracker,
     stop: CancellationToken,
-    born: Instant,
+    created_at: Instant,
 }
 
 struct LocatorState {
     cache: DnsCache,
     found: BTreeMap<LocateRequest, FoundServers>,
     /// Pending queries. Each channel closes when its query completes.
-    asking: HashMap<DnsQuestion, watch::Receiver<()>>,
+    pending: HashMap<DnsQuestion, watch::Receiver<()>>,
 }
 
 #[derive(Clone)]
@@ -95,7 +95,7 @@ impl Locator {
 
     /// Creates a locator without a DNS client. It resolves only IP address literals.
     #[must_use]
-    pub fn deaf(means: LocateMeans) -> Self {
+    pub fn without_dns(means: LocateMeans) -> Self {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         Self::build(None, means, LocatorOptions::default(), tasks, stop)
     }
@@ -108,19 +108,19 @@ impl Locator {
         stop: CancellationToken,
     ) -> Self {
         let cache = DnsCache::new(options.cache.clone());
-        let state = LocatorState { cache, found: BTreeMap::new(), asking: HashMap::new() };
-        let room = Semaphore::new(options.concurrent.max(1));
-        let (state, born) = (Mutex::new(state), Instant::now());
+        let state = LocatorState { cache, found: BTreeMap::new(), pending: HashMap::new() };
+        let semaphore = Semaphore::new(options.concurrent.max(1));
+        let (state, created_at) = (Mutex::new(state), Instant::now());
         Self {
             inner: Arc::new(LocatorShared {
                 resolver,
                 means,
                 options,
                 state,
-                room,
+                semaphore,
                 tasks,
                 stop,
-                born,
+                created_at,
             }),
         }
     }
@@ -128,19 +128,19 @@ impl Locator {
     /// Returns the most recent result for a host, or `None` if there is none. The result may have
     /// expired; see [`Locator::is_fresh`]. Never waits.
     #[must_use]
-    pub fn last(&self, asked: &LocateRequest) -> Option<Result<Arc<Location>, LocateError>> {
+    pub fn last(&self, request: &LocateRequest) -> Option<Result<Arc<Location>, LocateError>> {
         let now = self.inner.now();
         let mut state = self.inner.state.lock();
-        let found = state.found.get_mut(asked)?;
+        let found = state.found.get_mut(request)?;
         found.used_at = now;
         Some(found.outcome.clone())
     }
 
     /// Returns whether the cached result for a host remains valid for at least `ahead`.
     #[must_use]
-    pub fn is_fresh(&self, asked: &LocateRequest, ahead: Duration) -> bool {
+    pub fn is_fresh(&self, request: &LocateRequest, ahead: Duration) -> bool {
         let now = self.inner.now() + ahead;
-        self.inner.state.lock().found.get(asked).is_some_and(|found| now < found.until)
+        self.inner.state.lock().found.get(request).is_some_and(|found| now < found.until)
     }
 
     /// Resolves a host. Cached records that remain valid for longer than `ahead` are not queried
@@ -150,45 +150,45 @@ impl Locator {
     /// Fails if the host does not resolve. The error names the records that were queried.
     pub async fn find(
         &self,
-        asked: &LocateRequest,
+        request: &LocateRequest,
         ahead: Duration,
     ) -> Result<Arc<Location>, LocateError> {
         for _ in 0..MAX_ROUNDS {
-            let questions = match self.inner.walk(asked, ahead) {
+            let questions = match self.inner.walk(request, ahead) {
                 Ok(outcome) => return outcome,
                 Err(questions) => questions,
             };
             let first = questions.first().map(ToString::to_string).unwrap_or_default();
-            let asking: Option<Vec<_>> =
-                questions.into_iter().map(|question| self.ask(question)).collect();
-            let Some(asking) = asking else {
-                let (asked, reason) =
-                    (asked.to_string(), "too many DNS queries are pending".into());
-                return Err(LocateError::Failed { asked, question: first, reason });
+            let pending: Option<Vec<_>> =
+                questions.into_iter().map(|question| self.query(question)).collect();
+            let Some(pending) = pending else {
+                let (request, reason) =
+                    (request.to_string(), "too many DNS queries are pending".into());
+                return Err(LocateError::Failed { request, question: first, reason });
             };
-            join_all(asking.into_iter().map(|mut end| async move {
+            join_all(pending.into_iter().map(|mut end| async move {
                 // `changed` fails once the query task drops the sender, which signals completion.
                 while end.changed().await.is_ok() {}
             }))
             .await;
         }
-        let (asked, question) = (asked.to_string(), "the DNS records".to_owned());
+        let (request, question) = (request.to_string(), "the DNS records".to_owned());
         let reason = "they expire before resolution completes".to_owned();
-        Err(LocateError::Failed { asked, question, reason })
+        Err(LocateError::Failed { request, question, reason })
     }
 
     /// Starts a query, or joins an identical pending one. Returns `None` if too many are pending.
-    fn ask(&self, question: DnsQuestion) -> Option<watch::Receiver<()>> {
+    fn query(&self, question: DnsQuestion) -> Option<watch::Receiver<()>> {
         let mut state = self.inner.state.lock();
-        if let Some(end) = state.asking.get(&question) {
+        if let Some(end) = state.pending.get(&question) {
             return Some(end.clone());
         }
-        if state.asking.len() >= self.inner.options.waiting {
+        if state.pending.len() >= self.inner.options.waiting {
             holdline_metrics::dns_queries_total(question.kind.as_str(), "rejected").increment(1);
             return None;
         }
-        let (told, end) = watch::channel(());
-        state.asking.insert(question.clone(), end.clone());
+        let (done, end) = watch::channel(());
+        state.pending.insert(question.clone(), end.clone());
         drop(state);
         let inner = Arc::clone(&self.inner);
         self.inner.tasks.spawn(async move {
@@ -201,11 +201,11 @@ impl Locator {
             holdline_metrics::dns_queries_total(question.kind.as_str(), outcome).increment(1);
             let now = inner.now();
             let mut state = inner.state.lock();
-            state.asking.remove(&question);
+            state.pending.remove(&question);
             state.cache.insert(now, question, reply);
             holdline_metrics::dns_cache_entries().set(u32::try_from(state.cache.len()).unwrap_or(u32::MAX));
             drop(state);
-            drop(told);
+            drop(done);
         });
         Some(end)
     }
@@ -213,21 +213,21 @@ impl Locator {
 
 impl LocatorShared {
     fn now(&self) -> Millis {
-        Millis::from(self.born.elapsed())
+        Millis::from(self.created_at.elapsed())
     }
 
     async fn reply(&self, question: &DnsQuestion) -> DnsReply {
         let Some(resolver) = &self.resolver else {
             return DnsReply::Failed { reason: "no name server is configured".to_owned() };
         };
-        let asking = async {
+        let pending = async {
             // The semaphore is never closed, so `acquire` cannot fail.
-            let _room = self.room.acquire().await;
-            resolver.ask(question).await
+            let _permit = self.semaphore.acquire().await;
+            resolver.query(question).await
         };
         tokio::select! {
             () = self.stop.cancelled() => DnsReply::Failed { reason: "the node is shutting down".to_owned() },
-            asked = timeout(self.options.timeout, asking) => asked.unwrap_or_else(|_| DnsReply::Failed {
+            result = timeout(self.options.timeout, pending) => result.unwrap_or_else(|_| DnsReply::Failed {
                 reason: "the DNS query timed out".to_owned(),
             }),
         }
@@ -237,7 +237,7 @@ impl LocatorShared {
     /// sufficient.
     fn walk(
         &self,
-        asked: &LocateRequest,
+        request: &LocateRequest,
         ahead: Duration,
     ) -> Result<Result<Arc<Location>, LocateError>, Vec<DnsQuestion>> {
         let now = self.now();
@@ -247,7 +247,7 @@ impl LocatorShared {
                 known: state.cache.at(now, ahead),
                 questions: RefCell::default(),
             };
-            match locate(asked, &self.means, &known) {
+            match locate(request, &self.means, &known) {
                 LocateStep::Ask(questions) => return Err(questions),
                 LocateStep::Done(outcome) => (outcome.map(Arc::new), known.questions.into_inner()),
             }
@@ -255,20 +255,20 @@ impl LocatorShared {
         let until = questions.iter().filter_map(|question| state.cache.fresh_until(question));
         let until = until.min().unwrap_or(Millis(u64::MAX));
         let found = FoundServers { outcome: outcome.clone(), until, used_at: now };
-        state.remember(asked, found, self.options.capacity);
+        state.insert(request, found, self.options.capacity);
         Ok(outcome)
     }
 }
 
 impl LocatorState {
-    fn remember(&mut self, asked: &LocateRequest, found: FoundServers, capacity: usize) {
-        if !self.found.contains_key(asked) && self.found.len() >= capacity {
+    fn insert(&mut self, request: &LocateRequest, found: FoundServers, capacity: usize) {
+        if !self.found.contains_key(request) && self.found.len() >= capacity {
             let oldest = self.found.iter().min_by_key(|(_, found)| found.used_at);
-            if let Some(oldest) = oldest.map(|(asked, _)| asked.clone()) {
+            if let Some(oldest) = oldest.map(|(request, _)| request.clone()) {
                 self.found.remove(&oldest);
             }
         }
-        self.found.insert(asked.clone(), found);
+        self.found.insert(request.clone(), found);
     }
 }
 

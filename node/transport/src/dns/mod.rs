@@ -23,5 +23,5 @@ pub use locator::{Locator, LocatorOptions};
 #[async_trait]
 pub trait Resolver: Debug + Send + Sync {
     /// Sends one query. It needs no timeout of its own, because the [`Locator`] applies one.
-    async fn ask(&self, question: &DnsQuestion) -> DnsReply;
+    async fn query(&self, question: &DnsQuestion) -> DnsReply;
 }

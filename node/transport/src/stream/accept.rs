@@ -21,7 +21,7 @@ use super::connection::{Connection, ConnectionEnd};
 use super::counters::StreamCounters;
 use super::table::ListenerHandle;
 use super::{StreamsShared, origin};
-use crate::PlacedStream;
+use crate::QuotaStream;
 
 /// Opens a listener with `SO_REUSEPORT`, so that another node on the same host can take over the
 /// address of a paused process.
@@ -46,22 +46,22 @@ pub(super) async fn run(
     listener: TcpListener,
     handle: ListenerHandle,
 ) {
-    let places = match matches!(transport, Transport::Ws | Transport::Wss) {
-        true => inner.places.for_strangers(),
-        false => inner.places.clone(),
+    let quota = match matches!(transport, Transport::Ws | Transport::Wss) {
+        true => inner.quota.without_known_addresses(),
+        false => inner.quota.clone(),
     };
     let start = |(socket, peer)| start(&inner, &handle, Hop { transport, local, peer }, socket);
     loop {
         tokio::select! {
             biased;
             () = handle.accepting.cancelled() => break,
-            accepted = places.accept(&listener) => start(accepted),
+            accepted = quota.accept(&listener) => start(accepted),
         }
     }
     // Over plain TCP, a peer in the backlog may already have sent a request, and it will not
     // retransmit it.
     if transport == Transport::Tcp {
-        places.accept_backlog(listener).into_iter().for_each(start);
+        quota.accept_backlog(listener).into_iter().for_each(start);
     }
 }
 
@@ -69,9 +69,9 @@ fn start(
     inner: &Arc<StreamsShared>,
     listener: &ListenerHandle,
     hop: Hop,
-    socket: PlacedStream<TcpStream>,
+    socket: QuotaStream<TcpStream>,
 ) {
-    let (handle, mut queue) = inner.admit(hop, Arc::clone(socket.place()), listener);
+    let (handle, mut queue) = inner.admit(hop, Arc::clone(socket.permit()), listener);
     StreamCounters::opened(hop.transport, "inbound");
     tune(socket.socket());
     let inner = Arc::clone(inner);
@@ -87,7 +87,7 @@ fn start(
 async fn serve(
     inner: &StreamsShared,
     connection: &Connection,
-    socket: PlacedStream<TcpStream>,
+    socket: QuotaStream<TcpStream>,
     queue: &mut tokio::sync::mpsc::Receiver<bytes::Bytes>,
 ) -> ConnectionEnd {
     let limit = inner.options.handshake_timeout;
@@ -116,8 +116,8 @@ async fn serve(
 async fn encrypted(
     inner: &StreamsShared,
     connection: &Connection,
-    socket: PlacedStream<TcpStream>,
-) -> Option<TlsStream<PlacedStream<TcpStream>>> {
+    socket: QuotaStream<TcpStream>,
+) -> Option<TlsStream<QuotaStream<TcpStream>>> {
     let tls = inner.tls.current()?;
     let stream = TlsAcceptor::from(Arc::clone(&tls.server)).accept(socket).await.ok()?;
     connection.handle.certify(stream.get_ref().1.peer_certificates());
@@ -142,14 +142,14 @@ where
         let domains = inner.domains.read();
         let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
         if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, hop.peer.ip()) {
-            StreamCounters::refused("origin");
+            StreamCounters::rejected("origin");
             let text = "this origin is not allowed; see sip.connections.web_origins\n";
-            return Err(refusal(StatusCode::FORBIDDEN, text));
+            return Err(rejection(StatusCode::FORBIDDEN, text));
         }
         let offered = headers.get_all(PROTOCOL).iter().filter_map(|value| value.to_str().ok());
         let mut offered = offered.flat_map(|value| value.split(','));
         if !offered.any(|name| name.trim().eq_ignore_ascii_case("sip")) {
-            return Err(refusal(StatusCode::BAD_REQUEST, "the WebSocket subprotocol sip is required\n"));
+            return Err(rejection(StatusCode::BAD_REQUEST, "the WebSocket subprotocol sip is required\n"));
         }
         response.headers_mut().insert(PROTOCOL, HeaderValue::from_static("sip"));
         Ok(response)
@@ -157,10 +157,10 @@ where
     tokio_tungstenite::accept_hdr_async_with_config(stream, check, Some(config)).await.ok()
 }
 
-fn refusal(status: StatusCode, text: &str) -> ErrorResponse {
-    let mut refusal = ErrorResponse::new(Some(text.to_owned()));
-    *refusal.status_mut() = status;
-    refusal
+fn rejection(status: StatusCode, text: &str) -> ErrorResponse {
+    let mut rejection = ErrorResponse::new(Some(text.to_owned()));
+    *rejection.status_mut() = status;
+    rejection
 }
 
 /// Disables Nagle's algorithm, and enables TCP keepalive to detect dead peers before the idle

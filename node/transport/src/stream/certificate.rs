@@ -8,7 +8,7 @@ use x509_parser::extensions::GeneralName;
 
 /// The fields of a certificate that are shown to operators or used to authenticate a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CertificateFacts {
+pub struct CertificateInfo {
     /// The subject's distinguished name, such as `CN=sip.example.com, O=Example`.
     pub subject: String,
     /// The issuer's distinguished name.
@@ -21,7 +21,7 @@ pub struct CertificateFacts {
     pub not_after: Duration,
 }
 
-impl CertificateFacts {
+impl CertificateInfo {
     /// Parses a DER-encoded certificate. Returns `None` if it is malformed.
     #[must_use]
     pub fn read(der: &[u8]) -> Option<Self> {
@@ -82,19 +82,19 @@ mod tests {
 
     #[test]
     fn reads_an_expiry_in_generalized_time() {
-        let parsed = facts(|params| params.not_after = rcgen::date_time_ymd(2050, 1, 1));
+        let parsed = info(|params| params.not_after = rcgen::date_time_ymd(2050, 1, 1));
         assert_eq!(parsed.not_after, Duration::from_secs(2_524_608_000));
     }
 
     #[test]
     fn another_subject_attribute_cannot_pose_as_the_common_name() {
-        let parsed = facts(|params| {
+        let parsed = info(|params| {
             params.distinguished_name.push(rcgen::DnType::OrganizationName, "x, CN=bank.example");
         });
         assert_eq!(parsed.identities(), ["sip.example.org"]);
     }
 
-    fn facts(change: impl FnOnce(&mut rcgen::CertificateParams)) -> CertificateFacts {
+    fn info(change: impl FnOnce(&mut rcgen::CertificateParams)) -> CertificateInfo {
         let mut params = rcgen::CertificateParams::new(Vec::<String>::new()).unwrap();
         params.not_after = rcgen::date_time_ymd(2031, 5, 6);
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -102,28 +102,28 @@ mod tests {
         params.distinguished_name.push(rcgen::DnType::CommonName, "SIP.example.org");
         change(&mut params);
         let key = rcgen::KeyPair::generate().unwrap();
-        CertificateFacts::read(params.self_signed(&key).unwrap().der()).unwrap()
+        CertificateInfo::read(params.self_signed(&key).unwrap().der()).unwrap()
     }
 
     #[test]
     fn parses_the_subject_names_and_expiry_of_a_certificate() {
-        let facts = facts(|params| {
+        let info = info(|params| {
             params.subject_alt_names = vec![
                 rcgen::SanType::DnsName("Example.org".try_into().unwrap()),
                 rcgen::SanType::IpAddress([192, 0, 2, 7].into()),
             ];
         });
-        assert_eq!(facts.subject, "O=Example, CN=SIP.example.org");
-        assert_eq!(facts.issuer, facts.subject);
-        assert_eq!(facts.names, ["example.org", "192.0.2.7"]);
-        assert_eq!(facts.not_after, Duration::from_secs(1_935_792_000));
-        assert!(facts.covers("EXAMPLE.org") && !facts.covers("sip.example.org"));
-        assert_eq!(CertificateFacts::read(b"noise"), None);
+        assert_eq!(info.subject, "O=Example, CN=SIP.example.org");
+        assert_eq!(info.issuer, info.subject);
+        assert_eq!(info.names, ["example.org", "192.0.2.7"]);
+        assert_eq!(info.not_after, Duration::from_secs(1_935_792_000));
+        assert!(info.covers("EXAMPLE.org") && !info.covers("sip.example.org"));
+        assert_eq!(CertificateInfo::read(b"noise"), None);
     }
 
     #[test]
     fn sip_uris_take_precedence_over_dns_names_and_the_common_name_is_the_fallback() {
-        let with_uri = facts(|params| {
+        let with_uri = info(|params| {
             params.subject_alt_names = vec![
                 rcgen::SanType::DnsName("other.example.org".try_into().unwrap()),
                 rcgen::SanType::URI("sip:example.org".try_into().unwrap()),
@@ -132,8 +132,8 @@ mod tests {
         });
         assert_eq!(with_uri.identities(), ["example.org"]);
         assert!(!with_uri.covers("other.example.org"));
-        assert!(facts(|_| {}).covers("sip.example.org"));
-        let pattern = facts(|params| {
+        assert!(info(|_| {}).covers("sip.example.org"));
+        let pattern = info(|params| {
             let name = "*.example.org".try_into().unwrap();
             params.subject_alt_names = vec![rcgen::SanType::DnsName(name)];
         });

@@ -70,7 +70,7 @@ pub(super) struct Connection {
     pub(super) counters: Arc<StreamCounters>,
     /// The time of the last read or write, in milliseconds since `created_at`.
     pub(super) active_ms: AtomicU64,
-    pub(super) born: Instant,
+    pub(super) created_at: Instant,
 }
 
 impl Connection {
@@ -88,7 +88,7 @@ impl Connection {
             end = self.read(reader) => end,
             end = self.write(writer, queue) => end,
         };
-        self.why(end)
+        self.end_reason(end)
     }
 
     /// Serves a WebSocket until it ends. Each WebSocket message carries one SIP message (RFC 7118
@@ -106,10 +106,10 @@ impl Connection {
             end = self.read_frames(stream) => end,
             end = self.write_frames(sink, queue) => end,
         };
-        self.why(end)
+        self.end_reason(end)
     }
 
-    fn why(&self, end: ConnectionEnd) -> ConnectionEnd {
+    fn end_reason(&self, end: ConnectionEnd) -> ConnectionEnd {
         if self.handle.stop.is_cancelled() { ConnectionEnd::Unbound } else { end }
     }
 
@@ -117,12 +117,12 @@ impl Connection {
     /// until the peer closes or [`LINGER`] expires. The peer does not retransmit what it has sent,
     /// and closing a socket with unread data resets the connection, which also discards data
     /// already written.
-    async fn linger(&self, tell: impl Future) -> ConnectionEnd {
-        let told = async {
-            tell.await;
+    async fn linger(&self, close: impl Future) -> ConnectionEnd {
+        let closed = async {
+            close.await;
             self.packets.closed().await;
         };
-        let _late = timeout(LINGER, told).await;
+        let _late = timeout(LINGER, closed).await;
         ConnectionEnd::Unbound
     }
 
@@ -279,13 +279,13 @@ impl Connection {
     }
 
     fn touch(&self) {
-        let ms = Millis::from(self.born.elapsed()).0;
+        let ms = Millis::from(self.created_at.elapsed()).0;
         self.active_ms.store(ms, Ordering::Relaxed);
     }
 
     fn idle_deadline(&self) -> Instant {
         let active = Duration::from_millis(self.active_ms.load(Ordering::Relaxed));
-        self.born + active + self.options.idle_timeout
+        self.created_at + active + self.options.idle_timeout
     }
 }
 

@@ -33,7 +33,7 @@ impl StreamCounters {
         holdline_metrics::stream_closed_total(reason).increment(1);
     }
 
-    pub(super) fn refused(reason: &'static str) {
+    pub(super) fn rejected(reason: &'static str) {
         holdline_metrics::stream_rejected_total(reason).increment(1);
     }
 

@@ -32,17 +32,17 @@ pub(super) fn start(
         }
         Transport::Udp | Transport::Ws | Transport::Wss => {
             StreamCounters::unsent("no_connection");
-            return StreamOutcome::Refused;
+            return StreamOutcome::Rejected;
         }
     };
-    let Ok(place) = inner.places.take_for_ours(hop.peer.ip()) else {
-        return StreamOutcome::Refused;
+    let Ok(permit) = inner.quota.acquire_outbound(hop.peer.ip()) else {
+        return StreamOutcome::Rejected;
     };
     let Some(listener) = inner.read().listeners.get(&(hop.transport, hop.local)).cloned() else {
-        StreamCounters::refused("no_listener");
-        return StreamOutcome::Refused;
+        StreamCounters::rejected("no_listener");
+        return StreamOutcome::Rejected;
     };
-    let (handle, mut queue) = inner.admit(hop, place, &listener);
+    let (handle, mut queue) = inner.admit(hop, permit, &listener);
     StreamCounters::opened(hop.transport, "outbound");
     let outcome = inner.enqueue(hop, &handle, first);
     let inner = Arc::clone(inner);

@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use super::CertificateFacts;
+use super::CertificateInfo;
 
 /// Verifies server certificates.
 #[derive(Debug)]
@@ -62,8 +62,8 @@ impl ServerCertVerifier for SipVerifier {
             now,
             self.provider.signature_verification_algorithms.all,
         )?;
-        match CertificateFacts::read(end_entity) {
-            Some(facts) if facts.covers(domain.as_ref()) => Ok(ServerCertVerified::assertion()),
+        match CertificateInfo::read(end_entity) {
+            Some(info) if info.covers(domain.as_ref()) => Ok(ServerCertVerified::assertion()),
             Some(_) => Err(Error::InvalidCertificate(CertificateError::NotValidForName)),
             None => Err(Error::InvalidCertificate(CertificateError::BadEncoding)),
         }

@@ -27,7 +27,7 @@ mod identity;
 mod options;
 mod origin;
 mod pinned;
-mod revoking;
+mod revocation;
 mod table;
 mod tls;
 
@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_model::{Cidr, Hop, Transport};
-use holdline_sip::message::is_refusal;
+use holdline_sip::message::is_rejection;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -50,11 +50,11 @@ use connection::{Connection, ConnectionEnd};
 use counters::StreamCounters;
 use table::{ConnectionHandle, ConnectionTable, ListenerHandle};
 
-use crate::{ConnectionPlace, ConnectionPlaces, PlaceOptions};
+use crate::{ConnectionPermit, ConnectionQuota, QuotaOptions};
 
-pub use certificate::CertificateFacts;
+pub use certificate::CertificateInfo;
 pub use options::StreamOptions;
-pub use revoking::IsRevoked;
+pub use revocation::IsRevoked;
 pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity};
 
 /// A message received on a connection.
@@ -84,7 +84,7 @@ pub enum StreamOutcome {
     Slow,
     /// No connection can be opened: the quota is exceeded, the local address is not held, or the
     /// transport does not support outbound connections.
-    Refused,
+    Rejected,
 }
 
 /// All listeners and connections of a node. Clones share the same state.
@@ -95,7 +95,7 @@ pub struct Streams {
 
 struct StreamsShared {
     options: Arc<StreamOptions>,
-    places: ConnectionPlaces,
+    quota: ConnectionQuota,
     /// The allowed WebSocket origins if the options list none.
     domains: RwLock<Vec<String>>,
     tls: Tls,
@@ -129,14 +129,14 @@ impl Streams {
     ) -> (Self, StreamEvents) {
         let (packets, received) = mpsc::channel(options.queue_messages.max(1));
         let (unsent, lost) = mpsc::channel(options.queue_messages.max(1));
-        let places = PlaceOptions {
+        let quota = QuotaOptions {
             name: "sip",
             total: options.max_connections,
             per_source: options.max_connections_per_source,
-            patience: options.stranger_timeout,
+            unauthenticated_timeout: options.unauthenticated_timeout,
         };
         let inner = StreamsShared {
-            places: ConnectionPlaces::new(places, options.known.clone()),
+            quota: ConnectionQuota::new(quota, options.known.clone()),
             domains: RwLock::default(),
             options: Arc::new(options),
             tls,
@@ -153,7 +153,7 @@ impl Streams {
 
     /// Replaces [`StreamOptions::known`] for new connections.
     pub fn set_known(&self, known: Vec<Cidr>) {
-        self.inner.places.set_known(known);
+        self.inner.quota.set_known(known);
     }
 
     /// Sets the domains whose web pages may open WebSockets. Ignored if
@@ -178,7 +178,7 @@ impl Streams {
         let listener = accept::open(addr)?;
         let local = listener.local_addr()?;
         let mut table = self.inner.write();
-        let all = table.resting.remove(&(transport, local));
+        let all = table.suspended.remove(&(transport, local));
         let all = all.unwrap_or_else(|| self.inner.stop.child_token());
         let accepting = all.child_token();
         let handle = ListenerHandle { all, accepting };
@@ -195,7 +195,7 @@ impl Streams {
     pub fn close(&self, transport: Transport, addr: SocketAddr) -> bool {
         let mut table = self.inner.write();
         let listening = table.listeners.remove(&(transport, addr)).map(|listening| listening.all);
-        let all = listening.or_else(|| table.resting.remove(&(transport, addr)));
+        let all = listening.or_else(|| table.suspended.remove(&(transport, addr)));
         drop(table);
         let Some(all) = all else { return false };
         all.cancel();
@@ -208,18 +208,18 @@ impl Streams {
 
     /// Stops listening on `addr` but keeps its connections open. Nothing is sent on them until
     /// [`Streams::listen`] resumes them or [`Streams::close`] closes them.
-    pub fn rest(&self, transport: Transport, addr: SocketAddr) -> bool {
+    pub fn suspend(&self, transport: Transport, addr: SocketAddr) -> bool {
         let mut table = self.inner.write();
         let Some(listening) = table.listeners.remove(&(transport, addr)) else { return false };
         listening.accepting.cancel();
-        table.resting.insert((transport, addr), listening.all);
+        table.suspended.insert((transport, addr), listening.all);
         true
     }
 
     /// Returns the addresses of suspended listeners.
     #[must_use]
-    pub fn resting(&self) -> Vec<SocketAddr> {
-        self.inner.read().resting.keys().map(|(_, addr)| *addr).collect()
+    pub fn suspended(&self) -> Vec<SocketAddr> {
+        self.inner.read().suspended.keys().map(|(_, addr)| *addr).collect()
     }
 
     /// Returns whether there is an active listener on `addr`.
@@ -267,8 +267,8 @@ impl Streams {
         match handle {
             Some(handle) => {
                 // Anything other than a rejection is only ever sent to an authenticated peer.
-                if !is_refusal(&bytes) {
-                    handle.place.keep();
+                if !is_rejection(&bytes) {
+                    handle.permit.mark_trusted();
                 }
                 self.inner.enqueue(hop, &handle, bytes)
             }
@@ -294,7 +294,7 @@ impl Streams {
     ) -> StreamOutcome {
         match self.send(hop, bytes.clone()) {
             StreamOutcome::NoConnection => dial::start(&self.inner, hop, name, identity, bytes),
-            outcome @ (StreamOutcome::Queued | StreamOutcome::Slow | StreamOutcome::Refused) => {
+            outcome @ (StreamOutcome::Queued | StreamOutcome::Slow | StreamOutcome::Rejected) => {
                 outcome
             }
         }
@@ -317,11 +317,11 @@ impl StreamsShared {
         if handle.enqueue(bytes.clone(), self.options.write_queue_bytes) {
             return StreamOutcome::Queued;
         }
-        self.give_back("slow", hop, bytes);
+        self.report_unsent("slow", hop, bytes);
         StreamOutcome::Slow
     }
 
-    fn give_back(&self, reason: &'static str, hop: Hop, bytes: Bytes) {
+    fn report_unsent(&self, reason: &'static str, hop: Hop, bytes: Bytes) {
         StreamCounters::unsent(reason);
         // If this queue is also full, the sender's transaction times out instead.
         let _full = self.unsent.try_send(UnsentMessage { hop, bytes });
@@ -332,13 +332,13 @@ impl StreamsShared {
     fn admit(
         &self,
         hop: Hop,
-        place: Arc<ConnectionPlace>,
+        permit: Arc<ConnectionPermit>,
         listener: &ListenerHandle,
     ) -> (ConnectionHandle, mpsc::Receiver<Bytes>) {
         let mut table = self.write();
         let messages = self.options.write_queue_bytes / SMALL_MESSAGE_BYTES;
         let (queue, queued) = mpsc::channel(messages.max(1));
-        let handle = table.insert(hop, queue, listener.all.child_token(), place);
+        let handle = table.insert(hop, queue, listener.all.child_token(), permit);
         self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
         (handle, queued)
     }
@@ -351,7 +351,7 @@ impl StreamsShared {
             packets: self.packets.clone(),
             counters: Arc::clone(&self.counters),
             active_ms: std::sync::atomic::AtomicU64::new(0),
-            born: Instant::now(),
+            created_at: Instant::now(),
         }
     }
 
@@ -368,7 +368,7 @@ impl StreamsShared {
         while end != ConnectionEnd::Unbound
             && let Ok(bytes) = queue.try_recv()
         {
-            self.give_back(end.as_str(), hop, bytes);
+            self.report_unsent(end.as_str(), hop, bytes);
         }
     }
 }

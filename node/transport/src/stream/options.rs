@@ -13,7 +13,7 @@ pub struct StreamOptions {
     pub max_connections_per_source: usize,
     /// The time after which an unauthenticated connection is closed. A connection is
     /// unauthenticated if its source is not in `known` and it has been sent nothing but rejections.
-    pub stranger_timeout: Duration,
+    pub unauthenticated_timeout: Duration,
     /// Source addresses that are trusted immediately, that is, those of trunks.
     pub known: Vec<Cidr>,
     /// The web pages that may open WebSockets. Each entry is an origin
@@ -44,7 +44,7 @@ impl Default for StreamOptions {
         Self {
             max_connections: 20_000,
             max_connections_per_source: 2_000,
-            stranger_timeout: Duration::from_secs(32),
+            unauthenticated_timeout: Duration::from_secs(32),
             known: Vec::new(),
             web_origins: None,
             idle_timeout: Duration::from_secs(900),

@@ -15,15 +15,15 @@ use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::CertificateFacts;
-use crate::ConnectionPlace;
+use super::CertificateInfo;
+use crate::ConnectionPermit;
 
 /// All listeners and connections of a node.
 #[derive(Default)]
 pub(super) struct ConnectionTable {
     pub(super) listeners: HashMap<(Transport, SocketAddr), ListenerHandle>,
     /// The tokens that close the connections of suspended listeners.
-    pub(super) resting: HashMap<(Transport, SocketAddr), CancellationToken>,
+    pub(super) suspended: HashMap<(Transport, SocketAddr), CancellationToken>,
     connections: HashMap<Hop, ConnectionHandle>,
     last_id: u64,
 }
@@ -44,7 +44,7 @@ pub(super) struct ConnectionHandle {
     pub(super) queue: mpsc::Sender<Bytes>,
     pub(super) queued_bytes: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
-    pub(super) place: Arc<ConnectionPlace>,
+    pub(super) permit: Arc<ConnectionPermit>,
     /// The identities in the peer's certificate. Set when the handshake completes.
     pub(super) identities: Arc<OnceLock<Arc<[String]>>>,
 }
@@ -82,13 +82,13 @@ impl ConnectionTable {
         hop: Hop,
         queue: mpsc::Sender<Bytes>,
         stop: CancellationToken,
-        place: Arc<ConnectionPlace>,
+        permit: Arc<ConnectionPermit>,
     ) -> ConnectionHandle {
         self.last_id += 1;
         let queued_bytes = Arc::new(AtomicUsize::new(0));
         let identities = Arc::default();
         let handle =
-            ConnectionHandle { id: self.last_id, queue, queued_bytes, stop, place, identities };
+            ConnectionHandle { id: self.last_id, queue, queued_bytes, stop, permit, identities };
         if let Some(old) = self.connections.insert(hop, handle.clone()) {
             old.stop.cancel();
         }
@@ -108,16 +108,16 @@ impl ConnectionHandle {
     /// the leaf.
     pub(super) fn certify(&self, chain: Option<&[CertificateDer<'_>]>) {
         let own = chain.and_then(<[_]>::first);
-        if let Some(facts) = own.and_then(|der| CertificateFacts::read(der)) {
+        if let Some(info) = own.and_then(|der| CertificateInfo::read(der)) {
             // This cannot fail, because a connection has only one handshake.
-            let _known = self.identities.set(facts.identities().into());
+            let _known = self.identities.set(info.identities().into());
         }
     }
 
     /// Queues a message for writing. Returns false if the queue is full.
     pub(super) fn enqueue(&self, bytes: Bytes, max_bytes: usize) -> bool {
         let length = bytes.len();
-        let max_bytes = if self.place.is_kept() { max_bytes } else { max_bytes / 16 };
+        let max_bytes = if self.permit.is_trusted() { max_bytes } else { max_bytes / 16 };
         let before = self.queued_bytes.fetch_add(length, Ordering::Relaxed);
         if before.saturating_add(length) > max_bytes || self.queue.try_send(bytes).is_err() {
             self.queued_bytes.fetch_sub(length, Ordering::Relaxed);

@@ -15,10 +15,10 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::CertificateFacts;
+use super::CertificateInfo;
 use super::identity::SipVerifier;
 use super::pinned::PossessionVerifier;
-use super::revoking::{IsRevoked, RevocationVerifier};
+use super::revocation::{IsRevoked, RevocationVerifier};
 
 /// The paths of the TLS files, and the client certificate policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub enum ClientCertificates {
     #[default]
     Ignored,
     /// A certificate is requested. If the client presents one, it must be valid.
-    Asked,
+    Optional,
     /// The client must present a valid certificate.
     Required,
     /// A certificate is requested and any issuer is accepted. The application checks its
@@ -106,7 +106,7 @@ pub(super) struct LoadedTls {
     plain_client: Arc<ClientConfig>,
     not_after: Duration,
     /// The certificate followed by its intermediates.
-    facts: Vec<CertificateFacts>,
+    info: Vec<CertificateInfo>,
 }
 
 impl Tls {
@@ -125,7 +125,7 @@ impl Tls {
     /// Rejects clients whose certificate is revoked. The check runs in every full handshake, but
     /// not on session resumption.
     #[must_use]
-    pub fn revoking(self, is_revoked: IsRevoked) -> Self {
+    pub fn with_revocation(self, is_revoked: IsRevoked) -> Self {
         Self { is_revoked: Some(is_revoked), ..self }
     }
 
@@ -179,8 +179,8 @@ impl Tls {
 
     /// Returns the certificate followed by its intermediates.
     #[must_use]
-    pub fn facts(&self) -> Vec<CertificateFacts> {
-        self.current.load().as_ref().map(|loaded| loaded.facts.clone()).unwrap_or_default()
+    pub fn certificates(&self) -> Vec<CertificateInfo> {
+        self.current.load().as_ref().map(|loaded| loaded.info.clone()).unwrap_or_default()
     }
 
     pub(super) fn current(&self) -> Option<Arc<LoadedTls>> {
@@ -189,7 +189,7 @@ impl Tls {
 
     /// Polls the files at the interval `every` and reloads them when they change. A failed reload
     /// is counted and logged, and the previous configuration stays active.
-    pub async fn follow(self, files: TlsFiles, every: Duration, stop: CancellationToken) {
+    pub async fn watch(self, files: TlsFiles, every: Duration, stop: CancellationToken) {
         let mut known = stamp(&files).await;
         loop {
             tokio::select! {
@@ -224,7 +224,7 @@ fn read(files: &TlsFiles) -> Result<TlsIdentity, TlsError> {
         .map_err(|error| unreadable(&files.key, "a private key", &error))?;
     let roots = roots(files.ca.as_deref())?;
     if roots.is_empty()
-        && matches!(files.clients, ClientCertificates::Asked | ClientCertificates::Required)
+        && matches!(files.clients, ClientCertificates::Optional | ClientCertificates::Required)
     {
         return Err(TlsError::NoTrust);
     }
@@ -237,8 +237,8 @@ fn load(
 ) -> Result<LoadedTls, rustls::Error> {
     let roots = Arc::new(roots);
     let provider = Arc::new(crypto::ring::default_provider());
-    let facts: Vec<_> = chain.iter().filter_map(|der| CertificateFacts::read(der)).collect();
-    let not_after = facts.iter().map(|facts| facts.not_after).min();
+    let info: Vec<_> = chain.iter().filter_map(|der| CertificateInfo::read(der)).collect();
+    let not_after = info.iter().map(|info| info.not_after).min();
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?;
     let server = match clients {
@@ -246,7 +246,7 @@ fn load(
         ClientCertificates::Pinned => server.with_client_cert_verifier(Arc::new(
             PossessionVerifier(provider.signature_verification_algorithms),
         )),
-        ClientCertificates::Asked | ClientCertificates::Required => {
+        ClientCertificates::Optional | ClientCertificates::Required => {
             let verifier = WebPkiClientVerifier::builder_with_provider(
                 Arc::clone(&roots),
                 Arc::clone(&provider),
@@ -254,7 +254,7 @@ fn load(
             let verifier = match clients {
                 ClientCertificates::Required => verifier,
                 ClientCertificates::Ignored
-                | ClientCertificates::Asked
+                | ClientCertificates::Optional
                 | ClientCertificates::Pinned => verifier.allow_unauthenticated(),
             };
             let inner =
@@ -282,7 +282,7 @@ fn load(
         client: Arc::new(client),
         plain_client: Arc::new(plain_client),
         not_after,
-        facts,
+        info,
     })
 }
 
@@ -338,9 +338,9 @@ mod tests {
 
     #[test]
     fn the_error_for_an_invalid_ca_certificate_names_its_file() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let file = |name: &str, kind: &str| {
-            let path = folder.path().join(name);
+            let path = dir.path().join(name);
             let text = format!("-----BEGIN {kind}-----\nAAAA\n-----END {kind}-----\n");
             std::fs::write(&path, text).unwrap();
             path

@@ -18,12 +18,12 @@ use super::{
 struct Zone {
     records: BTreeMap<DnsQuestion, KnownAnswer>,
     /// What has been asked for; the rest is not known yet.
-    asked: Vec<DnsQuestion>,
+    queried: Vec<DnsQuestion>,
 }
 
 impl DnsKnowledge for Zone {
     fn known(&self, question: &DnsQuestion) -> KnownAnswer {
-        if !self.asked.contains(question) {
+        if !self.queried.contains(question) {
             return KnownAnswer::Unknown;
         }
         self.records.get(question).cloned().unwrap_or(KnownAnswer::Nothing)
@@ -73,14 +73,14 @@ impl Zone {
     }
 
     /// Goes all the way; the places in the order in which they are written down, or why not.
-    fn walk(&mut self, asked: &LocateRequest, means: &LocateMeans) -> Result<Vec<String>, String> {
+    fn walk(&mut self, request: &LocateRequest, means: &LocateMeans) -> Result<Vec<String>, String> {
         for _ in 0..8 {
-            match locate(asked, means, self) {
+            match locate(request, means, self) {
                 LocateStep::Ask(questions) => {
                     assert!(!questions.is_empty());
                     for question in questions {
-                        assert!(!self.asked.contains(&question), "{question} is asked twice");
-                        self.asked.push(question);
+                        assert!(!self.queried.contains(&question), "{question} is asked twice");
+                        self.queried.push(question);
                     }
                 }
                 LocateStep::Done(Ok(location)) => {
@@ -92,7 +92,7 @@ impl Zone {
                 LocateStep::Done(Err(error)) => return Err(error.to_string()),
             }
         }
-        panic!("it goes round in circles: {:?}", self.asked);
+        panic!("it goes round in circles: {:?}", self.queried);
     }
 
     fn find(&mut self, uri: &str) -> Result<Vec<String>, String> {
@@ -101,7 +101,7 @@ impl Zone {
     }
 
     fn questions(&self) -> Vec<String> {
-        self.asked.iter().map(ToString::to_string).collect()
+        self.queried.iter().map(ToString::to_string).collect()
     }
 }
 

@@ -27,9 +27,9 @@ fn a_client_without_tls_takes_the_next_transport_that_the_domain_prefers() {
     let mut zone = example();
     let means =
         LocateMeans { transports: vec![Transport::Udp, Transport::Tcp], v4: true, v6: true };
-    let asked = LocateRequest::name("example.com", None).unwrap();
+    let request = LocateRequest::name("example.com", None).unwrap();
     assert_eq!(
-        zone.walk(&asked, &means).unwrap(),
+        zone.walk(&request, &means).unwrap(),
         ["tcp 192.0.2.1:5060", "tcp 192.0.2.2:5060", "tcp [2001:db8::2]:5060"]
     );
     assert_eq!(
@@ -67,7 +67,7 @@ fn an_address_is_asked_for_nowhere() {
     assert_eq!(found("sips:192.0.2.9"), "tls 192.0.2.9:5061");
     assert_eq!(found("sip:[2001:db8::1]:5070;transport=tcp"), "tcp [2001:db8::1]:5070");
     assert_eq!(found("sip:example.com;maddr=192.0.2.9;transport=tls"), "tls 192.0.2.9:5061");
-    assert!(zone.asked.is_empty());
+    assert!(zone.queried.is_empty());
 }
 
 #[test]
@@ -165,11 +165,11 @@ fn errors_name_the_records() {
 fn what_we_cannot_reach_is_an_error_that_says_so() {
     let means = LocateMeans { transports: vec![Transport::Udp], v4: true, v6: false };
     let mut zone = Zone::default().host("e.com", &["2001:db8::1"]);
-    let asked = LocateRequest::name("e.com:5060", None).unwrap();
-    let why = zone.walk(&asked, &means).unwrap_err();
+    let request = LocateRequest::name("e.com:5060", None).unwrap();
+    let why = zone.walk(&request, &means).unwrap_err();
     assert!(why.contains("A/AAAA e.com has only addresses of a kind"), "{why}");
-    let asked = LocateRequest::name("e.com", Some(Transport::Tls)).unwrap();
-    let why = zone.walk(&asked, &means).unwrap_err();
+    let request = LocateRequest::name("e.com", Some(Transport::Tls)).unwrap();
+    let why = zone.walk(&request, &means).unwrap_err();
     assert!(why.contains("over TLS, for which this node has no listener"), "{why}");
     let uri = crate::message::Uri::parse("sips:e.com;transport=udp").unwrap();
     let why = zone.walk(&LocateRequest::of(&uri).unwrap(), &all()).unwrap_err();

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use holdline_transport::floating::{
-    AddressMover, Bind, FloatingAddresses, FloatingOptions, MoveError,
+use holdline_transport::virtual_ip::{
+    AddressMover, Bind, VirtualIps, VirtualIpOptions, MoveError,
 };
 use holdline_transport::{SocketOptions, Sockets};
 use parking_lot::Mutex;
@@ -28,7 +28,7 @@ struct Scripted {
 }
 
 impl Scripted {
-    fn note(&self, action: &'static str, addr: IpAddr) -> Result<(), MoveError> {
+    fn record(&self, action: &'static str, addr: IpAddr) -> Result<(), MoveError> {
         self.log.lock().push((Instant::now(), action, addr));
         let mut failures = self.failures.lock();
         if failures.front() == Some(&action) {
@@ -49,15 +49,15 @@ impl AddressMover for Scripted {
         if let Some(gate) = &self.gate {
             gate.notified().await;
         }
-        self.note("acquire", addr)
+        self.record("acquire", addr)
     }
 
     async fn release(&self, addr: IpAddr) -> Result<(), MoveError> {
-        self.note("release", addr)
+        self.record("release", addr)
     }
 
     fn announce(&self, addr: IpAddr) -> Result<(), MoveError> {
-        self.note("announce", addr)
+        self.record("announce", addr)
     }
 
     fn announce_again_after(&self) -> &[Duration] {
@@ -68,22 +68,22 @@ impl AddressMover for Scripted {
 
 struct Rig {
     sockets: Sockets,
-    floating: FloatingAddresses,
+    virtual_ips: VirtualIps,
     held: watch::Receiver<BTreeSet<SocketAddr>>,
     tasks: TaskTracker,
     stop: CancellationToken,
     sockets_stop: CancellationToken,
 }
 
-fn rig(mover: Arc<dyn AddressMover>, options: FloatingOptions) -> Rig {
+fn rig(mover: Arc<dyn AddressMover>, options: VirtualIpOptions) -> Rig {
     let tasks = TaskTracker::new();
     let stop = CancellationToken::new();
     let sockets_stop = CancellationToken::new();
     let (sockets, _batches) =
         Sockets::new(SocketOptions::default(), tasks.clone(), sockets_stop.clone());
-    let floating = FloatingAddresses::start(options, mover, sockets.clone(), &tasks, stop.clone());
-    let held = floating.held();
-    Rig { sockets, floating, held, tasks, stop, sockets_stop }
+    let virtual_ips = VirtualIps::start(options, mover, sockets.clone(), &tasks, stop.clone());
+    let held = virtual_ips.held();
+    Rig { sockets, virtual_ips, held, tasks, stop, sockets_stop }
 }
 
 impl Rig {
@@ -106,12 +106,12 @@ fn none() -> BTreeSet<SocketAddr> {
 
 #[tokio::test]
 async fn bind_takes_over_an_address_that_another_node_still_has_bound() {
-    let mut dead = rig(Arc::new(Bind), FloatingOptions::default());
-    let mut survivor = rig(Arc::new(Bind), FloatingOptions::default());
+    let mut dead = rig(Arc::new(Bind), VirtualIpOptions::default());
+    let mut survivor = rig(Arc::new(Bind), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.1", "127.0.2.2"]);
-    dead.floating.hold(wanted.clone());
+    dead.virtual_ips.hold(wanted.clone());
     dead.holds(&wanted).await;
-    survivor.floating.hold(wanted.clone());
+    survivor.virtual_ips.hold(wanted.clone());
     survivor.holds(&wanted).await;
     assert_eq!(survivor.sockets.bound(), wanted.iter().copied().collect::<Vec<_>>());
 }
@@ -119,11 +119,11 @@ async fn bind_takes_over_an_address_that_another_node_still_has_bound() {
 #[tokio::test(start_paused = true)]
 async fn releasing_an_address_unbinds_its_sockets_immediately() {
     let mover = Arc::new(Scripted::default());
-    let mut rig = rig(mover.clone(), FloatingOptions::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.3"]);
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     rig.holds(&wanted).await;
-    rig.floating.hold(none());
+    rig.virtual_ips.hold(none());
     assert_eq!(rig.sockets.bound(), [], "unbound synchronously");
     rig.holds(&none()).await;
     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -133,10 +133,10 @@ async fn releasing_an_address_unbinds_its_sockets_immediately() {
 #[tokio::test(start_paused = true)]
 async fn a_move_in_flight_does_not_bind_an_address_that_was_released_meanwhile() {
     let mover = Arc::new(Scripted { gate: Some(Notify::new()), ..Scripted::default() });
-    let rig = rig(mover.clone(), FloatingOptions::default());
-    rig.floating.hold(addresses(&["127.0.2.4"]));
+    let rig = rig(mover.clone(), VirtualIpOptions::default());
+    rig.virtual_ips.hold(addresses(&["127.0.2.4"]));
     tokio::time::sleep(Duration::from_millis(10)).await;
-    rig.floating.hold(none());
+    rig.virtual_ips.hold(none());
     mover.gate.as_ref().unwrap().notify_one();
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(rig.sockets.bound(), []);
@@ -147,23 +147,23 @@ async fn a_move_in_flight_does_not_bind_an_address_that_was_released_meanwhile()
 async fn failed_moves_are_retried_with_exponential_backoff() {
     let failures = VecDeque::from(["acquire"; 5]);
     let mover = Arc::new(Scripted { failures: Mutex::new(failures), ..Scripted::default() });
-    let options = FloatingOptions {
-        retry_pause: Duration::from_millis(100),
-        retry_pause_max: Duration::from_millis(800),
-        ..FloatingOptions::default()
+    let options = VirtualIpOptions {
+        retry_delay: Duration::from_millis(100),
+        max_retry_delay: Duration::from_millis(800),
+        ..VirtualIpOptions::default()
     };
     let mut rig = rig(mover.clone(), options);
     let wanted = addresses(&["127.0.2.5"]);
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     rig.holds(&wanted).await;
     let log = mover.log.lock();
     let acquires: Vec<_> = log.iter().filter(|(_, action, _)| *action == "acquire").collect();
-    let pauses: Vec<_> = acquires.windows(2).map(|pair| pair[1].0 - pair[0].0).collect();
-    assert_eq!(pauses.len(), 5);
-    for (pause, expected_ms) in pauses.iter().zip([100, 200, 400, 800, 800]) {
+    let delays: Vec<_> = acquires.windows(2).map(|pair| pair[1].0 - pair[0].0).collect();
+    assert_eq!(delays.len(), 5);
+    for (delay, expected_ms) in delays.iter().zip([100, 200, 400, 800, 800]) {
         let expected = Duration::from_millis(expected_ms);
-        let late = pause.checked_sub(expected).expect("the retry is not early");
-        assert!(late < Duration::from_millis(5), "{pause:?} for {expected:?}");
+        let late = delay.checked_sub(expected).expect("the retry is not early");
+        assert!(late < Duration::from_millis(5), "{delay:?} for {expected:?}");
     }
 }
 
@@ -171,10 +171,10 @@ async fn failed_moves_are_retried_with_exponential_backoff() {
 async fn retries_stop_when_the_address_is_no_longer_desired() {
     let failures = VecDeque::from(["acquire"; 1000]);
     let mover = Arc::new(Scripted { failures: Mutex::new(failures), ..Scripted::default() });
-    let rig = rig(mover.clone(), FloatingOptions::default());
-    rig.floating.hold(addresses(&["127.0.2.6"]));
+    let rig = rig(mover.clone(), VirtualIpOptions::default());
+    rig.virtual_ips.hold(addresses(&["127.0.2.6"]));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    rig.floating.hold(none());
+    rig.virtual_ips.hold(none());
     tokio::time::sleep(Duration::from_millis(10)).await;
     let tried = mover.actions().len();
     // A failed acquire may have partly succeeded, so the address is released once.
@@ -186,20 +186,20 @@ async fn retries_stop_when_the_address_is_no_longer_desired() {
 #[tokio::test(start_paused = true)]
 async fn announcements_follow_binding_and_repeat_until_the_address_is_released() {
     let mover = Arc::new(Scripted::default());
-    let mut rig = rig(mover.clone(), FloatingOptions::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.7"]);
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     rig.holds(&wanted).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(mover.actions(), ["acquire", "announce", "announce", "announce"]);
     let times: Vec<_> = mover.log.lock().iter().map(|(at, _, _)| *at).collect();
     assert!(times[2] - times[1] >= Duration::from_millis(100));
     assert!(times[3] - times[1] >= Duration::from_millis(400));
-    rig.floating.hold(none());
+    rig.virtual_ips.hold(none());
     rig.holds(&none()).await;
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     rig.holds(&wanted).await;
-    rig.floating.hold(none());
+    rig.virtual_ips.hold(none());
     tokio::time::sleep(Duration::from_secs(5)).await;
     let late = mover.actions().split_off(4);
     assert_eq!(late, ["release", "acquire", "announce", "release"]);
@@ -208,13 +208,13 @@ async fn announcements_follow_binding_and_repeat_until_the_address_is_released()
 #[tokio::test(start_paused = true)]
 async fn ports_on_one_ip_address_share_a_move() {
     let mover = Arc::new(Scripted::default());
-    let mut rig = rig(mover.clone(), FloatingOptions::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let both = addresses(&["127.0.2.8", "127.0.2.8"]);
     assert_eq!(both.len(), 2);
-    rig.floating.hold(both.clone());
+    rig.virtual_ips.hold(both.clone());
     rig.holds(&both).await;
     let one: BTreeSet<_> = both.iter().copied().take(1).collect();
-    rig.floating.hold(one.clone());
+    rig.virtual_ips.hold(one.clone());
     rig.holds(&one).await;
     assert_eq!(rig.sockets.bound(), one.iter().copied().collect::<Vec<_>>());
     assert!(!mover.actions().contains(&"release"));
@@ -226,9 +226,9 @@ async fn addresses_left_by_a_killed_process_are_released_unless_desired() {
     let wanted = addresses(&["127.0.2.9"]);
     let leftovers = ["127.0.2.9", "127.0.2.10"].map(|ip| ip.parse().unwrap());
     let options =
-        FloatingOptions { leftovers: BTreeSet::from(leftovers), ..FloatingOptions::default() };
+        VirtualIpOptions { leftovers: BTreeSet::from(leftovers), ..VirtualIpOptions::default() };
     let mut rig = rig(mover.clone(), options);
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     rig.holds(&wanted).await;
     tokio::time::sleep(Duration::from_millis(10)).await;
     let log = mover.log.lock();
@@ -245,12 +245,12 @@ async fn addresses_left_by_a_killed_process_are_released_unless_desired() {
 #[tokio::test(start_paused = true)]
 async fn an_address_is_acquired_again_until_binding_succeeds() {
     let mover = Arc::new(Scripted::default());
-    let mut rig = rig(mover.clone(), FloatingOptions::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.11"]);
     let addr = *wanted.first().unwrap();
     // Occupy the address with a socket that does not set SO_REUSEADDR.
     let squatter = std::net::UdpSocket::bind(addr).unwrap();
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(*rig.held.borrow(), none());
     drop(squatter);
@@ -262,9 +262,9 @@ async fn an_address_is_acquired_again_until_binding_succeeds() {
 #[tokio::test(start_paused = true)]
 async fn shutdown_releases_all_addresses() {
     let mover = Arc::new(Scripted::default());
-    let mut rig = rig(mover.clone(), FloatingOptions::default());
+    let mut rig = rig(mover.clone(), VirtualIpOptions::default());
     let wanted = addresses(&["127.0.2.12", "127.0.2.13"]);
-    rig.floating.hold(wanted.clone());
+    rig.virtual_ips.hold(wanted.clone());
     rig.holds(&wanted).await;
     rig.stop.cancel();
     rig.holds(&none()).await;

@@ -19,7 +19,7 @@ use rtnetlink::packet_route::address::{
 use rtnetlink::{AddressMessageBuilder, Handle, new_connection};
 
 use super::announce::{announce, interface};
-use super::{AddressMover, MoveError, neighbours};
+use super::{AddressMover, MoveError, conflict};
 use crate::mutant;
 
 /// Options of [`Netlink`].
@@ -101,7 +101,7 @@ impl Netlink {
     }
 
     /// Runs one request on a temporary netlink socket. The error code `harmless` counts as success.
-    async fn ask<F>(
+    async fn execute<F>(
         &self,
         action: &'static str,
         addr: IpAddr,
@@ -112,11 +112,11 @@ impl Netlink {
         F: AsyncFnOnce(Handle) -> Result<(), rtnetlink::Error>,
     {
         let (connection, handle, _) = new_connection().map_err(MoveError::NetlinkSocket)?;
-        let answer = tokio::select! {
-            answer = request(handle) => answer,
+        let response = tokio::select! {
+            response = request(handle) => response,
             () = connection => Err(rtnetlink::Error::RequestFailed),
         };
-        let source = match answer {
+        let source = match response {
             Ok(()) => return Ok(()),
             Err(rtnetlink::Error::NetlinkError(error)) => error.to_io(),
             Err(error) => io::Error::other(error),
@@ -137,7 +137,7 @@ impl AddressMover for Netlink {
         let seconds = u32::try_from(self.options.lifetime.as_secs()).unwrap_or(u32::MAX).max(1);
         (life.ifa_preferred, life.ifa_valid) = (seconds, seconds);
         message.attributes.push(AddressAttribute::CacheInfo(life));
-        self.ask("add", addr, Errno::EEXIST, async move |handle| {
+        self.execute("add", addr, Errno::EEXIST, async move |handle| {
             let mut request = handle.address().add(message.header.index, addr, 0);
             *request.message_mut() = message;
             request.replace().execute().await
@@ -152,7 +152,7 @@ impl AddressMover for Netlink {
             Err(MoveError::NoInterface { .. }) => return Ok(()),
             Err(error) => return Err(error),
         };
-        self.ask("remove", addr, Errno::EADDRNOTAVAIL, async move |handle| {
+        self.execute("remove", addr, Errno::EADDRNOTAVAIL, async move |handle| {
             handle.address().del(message).execute().await
         })
         .await
@@ -172,9 +172,9 @@ impl AddressMover for Netlink {
 
     async fn renew(&self, addr: IpAddr) -> Result<bool, MoveError> {
         self.acquire(addr).await?;
-        let IpAddr::V4(asked) = addr else { return Ok(false) };
+        let IpAddr::V4(ipv4) = addr else { return Ok(false) };
         let link = self.link(addr)?;
-        neighbours::has_another(&link, asked).await.map_err(|source| {
+        conflict::probe(&link, ipv4).await.map_err(|source| {
             let interface = self.options.interface.clone();
             MoveError::Announce { addr, interface, source }
         })

@@ -10,18 +10,18 @@ use std::time::Duration;
 use nix::sys::socket::{LinkAddr, MsgFlags, sendto};
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::frame::{answer, question};
+use super::frame::{parse_arp_reply, arp_probe};
 use crate::sockets::readable;
 
 /// Sends an ARP probe for `addr` and returns whether another host replies within [`WAIT`].
-pub(super) async fn has_another(link: &LinkAddr, addr: Ipv4Addr) -> io::Result<bool> {
+pub(super) async fn probe(link: &LinkAddr, addr: Ipv4Addr) -> io::Result<bool> {
     let Some(mac) = link.addr() else { return Ok(false) };
     let socket =
         Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(i32::from(ARP.to_be()))))?;
     socket.set_nonblocking(true)?;
     // `UdpSocket` only wraps the file descriptor here; `recv` returns raw Ethernet frames.
     let socket = readable(UdpSocket::from(OwnedFd::from(socket)))?;
-    sendto(socket.as_raw_fd(), &question(mac, addr), link, MsgFlags::empty())?;
+    sendto(socket.as_raw_fd(), &arp_probe(mac, addr), link, MsgFlags::empty())?;
     let other = async {
         let mut frame = [0; 128];
         loop {
@@ -29,8 +29,8 @@ pub(super) async fn has_another(link: &LinkAddr, addr: Ipv4Addr) -> io::Result<b
             let Ok(received) = ready.try_io(|socket| socket.get_ref().recv(&mut frame)) else {
                 continue;
             };
-            let said = frame.get(..received?).and_then(answer);
-            if said.is_some_and(|(of, by)| of == addr && by != mac) {
+            let reply = frame.get(..received?).and_then(parse_arp_reply);
+            if reply.is_some_and(|(of, by)| of == addr && by != mac) {
                 return Ok(true);
             }
         }

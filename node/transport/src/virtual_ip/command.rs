@@ -64,7 +64,7 @@ impl CommandMover {
         };
         let (status, stderr) = outcome.map_err(start)?;
         // The command exited by itself, so leave any background processes it started running.
-        group.spare();
+        group.disarm();
         if status.success() {
             return Ok(());
         }
@@ -86,9 +86,9 @@ impl AddressMover for CommandMover {
 /// Waits for the command to exit. Returns its status and the start of its standard error.
 async fn finish(child: &mut Child) -> std::io::Result<(ExitStatus, String)> {
     let pipe = child.stderr.take();
-    let mut said = Vec::new();
+    let mut output = Vec::new();
     let status = {
-        let reading = collect(pipe, &mut said);
+        let reading = collect(pipe, &mut output);
         tokio::pin!(reading);
         tokio::select! {
             status = child.wait() => {
@@ -99,17 +99,17 @@ async fn finish(child: &mut Child) -> std::io::Result<(ExitStatus, String)> {
             () = &mut reading => child.wait().await?,
         }
     };
-    Ok((status, String::from_utf8_lossy(&said).trim_end().to_owned()))
+    Ok((status, String::from_utf8_lossy(&output).trim_end().to_owned()))
 }
 
 /// Keeps the first bytes of `pipe` and discards the rest, so that the command never blocks on a
 /// full pipe.
-async fn collect(pipe: Option<impl AsyncRead + Unpin>, said: &mut Vec<u8>) {
+async fn collect(pipe: Option<impl AsyncRead + Unpin>, output: &mut Vec<u8>) {
     let Some(mut pipe) = pipe else { return };
     let mut chunk = [0; 1024];
     while let Ok(length @ 1..) = pipe.read(&mut chunk).await {
-        let room = STDERR_LIMIT_BYTES.saturating_sub(said.len()).min(length);
-        said.extend_from_slice(chunk.get(..room).unwrap_or_default());
+        let space = STDERR_LIMIT_BYTES.saturating_sub(output.len()).min(length);
+        output.extend_from_slice(chunk.get(..space).unwrap_or_default());
     }
 }
 
@@ -122,7 +122,7 @@ impl ProcessGroup {
         Self(child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw))
     }
 
-    fn spare(mut self) {
+    fn disarm(mut self) {
         self.0 = None;
     }
 }

@@ -10,8 +10,8 @@
 //! Invariant: the number of permits never exceeds the quota, and a trusted connection is never
 //! evicted.
 
-mod book;
-mod placed;
+mod table;
+mod stream;
 
 use std::fmt;
 use std::future::pending;
@@ -28,13 +28,13 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
-use book::PlaceBook;
+use table::QuotaTable;
 
-pub use placed::PlacedStream;
+pub use stream::QuotaStream;
 
 /// The connection limits of one port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PlaceOptions {
+pub struct QuotaOptions {
     /// The name of the port in metrics and logs.
     pub name: &'static str,
     /// The maximum number of connections.
@@ -43,54 +43,54 @@ pub struct PlaceOptions {
     /// grouped by /64.
     pub per_source: usize,
     /// The time after which a connection that is still unauthenticated is closed.
-    pub patience: Duration,
+    pub unauthenticated_timeout: Duration,
 }
 
 /// The connection quota of one port. Clones share the same state.
 #[derive(Clone, Debug)]
-pub struct ConnectionPlaces {
-    shared: Arc<PlacesShared>,
+pub struct ConnectionQuota {
+    shared: Arc<QuotaShared>,
     /// Whether connections from known addresses are trusted immediately.
-    knows_addresses: bool,
+    trusts_known_addresses: bool,
 }
 
 #[derive(Debug)]
-struct PlacesShared {
-    options: PlaceOptions,
+struct QuotaShared {
+    options: QuotaOptions,
     known: ArcSwap<Vec<Cidr>>,
     /// Never held across an await.
-    book: Mutex<PlaceBook>,
+    table: Mutex<QuotaTable>,
 }
 
 /// One connection's share of the quota. Dropping it frees the share.
-pub struct ConnectionPlace {
-    shared: Arc<PlacesShared>,
+pub struct ConnectionPermit {
+    shared: Arc<QuotaShared>,
     id: u64,
     source: IpAddr,
     until: Instant,
-    is_kept: AtomicBool,
-    lost: CancellationToken,
+    is_trusted: AtomicBool,
+    revoked: CancellationToken,
 }
 
 /// The reason why a connection was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoPlace {
+pub enum QuotaExceeded {
     /// The quota is used up by trusted connections.
     Total,
     /// The source address has reached its limit with trusted connections.
     Source,
 }
 
-impl ConnectionPlaces {
+impl ConnectionQuota {
     /// Creates an unused quota. Connections from `known` addresses are trusted immediately.
     #[must_use]
-    pub fn new(options: PlaceOptions, known: Vec<Cidr>) -> Self {
-        let shared = Arc::new(PlacesShared {
+    pub fn new(options: QuotaOptions, known: Vec<Cidr>) -> Self {
+        let shared = Arc::new(QuotaShared {
             options,
             known: ArcSwap::from_pointee(known),
-            book: Mutex::default(),
+            table: Mutex::default(),
         });
-        Self { shared, knows_addresses: true }
+        Self { shared, trusts_known_addresses: true }
     }
 
     /// Replaces the known addresses. Existing connections are not affected.
@@ -101,23 +101,23 @@ impl ConnectionPlaces {
     /// Returns a handle to the same quota that never trusts a connection for its source address.
     /// This is for WebSockets: any web page can make a browser at a known address connect.
     #[must_use]
-    pub fn for_strangers(&self) -> Self {
-        Self { knows_addresses: false, ..self.clone() }
+    pub fn without_known_addresses(&self) -> Self {
+        Self { trusts_known_addresses: false, ..self.clone() }
     }
 
     /// Returns the next connection that fits the quota. Accept errors are counted and retried.
     /// Cancel-safe.
-    pub async fn accept(&self, listener: &TcpListener) -> (PlacedStream<TcpStream>, SocketAddr) {
+    pub async fn accept(&self, listener: &TcpListener) -> (QuotaStream<TcpStream>, SocketAddr) {
         loop {
             match listener.accept().await {
                 Ok((socket, peer)) => {
-                    if let Some(placed) = self.place(socket, peer) {
-                        return placed;
+                    if let Some(admitted) = self.admit(socket, peer) {
+                        return admitted;
                     }
                 }
                 Err(error) => {
                     let name = self.shared.options.name;
-                    self.shared.turned_away("accept");
+                    self.shared.count_rejection("accept");
                     warn!(
                         event = "socket.accept_failed", port = name, %error,
                         "cannot accept a connection; retrying"
@@ -133,97 +133,97 @@ impl ConnectionPlaces {
     pub(crate) fn accept_backlog(
         &self,
         listener: TcpListener,
-    ) -> Vec<(PlacedStream<TcpStream>, SocketAddr)> {
+    ) -> Vec<(QuotaStream<TcpStream>, SocketAddr)> {
         let Ok(listener) = listener.into_std() else { return Vec::new() };
         let waiting = std::iter::from_fn(|| listener.accept().ok()).take(LONGEST_BACKLOG);
-        let placed = waiting.filter_map(|(socket, peer)| {
+        let admitted = waiting.filter_map(|(socket, peer)| {
             socket.set_nonblocking(true).ok()?;
-            self.place(TcpStream::from_std(socket).ok()?, peer)
+            self.admit(TcpStream::from_std(socket).ok()?, peer)
         });
-        placed.collect()
+        admitted.collect()
     }
 
     /// Attaches a permit to `socket`, or closes it if the quota is exceeded.
-    fn place(
+    fn admit(
         &self,
         socket: TcpStream,
         peer: SocketAddr,
-    ) -> Option<(PlacedStream<TcpStream>, SocketAddr)> {
+    ) -> Option<(QuotaStream<TcpStream>, SocketAddr)> {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        Some((PlacedStream::new(socket, self.take(peer.ip()).ok()?), peer))
+        Some((QuotaStream::new(socket, self.acquire(peer.ip()).ok()?), peer))
     }
 
     /// Acquires a permit for an inbound connection from `peer`.
     ///
     /// # Errors
     /// Fails if the quota is exceeded. The rejection is counted.
-    pub fn take(&self, peer: IpAddr) -> Result<Arc<ConnectionPlace>, NoPlace> {
-        let is_known = self.knows_addresses
+    pub fn acquire(&self, peer: IpAddr) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
+        let is_known = self.trusts_known_addresses
             && self.shared.known.load().iter().any(|block| block.contains(peer));
-        self.take_as(peer, is_known)
+        self.acquire_as(peer, is_known)
     }
 
     /// Acquires a permit for an outbound connection to `peer`, which is always trusted.
     ///
     /// # Errors
     /// See [`ConnectionQuota::acquire`].
-    pub fn take_for_ours(&self, peer: IpAddr) -> Result<Arc<ConnectionPlace>, NoPlace> {
-        self.take_as(peer, true)
+    pub fn acquire_outbound(&self, peer: IpAddr) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
+        self.acquire_as(peer, true)
     }
 
-    fn take_as(&self, peer: IpAddr, is_known: bool) -> Result<Arc<ConnectionPlace>, NoPlace> {
+    fn acquire_as(&self, peer: IpAddr, is_known: bool) -> Result<Arc<ConnectionPermit>, QuotaExceeded> {
         let source = Cidr::around(peer, 64).network();
-        let lost = CancellationToken::new();
-        let stranger = (!is_known).then(|| lost.clone());
-        let mut book = self.shared.book.lock();
-        let taken = book.take(&self.shared.options, source, stranger);
-        let turned_out = book.turned_out();
-        drop(book);
-        (0..turned_out).for_each(|_| self.shared.turned_away("evicted"));
+        let revoked = CancellationToken::new();
+        let eviction = (!is_known).then(|| revoked.clone());
+        let mut table = self.shared.table.lock();
+        let taken = table.acquire(&self.shared.options, source, eviction);
+        let evicted = table.take_evicted();
+        drop(table);
+        (0..evicted).for_each(|_| self.shared.count_rejection("evicted"));
         let id = taken.inspect_err(|full| {
-            self.shared.turned_away(match full {
-                NoPlace::Total => "total",
-                NoPlace::Source => "source",
+            self.shared.count_rejection(match full {
+                QuotaExceeded::Total => "total",
+                QuotaExceeded::Source => "source",
             });
         })?;
         let (shared, until) =
-            (Arc::clone(&self.shared), Instant::now() + self.shared.options.patience);
-        let is_kept = AtomicBool::new(is_known);
-        Ok(Arc::new(ConnectionPlace { shared, id, source, until, is_kept, lost }))
+            (Arc::clone(&self.shared), Instant::now() + self.shared.options.unauthenticated_timeout);
+        let is_trusted = AtomicBool::new(is_known);
+        Ok(Arc::new(ConnectionPermit { shared, id, source, until, is_trusted, revoked }))
     }
 }
 
-impl PlacesShared {
-    fn turned_away(&self, reason: &'static str) {
+impl QuotaShared {
+    fn count_rejection(&self, reason: &'static str) {
         holdline_metrics::connections_rejected_total(self.options.name, reason).increment(1);
     }
 }
 
-impl ConnectionPlace {
+impl ConnectionPermit {
     /// Exempts the connection from eviction and from the timeout. Does nothing if it was already
     /// evicted.
-    pub fn keep(&self) {
-        if !self.is_kept() && self.shared.book.lock().keep(self.source, self.id) {
-            self.is_kept.store(true, Ordering::Relaxed);
+    pub fn mark_trusted(&self) {
+        if !self.is_trusted() && self.shared.table.lock().mark_trusted(self.source, self.id) {
+            self.is_trusted.store(true, Ordering::Relaxed);
         }
     }
 
     /// Returns whether the connection is exempt from eviction and from the timeout.
     #[must_use]
-    pub fn is_kept(&self) -> bool {
-        self.is_kept.load(Ordering::Relaxed)
+    pub fn is_trusted(&self) -> bool {
+        self.is_trusted.load(Ordering::Relaxed)
     }
 
     /// Completes when the connection is evicted or stays unauthenticated past the timeout.
     /// Cancel-safe.
-    pub async fn lost(&self) {
-        if !self.is_kept() {
+    pub async fn revoked(&self) {
+        if !self.is_trusted() {
             tokio::select! {
-                () = self.lost.cancelled() => return,
+                () = self.revoked.cancelled() => return,
                 () = sleep_until(self.until) => {}
             }
-            if !self.is_kept() {
-                self.shared.turned_away("timeout");
+            if !self.is_trusted() {
+                self.shared.count_rejection("timeout");
                 return;
             }
         }
@@ -231,15 +231,15 @@ impl ConnectionPlace {
     }
 }
 
-impl Drop for ConnectionPlace {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.shared.book.lock().leave(self.source, self.id, self.is_kept());
+        self.shared.table.lock().remove(self.source, self.id, self.is_trusted());
     }
 }
 
-impl fmt::Debug for ConnectionPlace {
+impl fmt::Debug for ConnectionPermit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConnectionPlace").field("is_kept", &self.is_kept()).finish_non_exhaustive()
+        f.debug_struct("ConnectionPlace").field("is_trusted", &self.is_trusted()).finish_non_exhaustive()
     }
 }
 

@@ -17,25 +17,25 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{AddressMover, FloatingOptions, MoveError, WishedAddresses};
+use super::{AddressMover, VirtualIpOptions, MoveError, DesiredAddresses};
 use crate::Ports;
 
 /// Owns the state of all virtual IPs of this node.
 pub(super) struct Reconciler {
-    options: FloatingOptions,
+    options: VirtualIpOptions,
     mover: Arc<dyn AddressMover>,
     ports: Ports,
-    wish: Arc<WishedAddresses>,
+    desired: Arc<DesiredAddresses>,
     publish: watch::Sender<BTreeSet<SocketAddr>>,
-    elsewhere: watch::Sender<BTreeSet<IpAddr>>,
+    conflicts: watch::Sender<BTreeSet<IpAddr>>,
     stop: CancellationToken,
     addresses: BTreeMap<IpAddr, HostAddress>,
-    moves: FuturesUnordered<BoxFuture<'static, MovedAddress>>,
+    moves: FuturesUnordered<BoxFuture<'static, MoveOutcome>>,
 }
 
 /// The state of one virtual IP on this host.
 struct HostAddress {
-    place: AddressPlace,
+    state: AddressState,
     /// A move is in flight.
     moving: bool,
     failures: u32,
@@ -45,17 +45,17 @@ struct HostAddress {
     /// The time of the next renewal, if addresses expire.
     renew_at: Option<Instant>,
     /// Another host also has the address.
-    is_elsewhere: bool,
+    has_conflict: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum AddressPlace {
+enum AddressState {
     Unknown,
-    Here,
-    NotHere,
+    Acquired,
+    Released,
 }
 
-struct MovedAddress {
+struct MoveOutcome {
     addr: IpAddr,
     action: AddressAction,
     /// `Ok(true)` if a renewal found the address on another host.
@@ -71,26 +71,26 @@ enum AddressAction {
 
 impl Reconciler {
     pub(super) fn new(
-        options: FloatingOptions,
+        options: VirtualIpOptions,
         mover: Arc<dyn AddressMover>,
         ports: Ports,
-        wish: Arc<WishedAddresses>,
-        (publish, elsewhere): (
+        desired: Arc<DesiredAddresses>,
+        (publish, conflicts): (
             watch::Sender<BTreeSet<SocketAddr>>,
             watch::Sender<BTreeSet<IpAddr>>,
         ),
         stop: CancellationToken,
     ) -> Self {
         let now = Instant::now();
-        let leftover = |addr: &IpAddr| (*addr, HostAddress::new(AddressPlace::Unknown, now));
+        let leftover = |addr: &IpAddr| (*addr, HostAddress::new(AddressState::Unknown, now));
         let addresses = options.leftovers.iter().map(leftover).collect();
         let moves = FuturesUnordered::new();
-        Self { options, mover, ports, wish, publish, elsewhere, stop, addresses, moves }
+        Self { options, mover, ports, desired, publish, conflicts, stop, addresses, moves }
     }
 
     /// Runs until `stop` is cancelled, then releases all addresses.
     pub(super) async fn run(mut self) {
-        let wish = Arc::clone(&self.wish);
+        let desired = Arc::clone(&self.desired);
         let stop = self.stop.clone();
         loop {
             self.step();
@@ -98,12 +98,12 @@ impl Reconciler {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                () = wish.changed.notified() => self.forgive(),
+                () = desired.changed.notified() => self.reset_backoff(),
                 Some(moved) = self.moves.next(), if !self.moves.is_empty() => self.moved(moved),
                 () = sleep_until(wake) => {}
             }
         }
-        self.give_up_all().await;
+        self.release_all().await;
     }
 
     /// Performs all work that is due.
@@ -113,7 +113,7 @@ impl Reconciler {
         for addr in wanted.iter().map(SocketAddr::ip) {
             self.addresses
                 .entry(addr)
-                .or_insert_with(|| HostAddress::new(AddressPlace::NotHere, now));
+                .or_insert_with(|| HostAddress::new(AddressState::Released, now));
         }
         let addrs: Vec<IpAddr> = self.addresses.keys().copied().collect();
         for addr in addrs {
@@ -122,7 +122,7 @@ impl Reconciler {
         }
         self.addresses.retain(|addr, address| {
             address.moving
-                || address.place != AddressPlace::NotHere
+                || address.state != AddressState::Released
                 || wanted.iter().any(|socket| socket.ip() == *addr)
         });
         self.publish_held(&wanted);
@@ -137,8 +137,8 @@ impl Reconciler {
             return;
         }
         let due = address.next_try <= now;
-        match (is_wanted, address.place) {
-            (true, AddressPlace::Here) => {
+        match (is_wanted, address.state) {
+            (true, AddressState::Acquired) => {
                 if due {
                     self.bind_wanted(addr, now);
                 }
@@ -148,13 +148,13 @@ impl Reconciler {
                     self.start(addr, AddressAction::Renew);
                 }
             }
-            (true, AddressPlace::NotHere | AddressPlace::Unknown) if due => {
+            (true, AddressState::Released | AddressState::Unknown) if due => {
                 self.start(addr, AddressAction::Acquire)
             }
-            (false, AddressPlace::Here | AddressPlace::Unknown) if due => {
+            (false, AddressState::Acquired | AddressState::Unknown) if due => {
                 self.start(addr, AddressAction::Release)
             }
-            (true | false, AddressPlace::NotHere | AddressPlace::Unknown | AddressPlace::Here) => {}
+            (true | false, AddressState::Released | AddressState::Unknown | AddressState::Acquired) => {}
         }
     }
 
@@ -165,13 +165,13 @@ impl Reconciler {
         if let Some(address) = self.addresses.get_mut(&addr) {
             address.moving = true;
             if action != AddressAction::Renew {
-                address.place = AddressPlace::Unknown;
+                address.state = AddressState::Unknown;
             }
             self.moves.push(self.attempt(addr, action));
         }
     }
 
-    fn attempt(&self, addr: IpAddr, action: AddressAction) -> BoxFuture<'static, MovedAddress> {
+    fn attempt(&self, addr: IpAddr, action: AddressAction) -> BoxFuture<'static, MoveOutcome> {
         let mover = Arc::clone(&self.mover);
         Box::pin(async move {
             let result = match action {
@@ -179,12 +179,12 @@ impl Reconciler {
                 AddressAction::Renew => mover.renew(addr).await,
                 AddressAction::Release => mover.release(addr).await.map(|()| false),
             };
-            MovedAddress { addr, action, result }
+            MoveOutcome { addr, action, result }
         })
     }
 
-    fn moved(&mut self, moved: MovedAddress) {
-        let MovedAddress { addr, action, result } = moved;
+    fn moved(&mut self, moved: MoveOutcome) {
+        let MoveOutcome { addr, action, result } = moved;
         let outcome = if result.is_ok() { "ok" } else { "failed" };
         holdline_metrics::virtual_ip_operations_total(action.as_str(), outcome).increment(1);
         let now = Instant::now();
@@ -192,38 +192,38 @@ impl Reconciler {
         let Some(address) = self.addresses.get_mut(&addr) else { return };
         address.moving = false;
         match result {
-            Ok(is_elsewhere) if action == AddressAction::Renew => {
+            Ok(has_conflict) if action == AddressAction::Renew => {
                 address.renew_at = renew_at;
-                if is_elsewhere && !address.is_elsewhere {
+                if has_conflict && !address.has_conflict {
                     warn!(
                         event = "virtual_ip.conflict", %addr,
                         "another host also has this virtual IP; remove it from that host"
                     );
                 }
-                if is_elsewhere {
+                if has_conflict {
                     // Both hosts reply to ARP requests, so defend the address (RFC 5227 section
                     // 2.4).
                     address.announcements.push(now);
                 }
-                address.is_elsewhere = is_elsewhere;
+                address.has_conflict = has_conflict;
             }
             Ok(_) => {
                 info!(event = "virtual_ip.moved", %addr, action = action.as_str(), "moved");
-                (address.renew_at, address.is_elsewhere) = (renew_at, false);
-                address.place = match action {
-                    AddressAction::Acquire | AddressAction::Renew => AddressPlace::Here,
-                    AddressAction::Release => AddressPlace::NotHere,
+                (address.renew_at, address.has_conflict) = (renew_at, false);
+                address.state = match action {
+                    AddressAction::Acquire | AddressAction::Renew => AddressState::Acquired,
+                    AddressAction::Release => AddressState::Released,
                 };
                 address.failures = 0;
                 address.next_try = now;
             }
             Err(error) => {
                 // Even after a failed renewal the state is unknown: the address may have expired.
-                address.place = AddressPlace::Unknown;
-                let pause = address.failed(&self.options, now);
+                address.state = AddressState::Unknown;
+                let delay = address.failed(&self.options, now);
                 let error = &error as &dyn std::error::Error;
                 warn!(
-                    event = "virtual_ip.move_failed", %addr, action = action.as_str(), error, ?pause,
+                    event = "virtual_ip.move_failed", %addr, action = action.as_str(), error, ?delay,
                     "cannot move the virtual IP; retrying"
                 );
             }
@@ -236,7 +236,7 @@ impl Reconciler {
         let mut newly_bound = false;
         let mut failed = false;
         // The lock is held while binding; see `DesiredAddresses`.
-        let wanted = self.wish.addresses.lock();
+        let wanted = self.desired.addresses.lock();
         for socket in wanted.iter().filter(|socket| socket.ip() == addr) {
             if self.ports.is_bound(*socket) {
                 continue;
@@ -264,7 +264,7 @@ impl Reconciler {
         if failed {
             address.failed(&self.options, now);
             // Another process may have removed the address from this host, so acquire it again.
-            address.place = AddressPlace::Unknown;
+            address.state = AddressState::Unknown;
         }
     }
 
@@ -289,7 +289,7 @@ impl Reconciler {
     }
 
     /// Resets the backoff, so that a change of the desired set takes effect immediately.
-    fn forgive(&mut self) {
+    fn reset_backoff(&mut self) {
         let now = Instant::now();
         for address in self.addresses.values_mut() {
             address.failures = 0;
@@ -308,9 +308,9 @@ impl Reconciler {
         retry.chain(announcement).chain(renewal).min()
     }
 
-    async fn give_up_all(&mut self) {
+    async fn release_all(&mut self) {
         let wanted = std::mem::take(
-            &mut *self.wish.addresses.lock(),
+            &mut *self.desired.addresses.lock(),
         );
         for socket in &wanted {
             self.ports.unbind(*socket);
@@ -323,11 +323,11 @@ impl Reconciler {
             while let Some(moved) = self.moves.next().await {
                 self.moved(moved);
             }
-            let here = |(addr, address): (&IpAddr, &HostAddress)| {
-                (address.place != AddressPlace::NotHere)
+            let acquired = |(addr, address): (&IpAddr, &HostAddress)| {
+                (address.state != AddressState::Released)
                     .then(|| self.attempt(*addr, AddressAction::Release))
             };
-            let releases: Vec<_> = self.addresses.iter().filter_map(here).collect();
+            let releases: Vec<_> = self.addresses.iter().filter_map(acquired).collect();
             for moved in futures::future::join_all(releases).await {
                 self.moved(moved);
             }
@@ -341,22 +341,22 @@ impl Reconciler {
     }
 
     fn wanted(&self) -> BTreeSet<SocketAddr> {
-        self.wish.addresses.lock().clone()
+        self.desired.addresses.lock().clone()
     }
 
     fn publish_held(&self, wanted: &BTreeSet<SocketAddr>) {
-        let here = |addr| {
-            self.addresses.get(&addr).is_some_and(|address| address.place == AddressPlace::Here)
+        let acquired = |addr| {
+            self.addresses.get(&addr).is_some_and(|address| address.state == AddressState::Acquired)
         };
-        let held = |socket: &&SocketAddr| here(socket.ip()) && self.ports.is_bound(**socket);
+        let held = |socket: &&SocketAddr| acquired(socket.ip()) && self.ports.is_bound(**socket);
         let held: BTreeSet<SocketAddr> = wanted.iter().filter(held).copied().collect();
-        let elsewhere = |(addr, address): (&IpAddr, &HostAddress)| {
-            (address.is_elsewhere && here(*addr)).then_some(*addr)
+        let conflicts = |(addr, address): (&IpAddr, &HostAddress)| {
+            (address.has_conflict && acquired(*addr)).then_some(*addr)
         };
-        let elsewhere: BTreeSet<IpAddr> = self.addresses.iter().filter_map(elsewhere).collect();
-        self.elsewhere.send_if_modified(|told| {
-            let changed = *told != elsewhere;
-            *told = elsewhere;
+        let conflicts: BTreeSet<IpAddr> = self.addresses.iter().filter_map(conflicts).collect();
+        self.conflicts.send_if_modified(|published| {
+            let changed = *published != conflicts;
+            *published = conflicts;
             changed
         });
         holdline_metrics::virtual_ips_held().set(u32::try_from(held.len()).unwrap_or(u32::MAX));
@@ -369,25 +369,25 @@ impl Reconciler {
 }
 
 impl HostAddress {
-    const fn new(place: AddressPlace, now: Instant) -> Self {
+    const fn new(state: AddressState, now: Instant) -> Self {
         Self {
-            place,
+            state,
             moving: false,
             failures: 0,
             next_try: now,
             announcements: Vec::new(),
             renew_at: None,
-            is_elsewhere: false,
+            has_conflict: false,
         }
     }
 
     /// Records a failure and returns the delay until the next attempt.
-    fn failed(&mut self, options: &FloatingOptions, now: Instant) -> Duration {
+    fn failed(&mut self, options: &VirtualIpOptions, now: Instant) -> Duration {
         let factor = 1u32 << self.failures.min(16);
-        let pause = options.retry_pause.saturating_mul(factor).min(options.retry_pause_max);
+        let delay = options.retry_delay.saturating_mul(factor).min(options.max_retry_delay);
         self.failures = self.failures.saturating_add(1);
-        self.next_try = now + pause;
-        pause
+        self.next_try = now + delay;
+        delay
     }
 }
 
@@ -403,8 +403,8 @@ impl AddressAction {
 
 /// Returns the renewal times of acquired addresses that have no move in flight.
 fn idle_renewals<'a>(all: impl Iterator<Item = &'a HostAddress>) -> impl Iterator<Item = Instant> {
-    let here = all.filter(|address| !address.moving && address.place == AddressPlace::Here);
-    here.filter_map(|address| address.renew_at)
+    let acquired = all.filter(|address| !address.moving && address.state == AddressState::Acquired);
+    acquired.filter_map(|address| address.renew_at)
 }
 
 async fn sleep_until(at: Option<Instant>) {

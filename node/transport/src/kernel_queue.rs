@@ -13,7 +13,7 @@ use nix::sys::time::TimeSpec;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KernelStamp {
     /// The arrival time, since the Unix epoch.
-    pub(crate) came: Option<Duration>,
+    pub(crate) arrived: Option<Duration>,
     /// The socket's total number of drops, modulo 2^32. Absent until the first drop.
     pub(crate) dropped: Option<u32>,
 }
@@ -24,7 +24,7 @@ pub(crate) struct SocketBacklog {
     least_ns: AtomicU64,
     dropped: AtomicU64,
     /// The last value seen of the kernel's drop counter.
-    counted: AtomicU32,
+    kernel_total: AtomicU32,
 }
 
 /// Statistics of a node's kernel receive queues over an interval.
@@ -38,14 +38,14 @@ pub struct KernelQueues {
 }
 
 /// Enables receive timestamps and drop counts on a socket.
-pub(crate) fn ask_for_stamps(socket: &impl AsFd) -> std::io::Result<()> {
+pub(crate) fn enable_timestamps(socket: &impl AsFd) -> std::io::Result<()> {
     setsockopt(socket, sockopt::ReceiveTimestampns, &true)?;
     setsockopt(socket, sockopt::RxqOvfl, &1)?;
     Ok(())
 }
 
 /// Returns a control message buffer for the metadata of one datagram.
-pub(crate) fn room() -> Vec<u8> {
+pub(crate) fn control_buffer() -> Vec<u8> {
     cmsg_space!(TimeSpec, u32)
 }
 
@@ -54,7 +54,7 @@ impl KernelStamp {
         let mut stamp = Self::default();
         for message in messages {
             match message {
-                ControlMessageOwned::ScmTimestampns(at) => stamp.came = Some(at.into()),
+                ControlMessageOwned::ScmTimestampns(at) => stamp.arrived = Some(at.into()),
                 ControlMessageOwned::RxqOvfl(dropped) => stamp.dropped = Some(dropped),
                 _ => {}
             }
@@ -67,12 +67,12 @@ impl SocketBacklog {
     /// Records a datagram that was just read. Returns the number of drops since the previous one.
     pub(crate) fn read(&self, stamp: KernelStamp) -> u32 {
         // A step of the wall clock corrupts only one sample, and the minimum of many is reported.
-        if let Some(waited) = stamp.came.and_then(|came| since_epoch().checked_sub(came)) {
+        if let Some(waited) = stamp.arrived.and_then(|arrived| since_epoch().checked_sub(arrived)) {
             let waited_ns = u64::try_from(waited.as_nanos()).unwrap_or(NONE);
             self.least_ns.fetch_min(waited_ns, Ordering::Relaxed);
         }
         let Some(dropped) = stamp.dropped else { return 0 };
-        let more = dropped.wrapping_sub(self.counted.swap(dropped, Ordering::Relaxed));
+        let more = dropped.wrapping_sub(self.kernel_total.swap(dropped, Ordering::Relaxed));
         self.dropped.fetch_add(more.into(), Ordering::Relaxed);
         more
     }
@@ -90,15 +90,15 @@ impl SocketBacklog {
 
 impl Default for SocketBacklog {
     fn default() -> Self {
-        let (dropped, counted) = (AtomicU64::new(0), AtomicU32::new(0));
-        Self { least_ns: AtomicU64::new(NONE), dropped, counted }
+        let (dropped, kernel_total) = (AtomicU64::new(0), AtomicU32::new(0));
+        Self { least_ns: AtomicU64::new(NONE), dropped, kernel_total }
     }
 }
 
 impl KernelQueues {
     /// Merges two sets of statistics, taking the longer delay and the sum of the drops.
     #[must_use]
-    pub fn and(self, other: Self) -> Self {
+    pub fn merge(self, other: Self) -> Self {
         Self {
             least_wait: self.least_wait.max(other.least_wait),
             dropped: self.dropped.saturating_add(other.dropped),
@@ -122,34 +122,34 @@ mod tests {
 
     #[test]
     fn take_returns_the_minimum_delay_and_resets_it() {
-        let waiting = SocketBacklog::default();
-        assert_eq!(waiting.take(), KernelQueues::default());
+        let backlog = SocketBacklog::default();
+        assert_eq!(backlog.take(), KernelQueues::default());
         for ms in [300, 100, 200] {
-            let came = since_epoch().checked_sub(Duration::from_millis(ms));
-            assert_eq!(waiting.read(KernelStamp { came, dropped: None }), 0);
+            let arrived = since_epoch().checked_sub(Duration::from_millis(ms));
+            assert_eq!(backlog.read(KernelStamp { arrived, dropped: None }), 0);
         }
-        let least = waiting.take().least_wait;
+        let least = backlog.take().least_wait;
         let expected = Duration::from_millis(100)..Duration::from_millis(200);
         assert!(expected.contains(&least), "{least:?}");
-        assert_eq!(waiting.take(), KernelQueues::default());
+        assert_eq!(backlog.take(), KernelQueues::default());
     }
 
     #[test]
     fn a_timestamp_in_the_future_counts_as_no_delay() {
-        let waiting = SocketBacklog::default();
-        let came = since_epoch().checked_add(Duration::from_secs(10));
-        waiting.read(KernelStamp { came, dropped: None });
-        assert_eq!(waiting.take().least_wait, Duration::ZERO);
+        let backlog = SocketBacklog::default();
+        let arrived = since_epoch().checked_add(Duration::from_secs(10));
+        backlog.read(KernelStamp { arrived, dropped: None });
+        assert_eq!(backlog.take().least_wait, Duration::ZERO);
     }
 
     #[test]
     fn drops_are_counted_correctly_when_the_kernel_counter_wraps() {
-        let waiting = SocketBacklog::default();
-        let dropped = |count| waiting.read(KernelStamp { came: None, dropped: Some(count) });
+        let backlog = SocketBacklog::default();
+        let dropped = |count| backlog.read(KernelStamp { arrived: None, dropped: Some(count) });
         assert_eq!((dropped(3), dropped(3), dropped(u32::MAX)), (3, 0, u32::MAX - 3));
-        waiting.take();
+        backlog.take();
         assert_eq!(dropped(1), 2);
-        assert_eq!(waiting.take().dropped, 2);
+        assert_eq!(backlog.take().dropped, 2);
     }
 
     #[test]
@@ -157,6 +157,6 @@ mod tests {
         let one = KernelQueues { least_wait: Duration::from_millis(1), dropped: 2 };
         let other = KernelQueues { least_wait: Duration::from_millis(3), dropped: 1 };
         let both = KernelQueues { least_wait: Duration::from_millis(3), dropped: 3 };
-        assert_eq!(one.and(other), both);
+        assert_eq!(one.merge(other), both);
     }
 }

@@ -11,58 +11,58 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::ConnectionPlace;
+use super::ConnectionPermit;
 
 /// A stream that holds a [`ConnectionPermit`]. Reads fail once the permit is revoked.
-pub struct PlacedStream<S> {
+pub struct QuotaStream<S> {
     stream: S,
-    place: Arc<ConnectionPlace>,
-    watch: PlaceWatch,
+    permit: Arc<ConnectionPermit>,
+    watch: PermitWatch,
 }
 
 /// The revocation state of the permit.
-enum PlaceWatch {
+enum PermitWatch {
     /// The future completes when the permit is revoked.
     Open(Pin<Box<dyn Future<Output = ()> + Send>>),
-    Lost,
+    Revoked,
     /// The permit can no longer be revoked.
-    Kept,
+    Trusted,
 }
 
-impl<S> PlacedStream<S> {
-    pub(super) fn new(stream: S, place: Arc<ConnectionPlace>) -> Self {
-        let held = Arc::clone(&place);
-        let watch = match place.is_kept() {
-            true => PlaceWatch::Kept,
-            false => PlaceWatch::Open(Box::pin(async move { held.lost().await })),
+impl<S> QuotaStream<S> {
+    pub(super) fn new(stream: S, permit: Arc<ConnectionPermit>) -> Self {
+        let held = Arc::clone(&permit);
+        let watch = match permit.is_trusted() {
+            true => PermitWatch::Trusted,
+            false => PermitWatch::Open(Box::pin(async move { held.revoked().await })),
         };
-        Self { stream, place, watch }
+        Self { stream, permit, watch }
     }
 
     /// Returns the connection's permit.
     #[must_use]
-    pub const fn place(&self) -> &Arc<ConnectionPlace> {
-        &self.place
+    pub const fn permit(&self) -> &Arc<ConnectionPermit> {
+        &self.permit
     }
 
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        if let PlaceWatch::Open(lost) = &mut self.watch {
-            if self.place.is_kept() {
-                self.watch = PlaceWatch::Kept;
-            } else if lost.as_mut().poll(context).is_ready() {
-                self.watch = PlaceWatch::Lost;
+        if let PermitWatch::Open(revoked) = &mut self.watch {
+            if self.permit.is_trusted() {
+                self.watch = PermitWatch::Trusted;
+            } else if revoked.as_mut().poll(context).is_ready() {
+                self.watch = PermitWatch::Revoked;
             }
         }
         match self.watch {
-            PlaceWatch::Open(_) | PlaceWatch::Kept => Ok(()),
-            PlaceWatch::Lost => {
+            PermitWatch::Open(_) | PermitWatch::Trusted => Ok(()),
+            PermitWatch::Revoked => {
                 Err(io::Error::new(io::ErrorKind::TimedOut, "unauthenticated connection timed out or was evicted"))
             }
         }
     }
 }
 
-impl PlacedStream<TcpStream> {
+impl QuotaStream<TcpStream> {
     /// Returns the underlying socket.
     #[must_use]
     pub const fn socket(&self) -> &TcpStream {
@@ -76,7 +76,7 @@ impl PlacedStream<TcpStream> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for PlacedStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for QuotaStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -87,7 +87,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PlacedStream<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for PlacedStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for QuotaStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -117,8 +117,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for PlacedStream<S> {
     }
 }
 
-impl<S> fmt::Debug for PlacedStream<S> {
+impl<S> fmt::Debug for QuotaStream<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PlacedStream").field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("PlacedStream").field("permit", &self.permit).finish_non_exhaustive()
     }
 }

@@ -12,17 +12,17 @@ pub(crate) type MacAddress = [u8; 6];
 pub(crate) fn announcements(mac: MacAddress, addr: IpAddr) -> Vec<Vec<u8>> {
     match addr {
         IpAddr::V4(addr) => vec![arp(ARP_REQUEST, mac, addr), arp(ARP_REPLY, mac, addr)],
-        IpAddr::V6(addr) => vec![neighbour_advertisement(mac, addr)],
+        IpAddr::V6(addr) => vec![neighbor_advertisement(mac, addr)],
     }
 }
 
 /// Returns an ARP probe for `addr`, which does not update any ARP cache (RFC 5227 section 2.1.1).
-pub(crate) fn question(mac: MacAddress, addr: Ipv4Addr) -> Vec<u8> {
+pub(crate) fn arp_probe(mac: MacAddress, addr: Ipv4Addr) -> Vec<u8> {
     arp_from(Ipv4Addr::UNSPECIFIED, ARP_REQUEST, mac, addr)
 }
 
 /// Returns the sender's IP and MAC addresses, or `None` if `frame` is not an ARP reply.
-pub(crate) fn answer(frame: &[u8]) -> Option<(Ipv4Addr, MacAddress)> {
+pub(crate) fn parse_arp_reply(frame: &[u8]) -> Option<(Ipv4Addr, MacAddress)> {
     let is = |at: usize, value: u16| frame.get(at..at + 2) == Some(&value.to_be_bytes());
     if !is(12, ETHERTYPE_ARP) || !is(ETHERNET_HEADER + 6, ARP_REPLY) {
         return None;
@@ -53,8 +53,8 @@ fn arp_from(sender: Ipv4Addr, operation: u16, mac: MacAddress, addr: Ipv4Addr) -
     frame
 }
 
-fn neighbour_advertisement(mac: MacAddress, addr: Ipv6Addr) -> Vec<u8> {
-    let mut icmp = vec![ICMP6_NEIGHBOUR_ADVERTISEMENT, 0, 0, 0, NA_OVERRIDE, 0, 0, 0];
+fn neighbor_advertisement(mac: MacAddress, addr: Ipv6Addr) -> Vec<u8> {
+    let mut icmp = vec![ICMP6_NEIGHBOR_ADVERTISEMENT, 0, 0, 0, NA_OVERRIDE, 0, 0, 0];
     icmp.extend_from_slice(&addr.octets());
     icmp.extend_from_slice(&[2, 1]); // option: target link-layer address, 8 bytes
     icmp.extend_from_slice(&mac);
@@ -108,7 +108,7 @@ const ARP_REQUEST: u16 = 1;
 const ARP_REPLY: u16 = 2;
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ALL_NODES_MAC: MacAddress = [0x33, 0x33, 0, 0, 0, 1];
-const ICMP6_NEIGHBOUR_ADVERTISEMENT: u8 = 136;
+const ICMP6_NEIGHBOR_ADVERTISEMENT: u8 = 136;
 const ICMP6_LENGTH: u16 = 32;
 const NA_OVERRIDE: u8 = 0x20;
 const NEXT_HEADER_ICMP6: u8 = 58;
@@ -136,11 +136,11 @@ mod tests {
     #[test]
     fn an_arp_probe_has_no_sender_ip_and_only_replies_are_parsed() {
         let addr = Ipv4Addr::new(192, 0, 2, 7);
-        let asked = question(MAC, addr);
-        assert_eq!(hex::encode(&asked[28..42]), "00000000000000000000c0000207");
-        assert_eq!(answer(&asked), None);
-        assert_eq!(answer(&arp(ARP_REPLY, MAC, addr)), Some((addr, MAC)));
-        assert_eq!(answer(&arp(ARP_REPLY, MAC, addr)[..30]), None);
+        let probe = arp_probe(MAC, addr);
+        assert_eq!(hex::encode(&probe[28..42]), "00000000000000000000c0000207");
+        assert_eq!(parse_arp_reply(&probe), None);
+        assert_eq!(parse_arp_reply(&arp(ARP_REPLY, MAC, addr)), Some((addr, MAC)));
+        assert_eq!(parse_arp_reply(&arp(ARP_REPLY, MAC, addr)[..30]), None);
     }
 
     #[test]

@@ -127,12 +127,12 @@ mod tests {
 
     #[test]
     fn a_uri_says_host_port_transport_and_security() {
-        let asked = of("sip:a@Example.COM.;transport=TCP").unwrap();
-        assert_eq!((asked.to_string(), asked.port), ("example.com".to_owned(), None));
-        assert_eq!((asked.transport, asked.secure), (Some(Transport::Tcp), false));
-        let asked = of("sips:a@example.com:5081;transport=tcp").unwrap();
-        assert_eq!((asked.transport, asked.secure), (Some(Transport::Tls), true));
-        assert_eq!(asked.to_string(), "example.com:5081");
+        let request = of("sip:a@Example.COM.;transport=TCP").unwrap();
+        assert_eq!((request.to_string(), request.port), ("example.com".to_owned(), None));
+        assert_eq!((request.transport, request.secure), (Some(Transport::Tcp), false));
+        let request = of("sips:a@example.com:5081;transport=tcp").unwrap();
+        assert_eq!((request.transport, request.secure), (Some(Transport::Tls), true));
+        assert_eq!(request.to_string(), "example.com:5081");
         assert_eq!(of("sip:a@h;maddr=192.0.2.9").unwrap().ip(), Some([192, 0, 2, 9].into()));
         assert_eq!(of("sip:[2001:db8::1]:5070").unwrap().to_string(), "[2001:db8::1]:5070");
         assert_eq!(of("tel:+49"), None);
@@ -141,8 +141,8 @@ mod tests {
 
     #[test]
     fn a_name_may_have_a_port() {
-        let asked = LocateRequest::name("SIP.example.com:5070", None).unwrap();
-        assert_eq!((asked.host.as_str(), asked.port), ("sip.example.com", Some(5070)));
+        let request = LocateRequest::name("SIP.example.com:5070", None).unwrap();
+        assert_eq!((request.host.as_str(), request.port), ("sip.example.com", Some(5070)));
         for text in ["", "192.0.2.1", "a..b", "-a.b", "a b", "a:0", "a:x", "[::1]", "a:70000"] {
             assert_eq!(LocateRequest::name(text, None).unwrap_err().found, text);
         }

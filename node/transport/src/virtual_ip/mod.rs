@@ -25,7 +25,7 @@ mod bind;
 mod command;
 mod error;
 mod frame;
-mod neighbours;
+mod conflict;
 mod netlink;
 mod options;
 mod reconcile;
@@ -46,7 +46,7 @@ pub use bind::Bind;
 pub use command::{CommandMover, CommandOptions};
 pub use error::MoveError;
 pub use netlink::{Netlink, NetlinkOptions};
-pub use options::FloatingOptions;
+pub use options::VirtualIpOptions;
 
 use crate::Ports;
 use reconcile::Reconciler;
@@ -91,57 +91,57 @@ pub trait AddressMover: Debug + Send + Sync + 'static {
 
 /// The virtual IPs that this node should hold. Clones share the same state.
 #[derive(Clone, Debug)]
-pub struct FloatingAddresses {
-    wish: Arc<WishedAddresses>,
+pub struct VirtualIps {
+    desired: Arc<DesiredAddresses>,
     mover: Arc<dyn AddressMover>,
     ports: Ports,
     held: watch::Receiver<BTreeSet<SocketAddr>>,
-    elsewhere: watch::Receiver<BTreeSet<IpAddr>>,
+    conflicts: watch::Receiver<BTreeSet<IpAddr>>,
 }
 
 /// The desired set of addresses. The lock also serializes binding with changes to the set, so that
 /// a move already in flight cannot bind an address that was just removed.
 #[derive(Debug, Default)]
-struct WishedAddresses {
+struct DesiredAddresses {
     addresses: Mutex<BTreeSet<SocketAddr>>,
     changed: Notify,
 }
 
-impl FloatingAddresses {
+impl VirtualIps {
     /// Starts the reconciler task with an empty set of addresses.
     ///
     /// When `stop` is cancelled, the task releases all addresses within
     /// [`VirtualIpOptions::release_timeout`] and exits.
     #[must_use]
     pub fn start(
-        options: FloatingOptions,
+        options: VirtualIpOptions,
         mover: Arc<dyn AddressMover>,
         ports: impl Into<Ports>,
         tasks: &TaskTracker,
         stop: CancellationToken,
     ) -> Self {
         let ports = ports.into();
-        let wish = Arc::new(WishedAddresses::default());
+        let desired = Arc::new(DesiredAddresses::default());
         let (publish, held) = watch::channel(BTreeSet::new());
-        let (tell, elsewhere) = watch::channel(BTreeSet::new());
+        let (publish_conflicts, conflicts) = watch::channel(BTreeSet::new());
         let reconciler = Reconciler::new(
             options,
             Arc::clone(&mover),
             ports.clone(),
-            Arc::clone(&wish),
-            (publish, tell),
+            Arc::clone(&desired),
+            (publish, publish_conflicts),
             stop,
         );
         tasks.spawn(reconciler.run());
-        Self { wish, mover, ports, held, elsewhere }
+        Self { desired, mover, ports, held, conflicts }
     }
 
     /// Replaces the desired set of addresses. Addresses removed from the set are unbound before
     /// this returns. All other work happens in the background and is retried with exponential
     /// backoff.
     pub fn hold(&self, addresses: BTreeSet<SocketAddr>) {
-        self.ports.close_resting(&addresses);
-        let mut wanted = self.wish.addresses.lock();
+        self.ports.close_suspended(&addresses);
+        let mut wanted = self.desired.addresses.lock();
         if *wanted == addresses {
             return;
         }
@@ -150,17 +150,17 @@ impl FloatingAddresses {
         }
         *wanted = addresses;
         drop(wanted);
-        self.wish.changed.notify_one();
+        self.desired.changed.notify_one();
     }
 
     /// Releases all addresses, like [`VirtualIps::hold`] with an empty set, but keeps connections
     /// open. The next call to `hold` resumes the connections whose address it includes and closes
     /// the others.
-    pub fn rest(&self) {
-        let mut wanted = self.wish.addresses.lock();
+    pub fn suspend(&self) {
+        let mut wanted = self.desired.addresses.lock();
         for addr in std::mem::take(&mut *wanted) {
-            self.ports.rest(addr);
-            self.wish.changed.notify_one();
+            self.ports.suspend(addr);
+            self.desired.changed.notify_one();
         }
     }
 
@@ -180,7 +180,7 @@ impl FloatingAddresses {
 
     /// Returns the held addresses that another host also has.
     #[must_use]
-    pub fn elsewhere(&self) -> BTreeSet<IpAddr> {
-        self.elsewhere.borrow().clone()
+    pub fn conflicts(&self) -> BTreeSet<IpAddr> {
+        self.conflicts.borrow().clone()
     }
 }
