@@ -147,7 +147,7 @@ impl AlarmLedger {
             let (key, end) =
                 ((alarm["kind"].as_str(), alarm["subject"].as_str()), alarm["ended_at"].as_str());
             let earlier = lasting.insert(key, end);
-            if earlier.is_some_and(|end| end.is_none() || end > alarm["began_at"].as_str()) {
+            if earlier.is_some_and(|end| end.is_none() || end > alarm["started_at"].as_str()) {
                 faults.push(format!("alarm {} doubles one that lasted", alarm["id"]));
             }
         }
@@ -186,7 +186,7 @@ fn event(step: &str, alarm: &Value) -> Option<String> {
 
 /// The types of events, and where an alarm has their times.
 const STEPS: [(&str, &str); 3] = [
-    ("alarm.raised", "/began_at"),
+    ("alarm.raised", "/started_at"),
     ("alarm.acknowledged", "/acknowledged/at"),
     ("alarm.cleared", "/ended_at"),
 ];

@@ -142,7 +142,7 @@ async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
             "{action}"
         );
     }
-    let refusals = log.iter().filter(|it| it["kind"] == "refusal").count();
+    let refusals = log.iter().filter(|it| it["kind"] == "rejection").count();
     assert!((20..=42).contains(&refusals), "{refusals}");
     assert_eq!(root(&cluster, "audit verify").matches("none altered, no gap").count(), 2);
     cluster.pass().unwrap();

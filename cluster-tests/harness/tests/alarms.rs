@@ -187,7 +187,7 @@ async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
     start(&mut cluster, &format!("url = \"http://{at}\"\nformat = \"alertmanager\"")).await;
     let alarm = began(&cluster, "trunk_down", "nobody").await;
     let alert = until("it fires", async || alerts().await?.get(0).cloned()).await;
-    assert_eq!(alert["startsAt"], alarm["began_at"]);
+    assert_eq!(alert["startsAt"], alarm["started_at"]);
     assert_eq!(alert["annotations"]["summary"], alarm["cause"]);
     assert_eq!(alert["labels"]["severity"], "critical");
     drop(first);

@@ -57,7 +57,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     assert_eq!((code, lines.map(count)), (5, [3; 4]));
     let why = said.lines().find_map(|line| line.trim().strip_prefix("why: holdline ")).unwrap();
     println!("{}", says(&cluster, why, &["INVITE", "404"]).await);
-    let cdrs = cluster.admin(1).document("/v1/cdrs?account=selftest").await.unwrap();
+    let cdrs = cluster.admin(1).document("/v1/cdrs?tenant=selftest").await.unwrap();
     assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
     assert!(run(&cluster, "selftest --callee 9999").1.contains("may be an emergency number"));
     let place = async |via| {

@@ -27,7 +27,7 @@ async fn wait_room(admin: &Admin, well: bool) {
     let deadline = Instant::now() + LIMIT;
     loop {
         let said = admin.request("GET", "/readyz?verbose").await.unwrap().body;
-        let line = said.lines().find(|line| line.contains("room")).unwrap_or_default().to_owned();
+        let line = said.lines().find(|line| line.contains("disk_full")).unwrap_or_default().to_owned();
         if line.contains("nearly full") != well && !line.is_empty() {
             return;
         }

@@ -84,7 +84,7 @@ async fn forged_datagrams_get_nobody_banned() {
         forged.send_to(guess.as_bytes(), node).unwrap();
         let bans = cluster.admin(1).document("/v1/bans").await.unwrap();
         let bans = bans["items"].as_array().unwrap().clone();
-        assert!(bans.iter().all(|ban| ban["block"] == expected.as_str()), "{bans:?}");
+        assert!(bans.iter().all(|ban| ban["cidr"] == expected.as_str()), "{bans:?}");
         if !bans.is_empty() {
             break;
         }

@@ -81,7 +81,7 @@ fn assert_figures(row: &Value, counted: [u64; 3]) {
         "statuses": statuses.collect::<Vec<_>>(),
     });
     for (key, value) in expected.as_object().unwrap() {
-        assert_eq!(&row["figures"][key], value, "{key} of {row}");
+        assert_eq!(&row["stats"][key], value, "{key} of {row}");
     }
 }
 
@@ -89,7 +89,7 @@ fn assert_figures(row: &Value, counted: [u64; 3]) {
 async fn rows(admin: &Admin, by: &str) -> Vec<Value> {
     let stats = once(admin, &format!("/v1/stats?by={by}"), |it| it["incomplete"].is_null()).await;
     let rows = [&stats["total"]].into_iter().chain(stats["rows"].as_array().unwrap());
-    rows.map(|row| json!({"name": row["subject"]["name"], "figures": row["figures"]})).collect()
+    rows.map(|row| json!({"name": row["subject"]["name"], "stats": row["stats"]})).collect()
 }
 
 #[tokio::test]
@@ -99,7 +99,7 @@ async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the
     let admin = cluster.admin(victim % 3 + 1);
     let [callees, callers] = start_sipp(&cluster, victim);
     // Calls that are up count before they have a record.
-    let count = |stats: &Value, key: &str| stats["total"]["figures"][key].as_u64().unwrap();
+    let count = |stats: &Value, key: &str| stats["total"]["stats"][key].as_u64().unwrap();
     once(&admin, "/v1/stats", |it| count(it, "answered") >= count(it, "sdc") + 15).await;
     cluster.kill(victim).unwrap();
     let (mut placed, mut taken, mut slowest) = ([0; 3], [0; 3], Duration::ZERO);
@@ -128,7 +128,7 @@ async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the
             only(placed),
         );
     }
-    let (cdrs, total) = (admin.cdrs().await.unwrap(), &by_trunk[0]["figures"]);
+    let (cdrs, total) = (admin.cdrs().await.unwrap(), &by_trunk[0]["stats"]);
     assert!(cdrs.iter().any(|cdr| cdr.takeovers > 0), "the kill hit no call");
     let billed: u64 = cdrs.iter().map(|cdr| cdr.duration_ms).sum();
     assert_eq!(
@@ -144,7 +144,7 @@ async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the
         admin.metrics().await.unwrap().sum("holdline_stats_attempts_total", &labels),
         taken[2] as f64
     );
-    for by in ["trunk", "tenant", "pop", "source", "destination,trunk"] {
+    for by in ["trunk", "tenant", "pop", "trunk_in", "destination,trunk"] {
         let expected = rows(&admin, by).await;
         for id in 1..=3 {
             assert_eq!(rows(&cluster.admin(id), by).await, expected, "node {id} by {by}");

@@ -98,7 +98,7 @@ async fn who_listens_between_nodes_hears_nothing_and_can_repeat_nothing() {
 /// The names of the keys that are good at a node.
 async fn good(cluster: &Cluster, id: u64) -> Vec<Value> {
     let key = cluster.admin(id).document("/v1/key").await.unwrap();
-    key["good"].as_array().unwrap().clone()
+    key["accepted"].as_array().unwrap().clone()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

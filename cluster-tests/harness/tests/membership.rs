@@ -46,7 +46,7 @@ async fn wait_members(
 
 fn is_whole(members: &Members, id: u64) -> bool {
     members.one(id).is_some_and(|it| {
-        it.standing == "voter" && it.safe && it.slots_owned > 0 && it.slots_owned == it.slots_home
+        it.state == "voter" && it.failover_ready && it.slots_owned > 0 && it.slots_owned == it.slots_preferred
     })
 }
 
@@ -111,9 +111,9 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
             (1..=4).all(|id| is_whole(members, id))
         })
         .await;
-        assert_eq!((seen.votes.voters, seen.votes.needed, seen.votes.may_fail), (4, 3, 1));
-        assert_eq!(seen.members.iter().map(|it| it.slots_home).max(), Some(16));
-        assert!(seen.advice[0].contains("survive no more failures than 3"), "{:?}", seen.advice);
+        assert_eq!((seen.votes.voters, seen.votes.quorum, seen.votes.failure_tolerance), (4, 3, 1));
+        assert_eq!(seen.members.iter().map(|it| it.slots_preferred).max(), Some(16));
+        assert!(seen.warnings[0].contains("survive no more failures than 3"), "{:?}", seen.warnings);
     }
     until("the new node is ready", async || stage.cluster.admin(4).ready().await).await;
     // Calls arrive at the new node's own address, too.
@@ -121,7 +121,7 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
     all.extend(traffic(&mut stage, 3, 40, apart).await);
     // It goes again, for good.
     let done = stage.cluster.admin(2).change_members("DELETE", "members/4").await.unwrap();
-    assert_eq!((done.before.voters, done.after.voters, done.after.may_fail), (4, 3, 1));
+    assert_eq!((done.before.voters, done.after.voters, done.after.failure_tolerance), (4, 3, 1));
     all.extend(traffic(&mut stage, 1, 40, apart).await);
     let node = stage.cluster.node(4).unwrap();
     let status = node.wait_exit(LIMIT).await.unwrap();
@@ -132,7 +132,7 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
         members.standing(4) == "removed" && (1..=3).all(|id| is_whole(members, id))
     })
     .await;
-    assert_eq!(seen.highest, 4);
+    assert_eq!(seen.highest_id, 4);
     // Its address is its heir's now: calls that came there are not cut off.
     all.extend(traffic(&mut stage, 4, 20, apart).await);
     stage.wait_over(&all).await.unwrap();
@@ -190,10 +190,10 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     // The leader itself steps back, and stays without a vote until it is promoted by hand.
     let demote = format!("members/{leader}/demote");
     let done = cluster.admin(leader).change_members("POST", &demote).await.unwrap();
-    assert_eq!((done.before.may_fail, done.after.may_fail, done.after.voters), (1, 0, 2));
+    assert_eq!((done.before.failure_tolerance, done.after.failure_tolerance, done.after.voters), (1, 0, 2));
     let other = (1..=3).find(|id| *id != leader).unwrap();
     let seen = wait_members(&mut cluster, other, "the leader is a learner", |members| {
-        members.one(leader).is_some_and(|it| it.held && it.slots_owned == 0)
+        members.one(leader).is_some_and(|it| it.manual_promotion && it.slots_owned == 0)
     })
     .await;
     assert_eq!(seen.standing(leader), "learner");
@@ -220,7 +220,7 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     };
-    assert_eq!((done.after.voters, done.after.may_fail), (3, 1));
+    assert_eq!((done.after.voters, done.after.failure_tolerance), (3, 1));
     wait_members(&mut cluster, other, "all three are whole", |members| {
         (1..=3).all(|id| is_whole(members, id))
     })
@@ -264,7 +264,7 @@ async fn a_node_that_lost_its_data_comes_back_as_a_learner_and_gets_its_vote_aga
     let log = stage.cluster.node(3).unwrap().log_tail(400);
     assert!(log.contains("requesting to rejoin as a learner"), "{log}");
     let members = stage.cluster.admin(3).members().await.unwrap();
-    assert_eq!((members.votes.voters, members.highest), (3, 3));
+    assert_eq!((members.votes.voters, members.highest_id), (3, 3));
     // It has everything: it takes over alone with another.
     stage.cluster.kill(1).unwrap();
     let more = traffic(&mut stage, 3, 20, Duration::from_millis(15)).await;
@@ -320,7 +320,7 @@ async fn who_contradicts_the_cluster_is_turned_away_by_name_and_changes_nothing(
     }
     let after = cluster.admin(1).members().await.unwrap();
     assert_eq!(before.members.len(), after.members.len());
-    assert_eq!((before.highest, after.highest), (3, 3));
+    assert_eq!((before.highest_id, after.highest_id), (3, 3));
     let metrics = cluster.admin(leader).metrics().await.unwrap();
     for outcome in ["cluster", "node_taken"] {
         let counted = metrics.sum("holdline_join_requests_total", &[&format!("outcome=\"{outcome}\"")]);

@@ -48,8 +48,8 @@ async fn wait(cluster: &Cluster, what: &str, met: impl Fn(&Value) -> bool) {
     }
 }
 
-fn leads_to(trunk: &Value, address: SocketAddr) -> bool {
-    let servers = trunk["leads_to"].as_array().unwrap();
+fn resolves_to(trunk: &Value, address: SocketAddr) -> bool {
+    let servers = trunk["resolves_to"].as_array().unwrap();
     servers.iter().any(|server| server["addresses"][0] == address.to_string())
 }
 
@@ -72,7 +72,7 @@ async fn a_call_goes_on_to_the_next_server_of_the_name_and_later_ones_are_spared
     let _silent = two_servers(&server, &site);
     let (caller_at, callee_at) = (site.caller(), site.callee());
     let cluster = open(&server, site, "").await;
-    wait(&cluster, "resolved", |trunk| leads_to(trunk, callee_at)).await;
+    wait(&cluster, "resolved", |trunk| resolves_to(trunk, callee_at)).await;
     let (caller, callee) =
         (Agent::start(caller_at, 1).unwrap(), Agent::start(callee_at, 2).unwrap());
     let script = CalleeScript::answer_after_ms(20);
@@ -114,7 +114,7 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
     two_servers(&server, &site);
     let (callee, elsewhere) = (site.callee(), site.address(61, 5070));
     let cluster = open(&server, site, "").await;
-    wait(&cluster, "resolved", |trunk| leads_to(trunk, callee)).await;
+    wait(&cluster, "resolved", |trunk| resolves_to(trunk, callee)).await;
     server.be_silent(true);
     let metrics = |cluster: &Cluster| {
         let admin = cluster.admin(1);
@@ -128,11 +128,11 @@ async fn what_is_known_is_used_while_nobody_answers_and_changes_are_followed() {
         assert!(Instant::now() < until, "nobody was asked again");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    wait(&cluster, "used on", |trunk| leads_to(trunk, callee)).await;
+    wait(&cluster, "used on", |trunk| resolves_to(trunk, callee)).await;
     server.srv("_sip._udp.carrier.test", &[(1, 0, elsewhere.port(), "c.test")]);
     server.host("c.test", &[elsewhere.ip()]);
     server.be_silent(false);
-    wait(&cluster, "elsewhere", |trunk| leads_to(trunk, elsewhere)).await;
+    wait(&cluster, "elsewhere", |trunk| resolves_to(trunk, elsewhere)).await;
     server.srv("_sip._udp.carrier.test", &[]);
     let why = "carrier.test: there is no SRV _sip._udp.carrier.test, no A/AAAA carrier.test";
     wait(&cluster, "nowhere", |trunk| trunk["lookup_error"] == why).await;
@@ -152,7 +152,7 @@ async fn the_committed_server_is_kept_by_the_next_owner() {
     let callee = UdpSocket::bind(callee_at).await.unwrap();
     let more = "sources = []\n";
     let mut cluster = open(&server, site, more).await;
-    wait(&cluster, "resolved", |trunk| leads_to(trunk, callee_at)).await;
+    wait(&cluster, "resolved", |trunk| resolves_to(trunk, callee_at)).await;
     let caller = Agent::start(caller_at, 1).unwrap();
     let to = cluster.sip(1);
     caller.order(vec![Order::Place(CallerPlan::hold("7001", to))]).await.unwrap();
@@ -167,7 +167,7 @@ async fn the_committed_server_is_kept_by_the_next_owner() {
     assert_eq!(again.0, first, "not the same bytes");
     assert_eq!(again.1, from);
     callee.send_to(&answer(&first, "100 Trying"), from).await.unwrap();
-    wait(&cluster, "elsewhere", |trunk| leads_to(trunk, elsewhere)).await;
+    wait(&cluster, "elsewhere", |trunk| resolves_to(trunk, elsewhere)).await;
     callee.send_to(&answer(&first, "486 Busy Here"), from).await.unwrap();
     let mut buffer = vec![0; 65_536];
     while !again.0.starts_with("ACK ") {

@@ -58,7 +58,7 @@ async fn drain_and_undrain_under_load_fail_no_call() {
         cdrs.iter().filter(|cdr| cdr.owners.iter().any(|owner| owner.reason == reason)).count()
     };
     assert!(
-        reasons("drain") >= 50 && reasons("hand_back") >= 50,
+        reasons("drain") >= 50 && reasons("failback") >= 50,
         "the held calls have moved twice"
     );
     stage.cluster.pass().unwrap();

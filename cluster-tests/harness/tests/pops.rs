@@ -30,7 +30,7 @@ async fn a_witness_keeps_the_majority_and_the_leader_is_at_the_best_site_that_li
     let mut stage = Stage::open(&options, 1).await.unwrap();
     wait_leader(&mut stage.cluster, 2).await;
     let slots = stage.cluster.admin(3).slots().await.unwrap();
-    assert!(slots.iter().all(|slot| slot.owner != 3 && slot.home != 3), "{slots:?}");
+    assert!(slots.iter().all(|slot| slot.owner != 3 && slot.preferred_owner != 3), "{slots:?}");
     // The site of the leader is gone: the witness votes, and does not lead.
     let held = stage.bring_up(20, 2).await.unwrap();
     let more = stage.bring_up(20, 1).await.unwrap();
@@ -87,9 +87,9 @@ async fn wait_matrix(cluster: &Cluster) {
 /// What a node says of its times: the round trip that they fit, and whether it advises something of them.
 async fn times(cluster: &Cluster, id: u64) -> (u64, bool) {
     let view = cluster.admin(id).document("/v1/pops").await.unwrap();
-    let advice = view["advice"].as_array().unwrap();
-    let advised = advice.iter().any(|it| it.as_str().unwrap().contains("fit round trips"));
-    (view["times_fit_ms"].as_u64().unwrap(), advised)
+    let warnings = view["warnings"].as_array().unwrap();
+    let advised = warnings.iter().any(|it| it.as_str().unwrap().contains("fit round trips"));
+    (view["max_round_trip_ms"].as_u64().unwrap(), advised)
 }
 
 fn kept(cluster: &mut Cluster, id: u64, name: &str) -> Option<u64> {

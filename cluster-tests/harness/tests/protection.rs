@@ -16,7 +16,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 async fn banned(admin: &Admin) -> Vec<String> {
     let Ok(list) = admin.document("/v1/bans").await else { return Vec::new() };
     let items = list["items"].as_array().unwrap();
-    items.iter().map(|ban| ban["block"].as_str().unwrap().to_owned()).collect()
+    items.iter().map(|ban| ban["cidr"].as_str().unwrap().to_owned()).collect()
 }
 
 async fn wait_banned(admin: &Admin, blocks: &[&str]) {
@@ -48,8 +48,8 @@ async fn a_ban_reaches_all_nodes_and_outlives_the_one_that_made_it() {
         let admin = cluster.admin(1);
         async move { admin.request("POST", path).await.unwrap() }
     };
-    assert_eq!(post("/v1/bans/203.0.113.0%2F24?for_s=600").await.status, 201);
-    assert_eq!(post("/v1/bans/198.51.100.7?for_s=600").await.status, 201);
+    assert_eq!(post("/v1/bans/203.0.113.0%2F24?duration_s=600").await.status, 201);
+    assert_eq!(post("/v1/bans/198.51.100.7?duration_s=600").await.status, 201);
     let trunk = cluster.site().caller().ip();
     let path = format!("/v1/bans/{trunk}");
     let refused = cluster.admin(2).request("POST", &path).await.unwrap();
@@ -153,7 +153,7 @@ async fn an_overloaded_node_refuses_new_calls_first() {
         numbers.into_iter().partition(|number| status(number) == 503);
     assert!(refused.len() > 2 && admitted.len() > 100, "{} and {}", refused.len(), admitted.len());
     let protection = stage.cluster.admin(1).document("/v1/protection").await.unwrap();
-    assert!(protection["calls_refused"].as_u64().unwrap() >= refused.len() as u64, "{protection}");
+    assert!(protection["calls_rejected"].as_u64().unwrap() >= refused.len() as u64, "{protection}");
     stage.wait_over(&admitted).await.unwrap();
     stage.hang_up(&held).await.unwrap();
     for numbers in [held, admitted] {

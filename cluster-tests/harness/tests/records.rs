@@ -133,7 +133,7 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     let counted = async || {
         let stats =
             crate::figures::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
-        assert_eq!(stats["total"]["figures"]["attempts"], all);
+        assert_eq!(stats["total"]["stats"]["attempts"], all);
     };
     counted().await;
     cluster.kill(id).unwrap();
@@ -204,8 +204,8 @@ async fn joins_beside_a_dead_voter(cluster: &mut Cluster) {
     cluster.join(4, &Joiner::by(cluster.site().node(leader, RPC_PORT))).unwrap();
     until("it votes", async || admin.members().await.is_ok_and(|it| it.standing(4) == "voter"))
         .await;
-    let advice = admin.members().await.unwrap().advice;
-    assert!(advice[0].contains("member remove 3"), "{advice:?}");
+    let warnings = admin.members().await.unwrap().warnings;
+    assert!(warnings[0].contains("member remove 3"), "{warnings:?}");
     let metrics = cluster.admin(4).metrics().await.unwrap();
     for name in ["holdline_cdrs_indexed_total", "holdline_stats_cdrs_processed_total"] {
         let done = metrics.sum(name, &[]);

@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn each_anomaly_is_found() {
-        let alarm = json!({"id": 1, "began_at": "1", "ended_at": "3"});
+        let alarm = json!({"id": 1, "started_at": "1", "ended_at": "3"});
         let post = |(seq, step): (u64, &str)| {
             let body = json!({"type": step, "seq": seq, "data": alarm}).to_string();
             WebhookPost { id: seq.to_string(), body, taken: true, ..WebhookPost::default() }
@@ -48,7 +48,7 @@ mod tests {
             (|it| it.posts[1].taken = false, "never delivered"),
             (|it| it.posts[2].id.push('x'), "another id"),
             (|it| it.posts.swap(0, 1), "overtook"),
-            (|it| it.alarms.push(r#"{"id": 2, "began_at": "2"}"#.into()), "doubles"),
+            (|it| it.alarms.push(r#"{"id": 2, "started_at": "2"}"#.into()), "doubles"),
         ] {
             let mut ledger = AlarmLedger { posts: posts.to_vec(), alarms: vec![alarm.to_string()] };
             spoil(&mut ledger);

@@ -271,9 +271,9 @@ impl World {
             if health.status != "green" {
                 return Ok(format!("node {id} says {}", health.status));
             }
-            if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_home) {
+            if let Some(away) = health.members.iter().find(|m| m.slots_owned != m.slots_preferred) {
                 let what = format!("node {} owns {} slots", away.id, away.slots_owned);
-                return Ok(format!("node {id} says: {what}, {} are its own", away.slots_home));
+                return Ok(format!("node {id} says: {what}, {} are its own", away.slots_preferred));
             }
             if !admin.ready().await {
                 return Ok(format!("node {id} is not ready"));

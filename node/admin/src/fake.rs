@@ -296,12 +296,12 @@ impl ClusterApi for Fake {
     }
 
     fn listeners(&self) -> Vec<ListenerFacts> {
-        let listener = |transport, home, holder| ListenerFacts {
+        let listener = |transport, home, owner| ListenerFacts {
             listener: Listener { transport, addr: ([127, 0, 0, 1], 5060).into(), advertised: None },
             home: NodeId(home),
-            holder: Some(NodeId(holder)),
-            is_open_here: holder == 1,
-            connections: (holder == 1 && transport == Transport::Tcp).then_some(12),
+            owner: Some(NodeId(owner)),
+            is_open_here: owner == 1,
+            connections: (owner == 1 && transport == Transport::Tcp).then_some(12),
         };
         vec![
             listener(Transport::Udp, 1, 1),
@@ -342,7 +342,7 @@ fn trunk(name: &str) -> TrunkFacts {
         name: Name::from(name),
         tenant: Name::from("default"),
         address: format!("127.0.0.1:{}", if is_well { 5070 } else { 5071 }),
-        leads_to: None,
+        resolves_to: None,
         is_probed: true,
         health: Some(TrunkHealth {
             state: if is_well { TrunkState::Up } else { shut },
@@ -364,7 +364,7 @@ pub fn cluster_facts() -> ClusterFacts {
     ClusterFacts {
         cluster: Name::from("test"),
         format: Format::newest(),
-        answered_by: NodeId(1),
+        served_by: NodeId(1),
         leader: Some(NodeId(1)),
         term: 3,
         committed_index: 4711,
@@ -380,7 +380,7 @@ pub fn cluster_facts() -> ClusterFacts {
         changes: vec![ChangeFacts {
             at: START,
             change: "remove node 4".to_owned(),
-            outcome: "made".to_owned(),
+            outcome: "done".to_owned(),
         }],
     }
 }
@@ -418,7 +418,7 @@ fn member(id: u8) -> MemberFacts {
         reads: Some(Format::newest()),
         log_lag: Some(0),
         slots_owned: 2,
-        slots_home: 2,
+        slots_preferred: 2,
         calls: if id == 3 { 1 } else { 2 },
         lost: None,
     }
@@ -472,7 +472,7 @@ fn slot(slot: SlotId) -> SlotRecord {
     let history = vec![
         span(home, 1, 0, TransferReason::Formed),
         span(other, 2, 60_000, TransferReason::Failure),
-        span(home, 3, 90_000, TransferReason::HandBack),
+        span(home, 3, 90_000, TransferReason::Failback),
     ];
     SlotRecord { slot, home, owner: home, epoch: Epoch(3), history, origin: home }
 }

@@ -54,7 +54,7 @@ pub struct HealthVerdict {
     /// Voters that are alive.
     pub voters_alive: usize,
     /// How many more nodes may fail before calls are not served any more.
-    pub may_fail: usize,
+    pub failure_tolerance: usize,
 }
 
 /// Judges the facts. `certificates`: where those of the node that answers were read, and the days that
@@ -65,7 +65,7 @@ pub fn judge(facts: &ClusterFacts, certificates: &[(String, i64)]) -> HealthVerd
     let voters_alive = voters.clone().filter(|member| member.alive).count();
     let quorum = majority_of(voters.count());
     let serving = facts.formed && facts.leader.is_some();
-    let may_fail = if serving { voters_alive.saturating_sub(quorum) } else { 0 };
+    let failure_tolerance = if serving { voters_alive.saturating_sub(quorum) } else { 0 };
     let mut reasons = Vec::new();
     majority(facts, voters_alive, quorum, &mut reasons);
     slots(facts, &mut reasons);
@@ -75,7 +75,7 @@ pub fn judge(facts: &ClusterFacts, certificates: &[(String, i64)]) -> HealthVerd
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
     expiring(facts, certificates, &mut reasons);
-    if serving && may_fail == 0 && voters_alive >= quorum {
+    if serving && failure_tolerance == 0 && voters_alive >= quorum {
         reasons.push(reason(
             HealthStatus::Yellow,
             "quorum_at_risk",
@@ -85,7 +85,7 @@ pub fn judge(facts: &ClusterFacts, certificates: &[(String, i64)]) -> HealthVerd
     }
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
     let status = reasons.iter().map(|reason| reason.status).max().unwrap_or(HealthStatus::Green);
-    HealthVerdict { status, reasons, quorum, voters_alive, may_fail }
+    HealthVerdict { status, reasons, quorum, voters_alive, failure_tolerance }
 }
 
 /// How many of so many make a majority.
@@ -95,7 +95,7 @@ pub(super) const fn majority_of(voters: usize) -> usize {
 
 fn majority(facts: &ClusterFacts, alive: usize, quorum: usize, reasons: &mut Vec<Reason>) {
     if facts.leader.is_none() || alive < quorum {
-        let (answers, term) = (facts.answered_by, facts.term);
+        let (answers, term) = (facts.served_by, facts.term);
         reasons.push(reason(
             HealthStatus::Red,
             "no_quorum",
@@ -155,11 +155,11 @@ fn slots(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
         ));
     }
     let away = facts.members.iter().filter(|member| member.alive && !is_draining(member));
-    let away: usize = away.map(|member| member.slots_home.saturating_sub(member.slots_owned)).sum();
+    let away: usize = away.map(|member| member.slots_preferred.saturating_sub(member.slots_owned)).sum();
     if away > 0 && orphans == 0 {
         reasons.push(reason(
             HealthStatus::Yellow,
-            "slots_away",
+            "failback_pending",
             format!("{away} slots are not at their home although it is up"),
             "they are handed back when it has been up for cluster.failback_delay_ms",
         ));
@@ -170,7 +170,7 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
     for member in &facts.members {
         let node = member.node;
         if let Some(lost) = member.lost {
-            reasons.push(unheard(facts.answered_by, member, lost));
+            reasons.push(unheard(facts.served_by, member, lost));
         } else if !member.alive {
             reasons.push(
                 reason(
@@ -243,7 +243,7 @@ fn unheard(here: NodeId, member: &MemberFacts, lost: LostMessages) -> Reason {
 
 fn expiring(facts: &ClusterFacts, certificates: &[(String, i64)], reasons: &mut Vec<Reason>) {
     for (file, days) in certificates.iter().filter(|(_, days)| *days < DAYS_BEFORE_EXPIRY) {
-        let node = facts.answered_by;
+        let node = facts.served_by;
         let detail = match days {
             ..0 => format!("the certificate {file} of node {node} is over: no TLS peer accepts it"),
             _ => format!("the certificate {file} of node {node} is good for {days} more days"),
@@ -283,7 +283,7 @@ mod tests {
         change(&mut facts);
         let verdict = judge(&facts, &[]);
         let codes = verdict.reasons.into_iter().map(|reason| reason.code).collect();
-        (verdict.status, codes, verdict.may_fail)
+        (verdict.status, codes, verdict.failure_tolerance)
     }
 
     fn codes(codes: &[&str]) -> Vec<String> {
@@ -331,8 +331,8 @@ mod tests {
 
     #[test]
     fn without_a_majority_it_is_red() {
-        let (status, codes, may_fail) = judged(|facts| facts.leader = None);
-        assert_eq!((status, codes[0].as_str(), may_fail), (HealthStatus::Red, "no_quorum", 0));
+        let (status, codes, failure_tolerance) = judged(|facts| facts.leader = None);
+        assert_eq!((status, codes[0].as_str(), failure_tolerance), (HealthStatus::Red, "no_quorum", 0));
         let (status, codes, _) = judged(|facts| facts.formed = false);
         assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_formed"));
         let (status, codes, _) = judged(|facts| facts.configured = false);
@@ -352,13 +352,13 @@ mod tests {
                     facts.members[0].slots_owned += 1;
                     facts.members[1].slots_owned -= 1;
                 },
-                "slots_away",
+                "failback_pending",
             ),
             (|facts| facts.members[1].record.as_mut().unwrap().draining = true, "draining"),
             (|facts| facts.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable"),
         ] {
-            let (status, codes, may_fail) = judged(change);
-            assert_eq!((status, codes, may_fail), (HealthStatus::Yellow, vec![code.to_owned()], 1));
+            let (status, codes, failure_tolerance) = judged(change);
+            assert_eq!((status, codes, failure_tolerance), (HealthStatus::Yellow, vec![code.to_owned()], 1));
         }
     }
 }

@@ -138,7 +138,30 @@ pub(super) fn number(name: &str, text: Option<&str>) -> Result<Option<NumberPatt
     text.map(|text| parse(name, text, "%2B4930* (a + is written %2B)")).transpose()
 }
 
-/// A period: from when, and before when.
+/// Parses a duration such as `30m` into milliseconds.
+pub(super) fn duration_ms(name: &str, text: &str) -> Result<u64, Problem> {
+    time::seconds(text).map(|seconds| seconds.saturating_mul(1_000)).ok_or_else(|| {
+        let detail = format!("invalid duration \"{}\" in {name}", shortened(text));
+        BadRequest::problem(detail, "use a number with a unit, such as 30m, 36h or 90d")
+    })
+}
+
+/// Parses a time range, given either as `since` (a duration back from `now`) or as `from` and `to`.
+pub(super) fn time_range(
+    now: Millis,
+    since: Option<&str>,
+    from: Option<&str>,
+    to: Option<&str>,
+) -> Result<(Option<Millis>, Option<Millis>), Problem> {
+    let Some(since) = since else { return period(from, to) };
+    if from.is_some() || to.is_some() {
+        let detail = "since cannot be combined with from or to";
+        return Err(BadRequest::problem(detail, "use either since, or from and to"));
+    }
+    Ok((Some(Millis(now.0.saturating_sub(duration_ms("since", since)?))), None))
+}
+
+/// Parses `from` (inclusive) and `to` (exclusive).
 pub(super) fn period(
     from: Option<&str>,
     to: Option<&str>,

@@ -47,17 +47,17 @@ pub(super) fn checks(facts: &LocalFacts) -> Vec<ReadinessCheck> {
             let free = facts.disk_free_bytes.unwrap_or_default();
             format!("{free} bytes are free, fewer than {}", facts.disk_min_free_bytes)
         }),
-        check("room", facts.disk_protected, &|| {
+        check("disk_full", facts.disk_protected, &|| {
             "the disk is nearly full: other nodes take this one's calls; make room".to_owned()
         }),
         check("log", !facts.log_writable, &|| "the log could not be written".to_owned()),
         check("slots", facts.slots_recovering > 0, &|| {
             format!("the calls of {} slots are being rebuilt", facts.slots_recovering)
         }),
-        check("addresses", facts.addresses_missing > 0, &|| {
+        check("virtual_ips", facts.addresses_missing > 0, &|| {
             format!("{} floating addresses could not be bound", facts.addresses_missing)
         }),
-        check("addresses_elsewhere", facts.addresses_elsewhere > 0, &|| {
+        check("virtual_ip_conflict", facts.addresses_elsewhere > 0, &|| {
             format!(
                 "{} floating addresses are on another host, too (its log says which): remove them there",
                 facts.addresses_elsewhere
@@ -94,12 +94,12 @@ mod tests {
         assert_eq!(faults(|facts| facts.lease_held = false), ["lease"]);
         assert_eq!(faults(|facts| facts.apply_lag = 10_001), ["applied"]);
         assert_eq!(faults(|facts| facts.disk_free_bytes = Some(1)), ["disk"]);
-        assert_eq!(faults(|facts| facts.disk_protected = true), ["room"]);
+        assert_eq!(faults(|facts| facts.disk_protected = true), ["disk_full"]);
         assert_eq!(faults(|facts| facts.log_writable = false), ["log"]);
         assert_eq!(faults(|facts| facts.slots_recovering = 1), ["slots"]);
-        assert_eq!(faults(|facts| facts.addresses_missing = 1), ["addresses"]);
+        assert_eq!(faults(|facts| facts.addresses_missing = 1), ["virtual_ips"]);
         let elsewhere = faults(|facts| facts.addresses_elsewhere = 1);
-        assert_eq!(elsewhere, ["addresses_elsewhere"]);
+        assert_eq!(elsewhere, ["virtual_ip_conflict"]);
         assert_eq!(faults(|facts| facts.draining = true), ["draining"]);
         assert_eq!(faults(|facts| facts.stopping = true), ["stopping"]);
     }

@@ -30,7 +30,7 @@ fn times(facts: &ClusterFacts) -> Option<String> {
     let RoundTrip { from, to, .. } = farthest;
     Some(format!(
         "node {}'s times of elections and leases fit round trips of up to {} ms, and nodes {from} and {to} are {apart_ms} ms apart: {}",
-        facts.answered_by,
+        facts.served_by,
         facts.times.fit.as_millis(),
         facts.times.remedy(apart_ms, "the nodes, one after the other")
     ))

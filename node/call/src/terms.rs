@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, Cause, Epoch, Millis, RouteDecision, Step,
+    EndReason, Admit, CallId, CallRecord, CallTerms, Cause, Epoch, Millis, RouteDecision, Step,
     TrunkTerms, limits,
 };
 use holdline_routing::{CallOrigin, Route, Routing, ScreenedCall, with_number};
@@ -42,10 +42,7 @@ impl CallEngine {
                 None if screened.is_emergency => {}
                 None => {
                     admit.targets.clear();
-                    refusal = Some(Cause {
-                        status: 513,
-                        text: "the headers added by rules are too large".into(),
-                    });
+                    refusal = Some(EndReason::HeadersTooLarge.cause(513));
                 }
             }
         }
@@ -63,9 +60,7 @@ pub(crate) fn refusal(record: &CallRecord) -> (Cause, Refusal) {
     match record.terms().and_then(|terms| terms.refusal.clone()) {
         Some(cause) if cause.status == 513 => (cause, Refusal::TooLong),
         Some(cause) => (cause, Refusal::Barred),
-        None => {
-            (Cause { status: 404, text: "no route matches the dialed number".into() }, Refusal::NoRoute)
-        }
+        None => (EndReason::NoRoute.cause(404), Refusal::NoRoute),
     }
 }
 

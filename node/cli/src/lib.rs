@@ -251,7 +251,7 @@ impl CliError {
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
             Self::Client(error) if error.is_not_found() => NOT_FOUND,
             Self::Client(ClientError::Refused(problem))
-                if problem.kind.ends_with(":config-fault") =>
+                if problem.kind.ends_with(":invalid-config") =>
             {
                 USAGE
             }

@@ -68,7 +68,7 @@ impl ConsoleAction {
             Self::DisableTrunk(name) => (Method::POST, "/v1/trunks/{name}/disable", name.clone()),
             Self::EnableTrunk(name) => (Method::DELETE, "/v1/trunks/{name}/disable", name.clone()),
             Self::Refill(_) => (Method::POST, "/v1/limits/reset", String::new()),
-            Self::LiftBan(block) => (Method::DELETE, "/v1/bans/{block}", block.clone()),
+            Self::LiftBan(block) => (Method::DELETE, "/v1/bans/{cidr}", block.clone()),
             Self::Acknowledge(id) => (Method::POST, "/v1/alarms/{id}/ack", id.to_string()),
             Self::Silence { .. } => (Method::POST, "/v1/silences", String::new()),
             Self::Unsilence(id) => (Method::DELETE, "/v1/silences/{id}", id.to_string()),
@@ -82,13 +82,13 @@ impl ConsoleAction {
         match self {
             Self::Refill(class) => (format!("?class={}", encoded(class)), String::new()),
             Self::Silence { kind, subject, hours } => {
-                let time = format!("?for_s={}", u64::from(*hours) * 3_600);
+                let time = format!("?duration_s={}", u64::from(*hours) * 3_600);
                 (with_query(&time, &[("kind", kind), ("subject", subject)]), String::new())
             }
             Self::Apply(draft) => (format!("?version={}", draft.version), draft.body()),
             Self::Confirm(version) => (format!("?version={version}"), String::new()),
             Self::RollBack { to, from } => {
-                (format!("?version={from}"), json!({ "back_to": to }).to_string())
+                (format!("?version={from}"), json!({ "rollback_to": to }).to_string())
             }
             _ => Default::default(),
         }

@@ -42,7 +42,7 @@ pub(crate) struct PageQuery {
     kind: String,
     actor: String,
     by: String,
-    last: String,
+    since: String,
     trunk: String,
 }
 

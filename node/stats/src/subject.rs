@@ -28,7 +28,7 @@ impl Dimension {
     /// The word used in the API and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
-        ["destination", "trunk", "source", "tenant", "pop"][self as usize]
+        ["destination", "trunk", "trunk_in", "tenant", "pop"][self as usize]
     }
 }
 

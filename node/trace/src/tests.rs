@@ -322,7 +322,7 @@ fn canceled(heard: &str, after_ms: u64) -> Ladder {
 fn a_trunk_that_never_rings_is_at_fault_when_the_caller_gives_up() {
     let cases = [("SIP/2.0 100 X", 20_000), ("SIP/2.0 100 X", 900), ("SIP/2.0 180 X", 20_000)];
     let blamed = cases.map(|(heard, after_ms)| canceled(heard, after_ms).verdict.unwrap().blame);
-    assert_eq!(blamed, [Blame::Trunk, Blame::Nobody, Blame::Nobody]);
+    assert_eq!(blamed, [Blame::Trunk, Blame::NoFault, Blame::NoFault]);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallChange, CallCommand, CallRecord, Cause, ClusterId, ClusterRecord, Command, ConfigVersion,
+    CallChange, CallCommand, CallRecord, EndReason, ClusterId, ClusterRecord, Command, ConfigVersion,
     Disposition, End, Fail, GroupId, HangupBy, Millis, NodeId, NodeRole, OwnerSpan, Phase, Reply,
     SlotRecord, State as _, Sweep, TransferReason, limits,
 };
@@ -207,7 +207,7 @@ impl Restore<'_> {
         slot: &SlotRecord,
     ) -> Result<(), RestoreError> {
         let (by, call) = (HangupBy::Switch, record.call);
-        let cause = Cause { status: 503, text: "restored from a backup".into() };
+        let cause = EndReason::Restored.cause(503);
         let change = match record.phase {
             Phase::Inviting => CallChange::Fail(Box::new(Fail {
                 attempt: record.attempt,

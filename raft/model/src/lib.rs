@@ -55,6 +55,7 @@ pub use record::{
     OwnerSpan, Phase, RegistrarTotals, Reinvite, ReliableProvisional, Removal, Roster, RosterEntry,
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
+pub use record::EndReason;
 pub use record::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
 pub use record::{TrunkAttempt, TrunkAttempts};
 pub use seal::{Seal, TokenKey};

@@ -357,7 +357,7 @@ impl Cluster {
                 // A cluster of one is never green: nobody takes over from it.
                 let best = if health.members.len() == 1 { "yellow" } else { "green" };
                 health.status == best
-                    && health.members.iter().all(|m| m.slots_owned == m.slots_home)
+                    && health.members.iter().all(|m| m.slots_owned == m.slots_preferred)
                     && health.members.iter().any(|m| m.slots_owned > 0)
             };
             all.iter().all(home)

@@ -17,7 +17,7 @@ pub struct Health {
     #[serde(default)]
     pub applied_index: u64,
     /// How many more nodes may fail before calls are not served any more.
-    pub may_fail: u64,
+    pub failure_tolerance: u64,
     /// Calls that are up.
     pub calls: u64,
     /// The members.
@@ -34,7 +34,7 @@ pub struct MemberView {
     /// Slots that it owns.
     pub slots_owned: u64,
     /// Slots whose home it is.
-    pub slots_home: u64,
+    pub slots_preferred: u64,
     /// Calls of those slots that are up.
     pub calls: u64,
     /// Whether it is drained.
@@ -49,7 +49,7 @@ pub struct CallView {
     /// The node that owns it.
     pub owner: Option<u64>,
     /// How far it has come.
-    pub phase: String,
+    pub state: String,
     /// The dialled URI.
     pub to: String,
 }
@@ -60,7 +60,7 @@ pub struct SlotView {
     /// Its number.
     pub slot: u64,
     /// The node that it belongs to when all is well.
-    pub home: u64,
+    pub preferred_owner: u64,
     /// The node that owns it.
     pub owner: u64,
     /// Counts its owners.
@@ -144,9 +144,9 @@ pub struct Members {
     /// How many vote, are alive and are needed.
     pub votes: MemberVotes,
     /// What is missing.
-    pub advice: Vec<String>,
+    pub warnings: Vec<String>,
     /// The highest number that was ever given to a node.
-    pub highest: u64,
+    pub highest_id: u64,
     /// Members, those that are expected and those that were removed.
     pub members: Vec<Standing>,
 }
@@ -159,9 +159,9 @@ pub struct MemberVotes {
     /// How many of them are alive.
     pub alive: u32,
     /// How many are needed.
-    pub needed: u32,
+    pub quorum: u32,
     /// How many more may fail.
-    pub may_fail: u32,
+    pub failure_tolerance: u32,
 }
 
 /// One of [`Members`].
@@ -170,17 +170,17 @@ pub struct Standing {
     /// Its number.
     pub id: u64,
     /// `voter`, `learner`, `expected` or `removed`.
-    pub standing: String,
+    pub state: String,
     /// `full` or `witness`.
     pub role: String,
     /// Calls may fail over to it.
-    pub safe: bool,
+    pub failover_ready: bool,
     /// It waits to be promoted by hand.
-    pub held: bool,
+    pub manual_promotion: bool,
     /// Slots it owns.
     pub slots_owned: u64,
     /// Slots whose home it is.
-    pub slots_home: u64,
+    pub slots_preferred: u64,
 }
 
 /// The answer to a change of the members.
@@ -198,7 +198,7 @@ impl Members {
     /// How a node stands; `-` for one that is not known.
     #[must_use]
     pub fn standing(&self, id: u64) -> &str {
-        self.one(id).map_or("-", |member| member.standing.as_str())
+        self.one(id).map_or("-", |member| member.state.as_str())
     }
 
     /// One of them.

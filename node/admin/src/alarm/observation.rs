@@ -217,7 +217,7 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
 
 fn of_trunk(trunk: &TrunkFacts, pop: &str) -> Option<Finding> {
     let (name, health) = (&trunk.name, trunk.health.as_ref()?);
-    let why = match (&health.state, &trunk.leads_to, health.reachability) {
+    let why = match (&health.state, &trunk.resolves_to, health.reachability) {
         (TrunkState::Disabled, ..) => return None,
         (_, Some(Err(error)), _) => format!("{UNRESOLVED}: {error}"),
         (TrunkState::Down { .. }, _, Reachability::Unreachable) => "it answers no OPTIONS".into(),

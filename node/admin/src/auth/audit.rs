@@ -41,7 +41,7 @@ pub(super) fn event(
 pub(super) async fn refuse(api: &dyn ClusterApi, event: AuditEvent, problem: Problem) -> Response {
     let (status, details) = (Some(problem.status), vec![line(&problem.detail)]);
     let _counted =
-        api.audit(AuditEvent { kind: AuditKind::Refusal, status, details, ..event }).await;
+        api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
     problem.into_response()
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn run(
         AuditRule::Read => {
             let response = next.run(request).await;
             let is_refused = response.status() == StatusCode::FORBIDDEN;
-            let kind = if is_refused { AuditKind::Refusal } else { AuditKind::Read };
+            let kind = if is_refused { AuditKind::Rejection } else { AuditKind::Read };
             let status = Some(response.status().as_u16());
             match api.audit(AuditEvent { kind, status, ..event }).await {
                 Err(error) if !is_refused => unrecorded("shown", &error),

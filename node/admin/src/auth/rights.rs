@@ -146,7 +146,7 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/protection", VIEWER, AllTenants, Never),
     ("GET", "/v1/top/{dimension}", OPERATOR, AllTenants, Read),
     ("GET", "/v1/bans", OPERATOR, AllTenants, Read),
-    ("POST DELETE", "/v1/bans/{block}", OPERATOR, AllTenants, Urgent),
+    ("POST DELETE", "/v1/bans/{cidr}", OPERATOR, AllTenants, Urgent),
     ("GET", "/v1/limits", OPERATOR, AllTenants, Read),
     ("PUT", "/v1/limits", OPERATOR, AllTenants, Change),
     ("POST", "/v1/limits/reset", OPERATOR, AllTenants, Change),

@@ -91,7 +91,7 @@ impl Sessions<'_> {
         let (status, details) = (Some(problem.status), vec![audit::line(&problem.detail)]);
         let event = self.event("sign in", None);
         let _counted =
-            self.api.audit(AuditEvent { kind: AuditKind::Refusal, status, details, ..event }).await;
+            self.api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
     }
 
     async fn make_room(&self, new: &ApiToken) -> Result<(), Problem> {

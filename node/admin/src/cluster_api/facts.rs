@@ -67,7 +67,7 @@ pub struct ClusterFacts {
     /// Its format.
     pub format: Format,
     /// The node that answers.
-    pub answered_by: NodeId,
+    pub served_by: NodeId,
     /// The leader, as far as the node knows.
     pub leader: Option<NodeId>,
     /// Raft's term.
@@ -195,7 +195,7 @@ pub struct MemberFacts {
     /// Slots it owns.
     pub slots_owned: usize,
     /// Slots whose home it is.
-    pub slots_home: usize,
+    pub slots_preferred: usize,
     /// Calls it owns that are up.
     pub calls: usize,
     /// What does not arrive of it at the node that answers, although it is up.
@@ -219,7 +219,7 @@ pub struct ListenerFacts {
     /// The node whose address it is.
     pub home: NodeId,
     /// The node that has it now; `None` if none does.
-    pub holder: Option<NodeId>,
+    pub owner: Option<NodeId>,
     /// Whether it is open at the node that answers.
     pub is_open_here: bool,
     /// Connections of the node that answers; `None` if it is not open there, or has none.
@@ -247,7 +247,7 @@ pub struct TrunkFacts {
     /// Where calls to it go: an address, or a name.
     pub address: String,
     /// Where its name leads, or why nowhere; `None` if it has no name.
-    pub leads_to: Option<Result<Arc<Location>, String>>,
+    pub resolves_to: Option<Result<Arc<Location>, String>>,
     /// Whether it is asked by OPTIONS whether it is there.
     pub is_probed: bool,
     /// Its state; `None` before the first look at it, right after the node's start.

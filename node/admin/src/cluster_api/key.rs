@@ -16,7 +16,7 @@ pub struct KeyFacts {
     /// All that are good at the node: more than one while a key is exchanged.
     pub taken: BTreeSet<String>,
     /// Members for which an exchange waits.
-    pub waits_for: BTreeSet<NodeId>,
+    pub pending_nodes: BTreeSet<NodeId>,
 }
 
 /// The exchange of the key was not begun.

@@ -19,7 +19,7 @@ pub struct Page<T, C> {
 pub enum CallFilter {
     /// All but tombstones.
     #[default]
-    Up,
+    Active,
     /// Those in one phase.
     In(Phase),
     /// All, tombstones included.
@@ -48,7 +48,7 @@ impl CallQuery {
     #[must_use]
     pub fn matches(&self, call: &CallRecord) -> bool {
         let state = match self.state {
-            CallFilter::Up => call.phase != Phase::Finished,
+            CallFilter::Active => call.phase != Phase::Finished,
             CallFilter::In(phase) => call.phase == phase,
             CallFilter::Any => true,
         };

@@ -60,7 +60,7 @@ impl CdrApi for Fake {
 impl KeyApi for Fake {
     fn cluster_key(&self) -> KeyFacts {
         let taken = ["0123456789abcdef", "fedcba9876543210"].map(str::to_owned);
-        KeyFacts { spoken: taken[0].clone(), taken: taken.into(), waits_for: self.dead.clone() }
+        KeyFacts { spoken: taken[0].clone(), taken: taken.into(), pending_nodes: self.dead.clone() }
     }
 
     async fn exchange_key(&self) -> Result<(), ClusterApiError> {

@@ -56,7 +56,7 @@ pub(crate) struct SilenceQuery {
     subject: Option<String>,
     /// For how long, in seconds
     #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
-    for_s: Option<u64>,
+    duration_s: Option<u64>,
     /// For colleagues: one line of up to 500 bytes
     comment: Option<String>,
 }
@@ -70,7 +70,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Ala
     let api = &options.api;
     let is_current = api.linearize().await.is_ok();
     let (table, facts) = (api.alarms().await?, api.quick_facts());
-    let (node, mut items, mut found) = (facts.answered_by, Vec::new(), Vec::new());
+    let (node, mut items, mut found) = (facts.served_by, Vec::new(), Vec::new());
     let why = if is_current {
         None
     } else {
@@ -171,9 +171,9 @@ pub(crate) async fn silence(
     caller: Caller,
     QueryParams(query): QueryParams<SilenceQuery>,
 ) -> Result<(StatusCode, Json<SilenceView>), Problem> {
-    let for_s = query.for_s.unwrap_or(3_600);
-    if !(1..=MAX_S).contains(&for_s) {
-        let detail = format!("for_s {for_s} is out of range");
+    let duration_s = query.duration_s.unwrap_or(3_600);
+    if !(1..=MAX_S).contains(&duration_s) {
+        let detail = format!("for_s {duration_s} is out of range");
         return Err(BadRequest::problem(detail, format!("give 1 to {MAX_S} seconds")));
     }
     if let Some(word) = query.kind.as_deref().filter(|it| AlarmKind::from_word(it).is_none()) {
@@ -183,7 +183,7 @@ pub(crate) async fn silence(
     }
     let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
     let note = note(&options, &caller, query.comment)?;
-    let silence = Silence { matcher, until: note.at.plus_ms(for_s * 1_000), note };
+    let silence = Silence { matcher, until: note.at.plus_ms(duration_s * 1_000), note };
     options.api.change_alarms(AlarmCommand::Silence(silence.clone())).await?;
     let table = options.api.alarms().await?;
     let kept = table.silences.iter().find(|(_, it)| it.matcher == silence.matcher);

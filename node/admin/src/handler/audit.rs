@@ -21,6 +21,8 @@ pub(crate) struct AuditQuery {
     kind: Option<AuditKind>,
     /// Only what the token of this name did
     actor: Option<String>,
+    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
+    since: Option<String>,
     /// Only what happened then or later: RFC 3339, or milliseconds since 1970
     from: Option<String>,
     /// Only what happened before
@@ -49,7 +51,7 @@ pub(crate) async fn list(
     caller: Caller,
     QueryParams(query): QueryParams<AuditQuery>,
 ) -> Result<Json<PageView<AuditEntryView>>, Problem> {
-    let (from, to) = params::period(query.from.as_deref(), query.to.as_deref())?;
+    let (from, to) = params::time_range(options.api.now(), query.since.as_deref(), query.from.as_deref(), query.to.as_deref())?;
     let limit = params::limit(query.limit)?;
     let cursor = query.cursor.as_deref().map(|text| params::parse("cursor", text, "4711"));
     let mut cursor: Option<u64> = cursor.transpose()?;
@@ -120,7 +122,7 @@ pub(crate) async fn show(
 pub(crate) struct AuditRetentionQuery {
     /// For how many seconds entries are kept; as before if not given
     #[param(minimum = 86_400, maximum = 3153600000u64)]
-    keep_s: Option<u64>,
+    retention_s: Option<u64>,
     /// How many MiB of each kind, at most; as before if not given
     #[param(minimum = 1, maximum = 1024)]
     max_mib: Option<u64>,
@@ -139,7 +141,7 @@ pub(crate) async fn retain(
 ) -> Result<Json<AuditLogView>, Problem> {
     let old = options.api.audit_log().await?.retention;
     let new = AuditRetention {
-        keep_ms: query.keep_s.map_or(old.keep_ms, |seconds| seconds.saturating_mul(1_000)),
+        keep_ms: query.retention_s.map_or(old.keep_ms, |seconds| seconds.saturating_mul(1_000)),
         max_bytes: query.max_mib.map_or(old.max_bytes, |mib| mib.saturating_mul(1 << 20)),
     };
     if !new.is_within_bounds() {

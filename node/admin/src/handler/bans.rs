@@ -1,4 +1,4 @@
-//! `GET /v1/bans`, `POST` and `DELETE /v1/bans/{block}`: blocks of addresses that are turned away.
+//! `GET /v1/bans`, `POST` and `DELETE /v1/bans/{cidr}`: blocks of addresses that are turned away.
 
 use axum::Json;
 use axum::extract::State;
@@ -19,12 +19,12 @@ use crate::{AdminOptions, Caller, Problem};
 pub(crate) struct BanPath {
     /// An address, or a block such as 192.0.2.0/24 with the slash written as %2F
     #[param(example = "198.51.100.7")]
-    block: String,
+    cidr: String,
 }
 
 impl BanPath {
     fn block(&self) -> Result<Cidr, Problem> {
-        params::parse("block", &self.block, "192.0.2.0/24")
+        params::parse("cidr", &self.cidr, "192.0.2.0/24")
     }
 }
 
@@ -34,7 +34,7 @@ impl BanPath {
 pub(crate) struct BanQuery {
     /// For how long, in seconds
     #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
-    for_s: Option<u64>,
+    duration_s: Option<u64>,
     /// `new`: everything but calls that are up and emergency calls; `all`: everything
     #[serde(default)]
     #[param(inline)]
@@ -62,7 +62,7 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Json<PageView<B
 
 /// Turn a block of addresses away, at all nodes
 #[utoipa::path(
-    post, path = "/v1/bans/{block}", operation_id = "addBan", tag = "protection",
+    post, path = "/v1/bans/{cidr}", operation_id = "addBan", tag = "protection",
     params(BanPath, BanQuery),
     responses(
         (status = 201, description = "Banned here; the other nodes know within about a second",
@@ -77,23 +77,23 @@ pub(crate) async fn add(
     QueryParams(query): QueryParams<BanQuery>,
 ) -> Result<(StatusCode, Json<BanView>), Problem> {
     let block = path.block()?;
-    let for_s = query.for_s.unwrap_or(DEFAULT_S);
-    if !(1..=MAX_S).contains(&for_s) {
-        let detail = format!("for_s {for_s} is out of range");
+    let duration_s = query.duration_s.unwrap_or(DEFAULT_S);
+    if !(1..=MAX_S).contains(&duration_s) {
+        let detail = format!("for_s {duration_s} is out of range");
         return Err(BadRequest::problem(detail, format!("give 1 to {MAX_S} seconds")));
     }
     let scope = match query.scope {
         BanExtent::New => BanScope::New,
         BanExtent::All => BanScope::All,
     };
-    let ban = options.api.ban(BanRequest { block, for_ms: for_s * 1000, scope }).await?;
+    let ban = options.api.ban(BanRequest { block, for_ms: duration_s * 1000, scope }).await?;
     caller.changed("ban", &(), &BanView::from(&ban));
     Ok((StatusCode::CREATED, Json(BanView::from(&ban))))
 }
 
 /// Lift a ban, at all nodes
 #[utoipa::path(
-    delete, path = "/v1/bans/{block}", operation_id = "removeBan", tag = "protection",
+    delete, path = "/v1/bans/{cidr}", operation_id = "removeBan", tag = "protection",
     params(BanPath),
     responses((status = 204, description = "Lifted"), BadRequest, NotFound),
 )]
@@ -104,7 +104,7 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, Problem> {
     let block = path.block()?;
     options.api.lift_ban(block).await?;
-    caller.changed("ban.block", &block.to_string(), &());
+    caller.changed("ban.cidr", &block.to_string(), &());
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -37,10 +37,10 @@ pub(crate) struct CallsQuery {
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-#[schema(default = "up")]
+#[schema(default = "active")]
 enum CallState {
     #[default]
-    Up,
+    Active,
     Inviting,
     Answered,
     Confirmed,
@@ -91,7 +91,7 @@ impl CallsQuery {
 impl From<CallState> for CallFilter {
     fn from(state: CallState) -> Self {
         match state {
-            CallState::Up => Self::Up,
+            CallState::Active => Self::Active,
             CallState::Any => Self::Any,
             CallState::Inviting => Self::In(Phase::Inviting),
             CallState::Answered => Self::In(Phase::Answered),

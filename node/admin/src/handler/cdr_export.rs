@@ -107,12 +107,14 @@ pub(crate) struct ExportQuery {
     format: ExportFormat,
     /// Only records after this one: an id
     after: Option<String>,
+    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
+    since: Option<String>,
     /// Only calls that ended then or later: RFC 3339, or milliseconds since 1970
     from: Option<String>,
     /// Only calls that ended before
     to: Option<String>,
     /// Only this tenant's calls
-    account: Option<String>,
+    tenant: Option<String>,
     /// Only calls from this number, or with a * at the end from all that begin so
     caller: Option<String>,
     /// Only calls to this number, or with a * at the end to all that begin so
@@ -154,11 +156,11 @@ pub(crate) async fn export(
     let place = exports.begin()?;
     let after = query.after.as_deref();
     let after = after.map(|text| params::parse::<CdrId>("after", text, "4711.0")).transpose()?;
-    let (from, to) = params::period(query.from.as_deref(), query.to.as_deref())?;
+    let (from, to) = params::time_range(options.api.now(), query.since.as_deref(), query.from.as_deref(), query.to.as_deref())?;
     let pages = CdrQuery {
         ended_from: from,
         ended_before: to,
-        account: caller.narrow(query.account.map(Into::into))?,
+        tenant: caller.narrow(query.tenant.map(Into::into))?,
         caller: params::number("caller", query.caller.as_deref())?,
         callee: params::number("callee", query.callee.as_deref())?,
         after,

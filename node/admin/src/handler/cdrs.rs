@@ -21,12 +21,14 @@ use crate::{AdminOptions, Caller, Problem};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct CdrsQuery {
+    /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
+    since: Option<String>,
     /// Only calls that ended then or later: RFC 3339, or milliseconds since 1970
     from: Option<String>,
     /// Only calls that ended before
     to: Option<String>,
     /// Only this tenant's calls
-    account: Option<String>,
+    tenant: Option<String>,
     /// Only calls from this number, or with a * at the end from all that begin so
     caller: Option<String>,
     /// Only calls to this number, or with a * at the end to all that begin so
@@ -62,8 +64,8 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<CdrsQuery>,
 ) -> Result<Response, Problem> {
     let (reverse, number) = (query.reverse, params::number("number", query.number.as_deref())?);
-    let mut query = query.read()?;
-    query.account = caller.narrow(query.account)?;
+    let mut query = query.read(options.api.now())?;
+    query.tenant = caller.narrow(query.tenant)?;
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
     let page = match number {
         None if reverse => newest(api, &[query], cursor, limit).await?,
@@ -86,19 +88,19 @@ pub(crate) async fn list(
 }
 
 impl CdrsQuery {
-    fn read(self) -> Result<CdrQuery, Problem> {
-        let (ended_from, ended_before) = params::period(self.from.as_deref(), self.to.as_deref())?;
+    fn read(self, now: holdline_model::Millis) -> Result<CdrQuery, Problem> {
+        let (ended_from, ended_before) = params::time_range(now, self.since.as_deref(), self.from.as_deref(), self.to.as_deref())?;
         let after = self.cursor.as_deref();
         let after =
             after.map(|text| params::parse::<CdrId>("cursor", text, "4711.0")).transpose()?;
         let limit = params::limit(self.limit)?;
         let caller = params::number("caller", self.caller.as_deref())?;
         let callee = params::number("callee", self.callee.as_deref())?;
-        let (account, call_id) = (self.account.map(Into::into), self.call_id);
+        let (tenant, call_id) = (self.tenant.map(Into::into), self.call_id);
         Ok(CdrQuery {
             ended_from,
             ended_before,
-            account,
+            tenant,
             caller,
             callee,
             call_id,

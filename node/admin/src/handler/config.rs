@@ -122,12 +122,12 @@ pub(crate) async fn diff(
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfigBody {
-    /// TOML, see docs/configuration.md; or `back_to`.
+    /// TOML, see docs/configuration.md; or `rollback_to`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
     /// The text of this older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub back_to: Option<u64>,
+    pub rollback_to: Option<u64>,
     /// Why.
     #[serde(default)]
     pub comment: String,
@@ -155,7 +155,7 @@ pub(crate) async fn replace(
     RequestBody(body): RequestBody,
 ) -> Result<Tagged<ConfigChangedView>, Problem> {
     let body: ConfigBody = serde_json::from_slice(&body).map_err(|error| malformed(&error))?;
-    let to = match (body.text, body.back_to) {
+    let to = match (body.text, body.rollback_to) {
         (Some(text), None) => NewConfig::Text(text),
         (None, Some(version)) => NewConfig::Version(version),
         (Some(_), Some(_)) | (None, None) => return Err(malformed(&"it has not one of both")),

@@ -24,7 +24,7 @@ use crate::{AdminOptions, Problem};
 
 /// A thing of the configuration.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ThingView {
+pub struct ResourceView {
     /// Its name; of a route without one the prefix, `any` for every number.
     pub name: String,
     /// Its keys, as PUT takes them; secrets read `<unchanged>`, and stay when they are sent back so.
@@ -47,11 +47,11 @@ macro_rules! things {
                     /// All of them, in the order of the configuration; one page
                     #[utoipa::path(
                         get, path = $all, operation_id = $list, tag = "configuration",
-                        responses((status = 200, description = "All", body = PageView<ThingView>)),
+                        responses((status = 200, description = "All", body = PageView<ResourceView>)),
                     )]
                     async fn list(
                         State(options): State<AdminOptions>,
-                    ) -> Result<Tagged<PageView<ThingView>>, Problem> {
+                    ) -> Result<Tagged<PageView<ResourceView>>, Problem> {
                         all(&options, SECTION).await
                     }
 
@@ -59,14 +59,14 @@ macro_rules! things {
                     #[utoipa::path(
                         get, path = $path, operation_id = $show, tag = "configuration",
                         params(("name" = String, Path, description = "Which", example = $name)),
-                        responses((status = 200, description = "Its keys", body = ThingView, headers(
+                        responses((status = 200, description = "Its keys", body = ResourceView, headers(
                             ("etag" = String, description = "The configuration's version, for If-Match"),
                         )), BadRequest, NotFound),
                     )]
                     async fn show(
                         State(options): State<AdminOptions>,
                         PathParams(name): PathParams<String>,
-                    ) -> Result<Tagged<ThingView>, Problem> {
+                    ) -> Result<Tagged<ResourceView>, Problem> {
                         one(&options, SECTION, name).await
                     }
 
@@ -164,10 +164,10 @@ things! {
 async fn all(
     options: &AdminOptions,
     section: ConfigSection,
-) -> Result<Tagged<PageView<ThingView>>, Problem> {
+) -> Result<Tagged<PageView<ResourceView>>, Problem> {
     let newest = options.api.config().await?.config;
     let items =
-        section.list(&newest.text).into_iter().map(|(name, config)| ThingView { name, config });
+        section.list(&newest.text).into_iter().map(|(name, config)| ResourceView { name, config });
     Ok(tagged(newest.version, PageView { items: items.collect(), next: None }))
 }
 
@@ -175,12 +175,12 @@ async fn one(
     options: &AdminOptions,
     section: ConfigSection,
     name: String,
-) -> Result<Tagged<ThingView>, Problem> {
+) -> Result<Tagged<ResourceView>, Problem> {
     let newest = options.api.config().await?.config;
     let config = section
         .find(&newest.text, &name)
         .map_err(|it| ClusterApiError::from(PlanError::from(it)))?;
-    Ok(tagged(newest.version, ThingView { name, config }))
+    Ok(tagged(newest.version, ResourceView { name, config }))
 }
 
 const fn edit(section: ConfigSection, name: String, change: ThingChange) -> NewConfig {

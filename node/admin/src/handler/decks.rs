@@ -72,13 +72,13 @@ pub(crate) async fn remove(
 pub(crate) struct RateQuery {
     /// The called number, with its country code
     #[param(example = "4915112345678")]
-    to: String,
+    callee: String,
     /// The calling number, for the jurisdiction
-    from: Option<String>,
+    caller: Option<String>,
     /// When the call begins; now if not given
     at: Option<String>,
     /// How long it is; 60 if not given
-    seconds: Option<u32>,
+    duration_s: Option<u32>,
     /// Only this deck
     deck: Option<String>,
 }
@@ -96,14 +96,14 @@ pub(crate) async fn rates(
     QueryParams(query): QueryParams<RateQuery>,
 ) -> Result<Json<PageView<DeckRateView>>, Problem> {
     // A + that was not encoded has become a space.
-    let (number, from) = (query.to.trim(), query.from.as_deref().unwrap_or_default().trim());
+    let (number, from) = (query.callee.trim(), query.caller.as_deref().unwrap_or_default().trim());
     let to = DialPrefix::of_number(number).ok_or_else(|| {
         let detail = format!("to \"{}\" is no number", params::shortened(number));
         BadRequest::problem(detail, "write it with its country code, as in to=4915112345678")
     })?;
     let all = options.api.decks().await?;
     let at = query.at.map_or(Ok(all.now), |at| params::time("at", &at))?;
-    let (jurisdiction, seconds) = (Jurisdiction::of(from, number), query.seconds.unwrap_or(60));
+    let (jurisdiction, seconds) = (Jurisdiction::of(from, number), query.duration_s.unwrap_or(60));
     let decks = match query.deck {
         Some(name) => vec![find(all.decks, &name)?],
         None => all.decks,

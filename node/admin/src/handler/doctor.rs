@@ -19,7 +19,7 @@ use crate::{AdminOptions, ClusterApi, Problem};
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DoctorView {
     /// How many nodes answered.
-    pub asked: usize,
+    pub responded: usize,
     /// How many members there are.
     pub members: usize,
     /// What is to be mended; empty if nothing is.
@@ -61,7 +61,7 @@ pub(crate) async fn doctor(
 ) -> Result<Json<DoctorView>, Problem> {
     let facts = options.api.quick_facts();
     let answers = join_all(facts.members.iter().map(|it| options.api.checkup(it.node))).await;
-    let mut view = DoctorView { asked: 0, members: answers.len(), items: Vec::new() };
+    let mut view = DoctorView { responded: 0, members: answers.len(), items: Vec::new() };
     let mut checkups = BTreeMap::new();
     for (member, answer) in facts.members.iter().zip(answers) {
         match answer {
@@ -72,13 +72,13 @@ pub(crate) async fn doctor(
             Err(error) if member.alive => {
                 let next_step = "run holdline doctor on its host";
                 let found = FindingView::new("unchecked", error.to_string(), next_step);
-                view.add(facts.answered_by.0, found);
+                view.add(facts.served_by.0, found);
             }
             // Those who answer say that it is down.
             Err(_) => {}
         }
     }
-    view.asked = checkups.len();
+    view.responded = checkups.len();
     view.compare(&checkups);
     Ok(Json(view))
 }
@@ -144,10 +144,10 @@ impl FindingView {
             Err(problem) => return vec![Self::new("state", problem.detail, &problem.next_step)],
         };
         let next_step = "the node is not ready until that is over; its log says more";
-        let unready =
-            health.unready.into_iter().map(|(check, why)| Self::new(&check, why, next_step));
+        let failed_checks =
+            health.failed_checks.into_iter().map(|(check, why)| Self::new(&check, why, next_step));
         let reasons = health.reasons.into_iter();
-        reasons.map(|it| Self::new(&it.code, it.detail, &it.next_step)).chain(unready).collect()
+        reasons.map(|it| Self::new(&it.code, it.detail, &it.next_step)).chain(failed_checks).collect()
     }
 }
 
@@ -163,7 +163,7 @@ mod tests {
             ..Checkup::default()
         };
         let found = |one, two| {
-            let mut view = DoctorView { asked: 3, members: 3, items: Vec::new() };
+            let mut view = DoctorView { responded: 3, members: 3, items: Vec::new() };
             view.compare(&[(1, one), (2, two), (3, Checkup::default())].into());
             view.items.iter().map(|it| format!("{} {:?}", it.check, it.nodes)).collect::<Vec<_>>()
         };

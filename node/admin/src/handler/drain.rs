@@ -59,7 +59,7 @@ async fn set(
     let node = path.node()?;
     let facts = options.api.cluster().await?;
     let before = view(&facts, node).ok_or(ClusterApiError::UnknownNode(node))?;
-    if draining && !has_heir(&facts, node) {
+    if draining && !has_successor(&facts, node) {
         return Err(NoHeir::problem(
             format!(
                 "no other node is alive and not drained: node {node}'s calls would be stranded"
@@ -79,7 +79,7 @@ fn view(facts: &ClusterFacts, node: NodeId) -> Option<NodeView> {
     NodeView::all(facts).into_iter().find(|view| view.id == node.0)
 }
 
-fn has_heir(facts: &ClusterFacts, node: NodeId) -> bool {
+fn has_successor(facts: &ClusterFacts, node: NodeId) -> bool {
     let mut others = facts.members.iter().filter(|member| member.node != node && member.alive);
     others.any(|member| member.record.as_ref().is_some_and(|record| !record.draining))
 }

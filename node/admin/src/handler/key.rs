@@ -21,7 +21,7 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Json<KeyView> {
 
 /// Exchange the cluster's key while calls go on
 #[utoipa::path(
-    post, path = "/v1/key", operation_id = "exchangeKey", tag = "cluster",
+    post, path = "/v1/key/rotate", operation_id = "rotateKey", tag = "cluster",
     responses(
         (status = 202, description = "A new key is on its way to all members", body = KeyView),
         KeyNotExchanged,
@@ -45,19 +45,19 @@ pub(crate) async fn exchange(
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyView {
     /// The key by which the node proves who it is.
-    pub key: String,
+    pub active: String,
     /// All that are good: more than one while a key is exchanged.
-    pub good: Vec<String>,
+    pub accepted: Vec<String>,
     /// Members for which an exchange waits.
-    pub waits_for: Vec<u64>,
+    pub pending_nodes: Vec<u64>,
 }
 
 impl From<KeyFacts> for KeyView {
     fn from(facts: KeyFacts) -> Self {
         Self {
-            key: facts.spoken,
-            good: facts.taken.into_iter().collect(),
-            waits_for: facts.waits_for.into_iter().map(|node| node.0).collect(),
+            active: facts.spoken,
+            accepted: facts.taken.into_iter().collect(),
+            pending_nodes: facts.pending_nodes.into_iter().map(|node| node.0).collect(),
         }
     }
 }

@@ -36,9 +36,9 @@ pub struct ListenerView {
     #[schema(value_type = words::SipTransport)]
     pub transport: String,
     /// The node whose address it is.
-    pub home: u64,
+    pub preferred_owner: u64,
     /// The node that has it now; `null` if none does.
-    pub holder: Option<u64>,
+    pub owner: Option<u64>,
     /// Whether it is open at the node that answers.
     pub open_here: bool,
     /// Connections of this transport at the node that answers; `null` if it is not open there, or has
@@ -52,8 +52,8 @@ impl From<&ListenerFacts> for ListenerView {
             address: facts.listener.addr,
             advertised: facts.listener.advertised,
             transport: facts.listener.transport.param().to_owned(),
-            home: facts.home.0,
-            holder: facts.holder.map(|node| node.0),
+            preferred_owner: facts.home.0,
+            owner: facts.owner.map(|node| node.0),
             open_here: facts.is_open_here,
             connections: facts.connections,
         }

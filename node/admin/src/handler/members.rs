@@ -19,7 +19,7 @@ use crate::view::time::{self, Timestamp};
 use crate::view::words;
 use crate::{AdminOptions, Caller, Problem};
 
-type MembersChanged = Result<Json<ChangedView>, Problem>;
+type MembersChanged = Result<Json<MembershipChangeView>, Problem>;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -49,10 +49,10 @@ enum ExpectedRole {
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct HeirQuery {
+pub(crate) struct SuccessorQuery {
     /// Who gets its home slots and SIP addresses
     #[param(value_type = Option<u64>, minimum = 1)]
-    heir: Option<String>,
+    successor: Option<String>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -88,7 +88,7 @@ pub(crate) async fn list(
 #[utoipa::path(
     post, path = "/v1/members", operation_id = "addMember", tag = "members", params(ExpectQuery),
     responses(
-        (status = 201, description = "It has a number", body = ChangedView),
+        (status = 201, description = "It has a number", body = MembershipChangeView),
         BadRequest, NotFound, MembersNotChanged,
     ),
 )]
@@ -96,7 +96,7 @@ pub(crate) async fn expect(
     State(options): State<AdminOptions>,
     caller: Caller,
     QueryParams(query): QueryParams<ExpectQuery>,
-) -> Result<(StatusCode, Json<ChangedView>), Problem> {
+) -> Result<(StatusCode, Json<MembershipChangeView>), Problem> {
     let rpc = params::parse::<SocketAddr>("rpc", &query.rpc, "192.0.2.14:7060")?;
     let pop = query.pop.as_deref().unwrap_or("default");
     if pop.is_empty() || pop.len() > limits::MAX_NAME_BYTES {
@@ -116,7 +116,7 @@ pub(crate) async fn expect(
     post, path = "/v1/members/{id}/promote", operation_id = "promoteMember", tag = "members",
     params(NodePath),
     responses(
-        (status = 200, description = "It is done", body = ChangedView),
+        (status = 200, description = "It is done", body = MembershipChangeView),
         BadRequest, NotFound, MembersNotChanged,
     ),
 )]
@@ -134,7 +134,7 @@ pub(crate) async fn promote(
     post, path = "/v1/members/{id}/demote", operation_id = "demoteMember", tag = "members",
     params(NodePath),
     responses(
-        (status = 200, description = "It is done", body = ChangedView),
+        (status = 200, description = "It is done", body = MembershipChangeView),
         BadRequest, NotFound, MembersNotChanged,
     ),
 )]
@@ -150,9 +150,9 @@ pub(crate) async fn demote(
 /// Remove a node for good; its slots move first
 #[utoipa::path(
     delete, path = "/v1/members/{id}", operation_id = "removeMember", tag = "members",
-    params(NodePath, HeirQuery),
+    params(NodePath, SuccessorQuery),
     responses(
-        (status = 200, description = "It is done", body = ChangedView),
+        (status = 200, description = "It is done", body = MembershipChangeView),
         BadRequest, NotFound, MembersNotChanged,
     ),
 )]
@@ -160,11 +160,11 @@ pub(crate) async fn remove(
     State(options): State<AdminOptions>,
     caller: Caller,
     PathParams(path): PathParams<NodePath>,
-    QueryParams(query): QueryParams<HeirQuery>,
+    QueryParams(query): QueryParams<SuccessorQuery>,
 ) -> MembersChanged {
     let node = path.node()?;
-    let heir = query.heir.as_deref().map(|heir| self::node("heir", heir)).transpose()?;
-    change_members(&options, &caller, MemberChange::Remove { node, heir }).await
+    let successor = query.successor.as_deref().map(|successor| self::node("successor", successor)).transpose()?;
+    change_members(&options, &caller, MemberChange::Remove { node, heir: successor }).await
 }
 
 /// Put another member in a node's place
@@ -172,7 +172,7 @@ pub(crate) async fn remove(
     post, path = "/v1/members/{id}/replace", operation_id = "replaceMember", tag = "members",
     params(NodePath, ReplaceQuery),
     responses(
-        (status = 200, description = "It is done", body = ChangedView),
+        (status = 200, description = "It is done", body = MembershipChangeView),
         BadRequest, NotFound, MembersNotChanged,
     ),
 )]
@@ -191,7 +191,7 @@ pub(crate) async fn replace(
     post, path = "/v1/leader/transfer", operation_id = "transferLeader", tag = "members",
     params(TransferQuery),
     responses(
-        (status = 200, description = "It is done", body = ChangedView),
+        (status = 200, description = "It is done", body = MembershipChangeView),
         BadRequest, NotFound, MembersNotChanged,
     ),
 )]
@@ -219,7 +219,7 @@ async fn change_members(
         "an administrator changes the members"
     );
     let what = if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "is changed" };
-    let changed = ChangedView::from(options.api.change_members(change).await?);
+    let changed = MembershipChangeView::from(options.api.change_members(change).await?);
     caller.did([format!("node {} {what}", changed.node)]);
     caller.changed("members", &changed.before, &changed.after);
     Ok(Json(changed))
@@ -231,9 +231,9 @@ pub struct MembersView {
     /// How many vote, are alive and are needed.
     pub votes: ToleranceView,
     /// What is missing, if something is: one sentence each, with what to do.
-    pub advice: Vec<String>,
+    pub warnings: Vec<String>,
     /// The highest number that was ever given to a node.
-    pub highest: u64,
+    pub highest_id: u64,
     /// By number.
     pub members: Vec<MemberView>,
     /// The latest changes that the node which answers was asked for, and what became of them.
@@ -244,7 +244,7 @@ pub struct MembersView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberChangeView {
     /// When.
-    pub asked_at: Timestamp,
+    pub requested_at: Timestamp,
     /// What was to be changed.
     #[schema(example = "remove node 3")]
     pub change: String,
@@ -260,7 +260,7 @@ pub struct MemberView {
     pub id: u64,
     /// `voter`, `learner`, `expected` or `removed`.
     #[schema(value_type = words::MemberKind)]
-    pub standing: String,
+    pub state: String,
     /// `full` or `witness`.
     #[schema(value_type = words::MemberRole)]
     pub role: String,
@@ -274,15 +274,15 @@ pub struct MemberView {
     /// Whether it leads.
     pub leader: bool,
     /// Calls may fail over to it: it votes, is alive and has nearly everything.
-    pub safe: bool,
+    pub failover_ready: bool,
     /// It stays without a vote until it is promoted by hand.
-    pub held: bool,
+    pub manual_promotion: bool,
     /// Entries it has not got yet; `null` if the node that answers does not know.
     pub lag: Option<u64>,
     /// Slots it owns.
     pub slots_owned: usize,
     /// Slots whose home it is.
-    pub slots_home: usize,
+    pub slots_preferred: usize,
     /// Calls it owns that are up.
     pub calls: usize,
     /// The round trip from the node that answers, in microseconds; `null` if it is not known.
@@ -299,14 +299,14 @@ pub struct ToleranceView {
     /// How many of them are alive.
     pub alive: u32,
     /// How many are needed.
-    pub needed: u32,
+    pub quorum: u32,
     /// How many more may fail.
-    pub may_fail: u32,
+    pub failure_tolerance: u32,
 }
 
 /// A change that was made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct ChangedView {
+pub struct MembershipChangeView {
     /// The node that was changed, or that leads now.
     pub node: u64,
     /// How it was before.
@@ -318,11 +318,11 @@ pub struct ChangedView {
 impl From<Tolerance> for ToleranceView {
     fn from(tolerance: Tolerance) -> Self {
         let Tolerance { voters, alive, needed } = tolerance;
-        Self { voters, alive, needed, may_fail: tolerance.failure_tolerance().unwrap_or(0) }
+        Self { voters, alive, quorum: needed, failure_tolerance: tolerance.failure_tolerance().unwrap_or(0) }
     }
 }
 
-impl From<ChangedMembership> for ChangedView {
+impl From<ChangedMembership> for MembershipChangeView {
     fn from(changed: ChangedMembership) -> Self {
         let ChangedMembership { node, before, after } = changed;
         Self { node: node.0, before: before.into(), after: after.into() }
@@ -337,8 +337,8 @@ impl From<&ClusterFacts> for MembersView {
         let votes = ToleranceView {
             voters: count(voters),
             alive: count(verdict.voters_alive),
-            needed: count(majority_of(voters)),
-            may_fail: count(verdict.may_fail),
+            quorum: count(majority_of(voters)),
+            failure_tolerance: count(verdict.failure_tolerance),
         };
         let mut members: Vec<_> =
             facts.members.iter().map(|member| MemberView::new(member, facts)).collect();
@@ -346,15 +346,15 @@ impl From<&ClusterFacts> for MembersView {
         let others = others.filter(|it| !facts.members.iter().any(|known| known.node == it.node));
         members.extend(others.map(MemberView::absent));
         members.sort_by_key(|member| member.id);
-        let highest = members.iter().map(|member| member.id).max().unwrap_or_default();
-        let highest = facts.roster.highest.0.max(highest);
+        let highest_id = members.iter().map(|member| member.id).max().unwrap_or_default();
+        let highest_id = facts.roster.highest.0.max(highest_id);
         let changes = facts.changes.iter().map(|known| MemberChangeView {
-            asked_at: time::format(known.at),
+            requested_at: time::format(known.at),
             change: known.change.clone(),
             outcome: known.outcome.clone(),
         });
-        let advice = crate::spread::advice(facts);
-        Self { votes, advice, highest, members, changes: changes.collect() }
+        let warnings = crate::spread::advice(facts);
+        Self { votes, warnings, highest_id, members, changes: changes.collect() }
     }
 }
 
@@ -363,22 +363,22 @@ impl MemberView {
         let held = facts.roster.is_held(member.node) && !member.voter;
         Self {
             id: member.node.0,
-            standing: if member.voter { "voter" } else { "learner" }.to_owned(),
+            state: if member.voter { "voter" } else { "learner" }.to_owned(),
             role: member.role.as_str().to_owned(),
             pop: member.pop.to_string(),
             rpc: member.rpc,
             alive: member.alive,
             leader: facts.leader == Some(member.node),
-            safe: member.safe,
-            held,
+            failover_ready: member.safe,
+            manual_promotion: held,
             lag: member.log_lag,
             slots_owned: member.slots_owned,
-            slots_home: member.slots_home,
+            slots_preferred: member.slots_preferred,
             calls: member.calls,
             round_trip_us: facts
                 .round_trips
                 .iter()
-                .find(|it| (it.from, it.to) == (facts.answered_by, member.node))
+                .find(|it| (it.from, it.to) == (facts.served_by, member.node))
                 .map(|it| it.micros),
             removed_at: None,
         }
@@ -393,17 +393,17 @@ impl MemberView {
         let removed = entry.standing == MemberStanding::Removed;
         Self {
             id: entry.node.0,
-            standing: standing.to_owned(),
+            state: standing.to_owned(),
             role: entry.role.as_str().to_owned(),
             pop: entry.pop.to_string(),
             rpc: entry.rpc,
             alive: false,
             leader: false,
-            safe: false,
-            held: entry.held,
+            failover_ready: false,
+            manual_promotion: entry.held,
             lag: None,
             slots_owned: 0,
-            slots_home: 0,
+            slots_preferred: 0,
             calls: 0,
             round_trip_us: None,
             removed_at: removed.then(|| time::format(entry.at)),

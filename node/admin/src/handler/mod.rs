@@ -48,12 +48,12 @@ pub(super) mod users;
 
 pub use cdr_keeping::{CdrKeepingView, CdrSinkView, PurgedView};
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
-pub use config_things::ThingView;
+pub use config_things::ResourceView;
 pub use deck_import::DeckChangedView;
 pub use doctor::{DoctorView, FindingView, NodeReportView};
 pub use key::KeyView;
 pub use listeners::ListenerView;
-pub use members::{ChangedView, MemberChangeView, MemberView, MembersView, ToleranceView};
+pub use members::{MembershipChangeView, MemberChangeView, MemberView, MembersView, ToleranceView};
 pub use pops::{PopView, PopsView, RoundTripView};
 pub use route_tests::{RouteTargetView, RouteTestBody, RouteTestView};
 pub use test_calls::{TestCallBody, TestCallView};
@@ -98,7 +98,8 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(members::replace))
         .routes(routes!(members::transfer))
         .routes(routes!(pops::list))
-        .routes(routes!(key::show, key::exchange))
+        .routes(routes!(key::show))
+        .routes(routes!(key::exchange))
         .routes(routes!(slots::list))
         .routes(routes!(top::top))
         .routes(routes!(traces::list))

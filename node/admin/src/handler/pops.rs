@@ -24,14 +24,14 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Pop
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PopsView {
     /// What is missing, if something is: one sentence each, with what to do.
-    pub advice: Vec<String>,
+    pub warnings: Vec<String>,
     /// By name.
     pub pops: Vec<PopView>,
     /// Between nodes, as each measures them; by both.
     pub round_trips: Vec<RoundTripView>,
     /// The longest round trip between voters that the times of elections and leases of the node that
     /// answers fit, in milliseconds.
-    pub times_fit_ms: u64,
+    pub max_round_trip_ms: u64,
 }
 
 /// A site.
@@ -48,7 +48,7 @@ pub struct PopView {
     /// How many of them are witnesses.
     pub witnesses: usize,
     /// Whether the leader is there.
-    pub leads: bool,
+    pub has_leader: bool,
     /// The shortest round trip to each other site, in microseconds, as far as it is known.
     pub round_trips_us: BTreeMap<String, u64>,
 }
@@ -75,10 +75,10 @@ impl From<&ClusterFacts> for PopsView {
             .collect();
         round_trips.sort_unstable();
         Self {
-            advice: crate::spread::advice(facts),
+            warnings: crate::spread::advice(facts),
             pops: pops.iter().map(site).collect(),
             round_trips,
-            times_fit_ms: Millis::from(facts.times.fit).0,
+            max_round_trip_ms: Millis::from(facts.times.fit).0,
         }
     }
 }
@@ -102,7 +102,7 @@ impl PopView {
             alive: count(|it| it.alive),
             voters: count(|it| it.voter),
             witnesses: count(|it| it.role == NodeRole::Witness),
-            leads: here.iter().any(|it| facts.leader == Some(it.node)),
+            has_leader: here.iter().any(|it| facts.leader == Some(it.node)),
             round_trips_us,
         }
     }
@@ -133,12 +133,12 @@ mod tests {
         let (ams, fra) = (&view.pops[0], &view.pops[1]);
         assert_eq!(ams.round_trips_us, BTreeMap::from([("fra".to_owned(), 6_000)]));
         assert_eq!(fra.round_trips_us, BTreeMap::new(), "nobody there has measured it");
-        assert_eq!((ams.leads, fra.leads), (true, false));
+        assert_eq!((ams.has_leader, fra.has_leader), (true, false));
         assert_eq!(
             (fra.nodes[0], fra.nodes.len(), fra.alive, fra.voters, fra.witnesses),
             (2, 2, 1, 2, 1)
         );
         assert_eq!(view.round_trips[0], RoundTripView { from: 1, to: 2, round_trip_us: 6_000 });
-        assert!(view.advice[0].contains("add a witness in a third"));
+        assert!(view.warnings[0].contains("add a witness in a third"));
     }
 }

@@ -35,7 +35,7 @@ pub struct RouteTestBody {
     #[serde(default)]
     pub headers: Vec<String>,
     /// The id of a CDR, or of its call: what is not given is as it was then.
-    pub record: Option<String>,
+    pub cdr: Option<String>,
 }
 
 /// What would become of it.
@@ -80,7 +80,7 @@ pub(crate) async fn test(
         let detail = format!("the body names no call: {error}");
         BadRequest::problem(detail, "send, for example, {\"to\": \"+4969123\"}")
     })?;
-    let old = match &body.record {
+    let old = match &body.cdr {
         Some(id) => Some(record(&options, id).await?),
         None => None,
     };
@@ -108,7 +108,7 @@ impl RouteTestBody {
     fn call(self, old: Option<&Cdr>) -> Result<TestedCall, Problem> {
         let (from, to) = old.map(Cdr::received).unzip();
         let to = self.to.as_deref().or(to).ok_or_else(|| {
-            BadRequest::problem("the body names no call", "give `to` or `record`")
+            BadRequest::problem("the body names no call", "set `to` or `cdr`")
         })?;
         let headers = self.headers.iter().map(|field| match field.split_once(':') {
             Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
@@ -157,7 +157,7 @@ async fn record(options: &AdminOptions, id: &str) -> Result<Cdr, Problem> {
     let found = if let Ok(call) = id.parse::<CallId>() {
         options.api.cdr_of(call).await?
     } else {
-        let id: CdrId = params::parse("record", id, "1234.0")?;
+        let id: CdrId = params::parse("cdr", id, "1234.0")?;
         let after = match id.position.checked_sub(1) {
             Some(position) => CdrId { position, ..id },
             None => CdrId { index: id.index.saturating_sub(1), position: u32::MAX },

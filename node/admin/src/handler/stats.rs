@@ -9,7 +9,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::params::{self, QueryParams};
 use crate::problem::kind::{BadRequest, RoleNeeded};
-use crate::view::{StatsComparisonView, StatsView, time};
+use crate::view::{StatsComparisonView, StatsView};
 use crate::{AdminOptions, Caller, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -20,7 +20,7 @@ pub(crate) struct StatsParams {
     by: Option<String>,
     /// How long the period is, in place of `from`: 30m, 36h, 90d
     #[param(default = "1h")]
-    last: Option<String>,
+    since: Option<String>,
     /// Only calls that began then or later: RFC 3339, or milliseconds since 1970
     from: Option<String>,
     /// Only calls that began before
@@ -31,7 +31,7 @@ pub(crate) struct StatsParams {
     /// Only the attempts at this trunk
     trunk: Option<String>,
     /// Only calls from this trunk
-    source: Option<String>,
+    trunk_in: Option<String>,
     /// Only this tenant's calls
     tenant: Option<String>,
     /// Only destinations that begin so; a + is written %2B
@@ -57,7 +57,7 @@ enum StatsStep {
 pub(crate) struct CompareParams {
     /// How far to look back: 30m, 36h, 90d
     #[param(default = "2h")]
-    before: Option<String>,
+    since: Option<String>,
     /// Only this tenant's destinations
     tenant: Option<String>,
 }
@@ -93,7 +93,7 @@ pub(crate) async fn compare(
     caller: Caller,
     QueryParams(params): QueryParams<CompareParams>,
 ) -> Result<Json<StatsComparisonView>, Problem> {
-    let before_ms = params.before.map_or(Ok(RECENT_MS), |text| length_ms("before", &text))?;
+    let before_ms = params.since.map_or(Ok(RECENT_MS), |text| params::duration_ms("since", &text))?;
     let tenant = caller.narrow(params.tenant.map(Name::from))?;
     Ok(Json((&options.api.compare_stats(before_ms, tenant).await?).into()))
 }
@@ -101,7 +101,7 @@ pub(crate) async fn compare(
 impl StatsParams {
     fn read(self, caller: &Caller) -> Result<StatsQuery, Problem> {
         let (from, to) = params::period(self.from.as_deref(), self.to.as_deref())?;
-        if from.is_some() && self.last.is_some() {
+        if from.is_some() && self.since.is_some() {
             return Err(BadRequest::problem(
                 "from and last both say when the period begins",
                 "leave one out",
@@ -113,7 +113,7 @@ impl StatsParams {
         by.dedup();
         let filter = Subject::default()
             .with(Dimension::Trunk, self.trunk.map(Name::from))
-            .with(Dimension::Source, self.source.map(Name::from))
+            .with(Dimension::Source, self.trunk_in.map(Name::from))
             .with(Dimension::Tenant, caller.narrow(self.tenant.map(Name::from))?)
             // A + that was not encoded arrives as a space.
             .with(Dimension::Destination, self.destination.map(|it| it.replace(' ', "+").into()))
@@ -123,7 +123,7 @@ impl StatsParams {
             StatsStep::Hour => Resolution::Hour,
             StatsStep::Day => Resolution::Day,
         });
-        let last_ms = length_ms("last", self.last.as_deref().unwrap_or("1h"))?;
+        let last_ms = params::duration_ms("since", self.since.as_deref().unwrap_or("1h"))?;
         Ok(StatsQuery { from, to, last_ms, by, filter, step, limit: params::limit(self.limit)? })
     }
 }
@@ -132,12 +132,5 @@ fn dimension(word: &str) -> Result<Dimension, Problem> {
     Dimension::ALL.into_iter().find(|it| it.as_str() == word).ok_or_else(|| {
         let detail = format!("figures are not kept by \"{}\"", params::shortened(word));
         BadRequest::problem(detail, "ask by trunk, source, tenant, destination or pop")
-    })
-}
-
-fn length_ms(name: &str, text: &str) -> Result<u64, Problem> {
-    time::seconds(text).map(|seconds| seconds.saturating_mul(1_000)).ok_or_else(|| {
-        let detail = format!("{name} \"{}\" is no length of time", params::shortened(text));
-        BadRequest::problem(detail, "write 30m, 36h or 90d")
     })
 }

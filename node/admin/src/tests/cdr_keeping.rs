@@ -19,7 +19,7 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
         format!("caller={caller}&callee={callee}"),
         format!("caller={caller}*"),
         format!("call_id={call_id}"),
-        format!("account=default&callee={callee}*&from=2026-11-23T00:00:00Z"),
+        format!("tenant=default&callee={callee}*&from=2026-11-23T00:00:00Z"),
     ] {
         let page = get(&fake, &format!("/v1/cdrs?{query}")).await.json();
         assert!(page["items"].as_array().unwrap().contains(first), "{query}: {page}");

@@ -35,7 +35,7 @@ async fn answers_are_linearizable_unless_said_otherwise() {
     assert_eq!(get(&fake, "/v1/calls?consistency=fresh").await.problem().status, 400);
     let twice = "/v1/calls?consistency=stale&consistency=stale";
     assert_eq!(get(&fake, twice).await.problem().status, 400);
-    let limited = get(&fake, "/v1/cdrs?consistency=stale&limit=1&account=acme").await.json();
+    let limited = get(&fake, "/v1/cdrs?consistency=stale&limit=1&tenant=acme").await.json();
     assert_eq!(limited["items"].as_array().unwrap().len(), 1, "the others are kept");
 }
 

@@ -26,7 +26,7 @@ async fn an_export_is_resumed_after_a_record_and_has_the_list_s_filters() {
         ("after=4702.0", &[]),
         ("after=4700.0&limit=1", &["4701.0"]),
         ("limit=0", &[]),
-        ("account=acme", &["4702.0"]),
+        ("tenant=acme", &["4702.0"]),
         ("from=2026-11-23T00:02:00Z", &["4701.0", "4702.0"]),
         ("to=2026-11-23T00:02:00Z", &["4700.0"]),
     ] {

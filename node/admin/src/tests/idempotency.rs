@@ -37,7 +37,7 @@ async fn a_client_whose_connection_broke_finds_its_answer() {
     let second = Duration::from_secs(1);
     let fake = Fake { delay: second, ..Fake::populated() }.shared();
     assert!(tokio::time::timeout(second / 2, post(&fake, TOKEN, DRAIN, "")).await.is_err());
-    assert!(post(&fake, TOKEN, DRAIN, "").await.problem().kind.ends_with("in-use"));
+    assert!(post(&fake, TOKEN, DRAIN, "").await.problem().kind.ends_with("in-progress"));
     tokio::time::sleep(second * 5).await;
     assert!(post(&fake, TOKEN, DRAIN, "").await.headers.contains_key("idempotent-replayed"));
 }

@@ -6,15 +6,15 @@ use crate::fake::TRUSTED;
 #[tokio::test]
 async fn a_block_is_banned_listed_and_lifted() {
     let fake = Fake::default().shared();
-    let added = ask(&fake, Method::POST, "/v1/bans/10.0.0.0%2F8?for_s=60&scope=all").await;
+    let added = ask(&fake, Method::POST, "/v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
     assert_eq!(added.status, 201);
     let ban = added.json();
     assert_eq!(
-        (&ban["block"], &ban["scope"], &ban["reason"]),
+        (&ban["cidr"], &ban["scope"], &ban["reason"]),
         (&"10.0.0.0/8".into(), &"all".into(), &"operator".into())
     );
     let list = get(&fake, "/v1/bans").await.json();
-    assert_eq!(list["items"][0]["block"], "10.0.0.0/8");
+    assert_eq!(list["items"][0]["cidr"], "10.0.0.0/8");
     assert_eq!(ask(&fake, Method::DELETE, "/v1/bans/10.0.0.0%2F8").await.status, 204);
     let again = ask(&fake, Method::DELETE, "/v1/bans/10.0.0.0%2F8").await.problem();
     assert_eq!((again.status, again.detail.as_str()), (404, "10.0.0.0/8 is not banned"));
@@ -34,7 +34,7 @@ async fn mistakes_in_bans_are_named() {
     for (path, part) in [
         ("/v1/bans/carrier", "expected an IP address"),
         ("/v1/bans/10.0.0.1%2F8", "did you mean 10.0.0.0/8?"),
-        ("/v1/bans/10.0.0.1?for_s=0", "for_s 0 is out of range"),
+        ("/v1/bans/10.0.0.1?duration_s=0", "duration_s 0 is out of range"),
         ("/v1/bans/10.0.0.1?scope=some", "scope: unknown variant `some`"),
         ("/v1/bans/10.0.0.1?for=60", "query string"),
     ] {

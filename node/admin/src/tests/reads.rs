@@ -47,7 +47,7 @@ async fn health_has_verdict_members_and_numbers() {
         ("status", json!("green")),
         ("reasons", json!([])),
         ("leader", json!(1)),
-        ("may_fail", json!(1)),
+        ("failure_tolerance", json!(1)),
         ("calls", json!(5)),
         ("slots", json!(6)),
     ] {
@@ -57,7 +57,7 @@ async fn health_has_verdict_members_and_numbers() {
     assert_eq!(health["members"][2]["slots_owned"], 2);
     let dead = Fake { dead: [holdline_model::NodeId(3)].into(), ..Fake::populated() }.shared();
     let health = get(&dead, "/v1/cluster/health").await.json();
-    assert_eq!((&health["status"], &health["may_fail"]), (&json!("red"), &json!(0)));
+    assert_eq!((&health["status"], &health["failure_tolerance"]), (&json!("red"), &json!(0)));
     assert_eq!(health["reasons"][0]["code"], "takeover_stalled");
     assert_eq!(get(&dead, "/v1/nodes").await.json()["items"][2]["alive"], false);
 }
@@ -97,18 +97,18 @@ async fn calls_are_filtered_and_paged() {
 async fn a_call_has_both_legs_owners_and_deadlines() {
     let fake = Fake::populated().shared();
     let call = get(&fake, "/v1/calls/000100c0ffee00000001").await.json();
-    assert_eq!(call["phase"], "confirmed");
+    assert_eq!(call["state"], "confirmed");
     assert_eq!(call["owner"], 2);
     assert_eq!(call["caller"]["call_id"], "call-1@office");
     assert_eq!(call["callee"]["call_id"], "hl000100c0ffee00000001-13bbcfff670ab914c");
     assert_eq!(call["callee"]["dialog"]["local"], "<sip:h@127.0.0.11>;tag=b");
     assert_eq!(call["targets"][1]["current"], true);
-    assert_eq!(call["end_by"], "2026-11-23T01:00:03.000Z");
+    assert_eq!(call["end_deadline"], "2026-11-23T01:00:03.000Z");
     let owners: Vec<_> = call["owners"].as_array().unwrap().iter().map(|o| &o["node"]).collect();
     assert_eq!(owners, [2, 3, 2]);
     let over = get(&fake, "/v1/calls/000500c0ffee00000005").await.json();
-    assert_eq!(over["end"]["by"], "caller");
-    assert_eq!(over["end"]["forget_at"], "2026-11-23T00:01:39.000Z");
+    assert_eq!(over["end"]["hangup_by"], "caller");
+    assert_eq!(over["end"]["expires_at"], "2026-11-23T00:01:39.000Z");
     assert_eq!(over["owners"].as_array().unwrap().len(), 2, "owners after its end are not its own");
 }
 
@@ -122,10 +122,12 @@ async fn malformed_questions_are_problems_with_an_example() {
         ("/v1/calls?limit=x", "query string"),
         ("/v1/calls?cursor=7", "cursor \"7\""),
         ("/v1/calls?stat=up", "unknown field `stat`"),
-        ("/v1/calls?state=up&state=any", "duplicate field `state`"),
+        ("/v1/calls?state=active&state=any", "duplicate field `state`"),
         ("/v1/calls/7", "id \"7\""),
         ("/v1/cdrs?from=yesterday", "from \"yesterday\""),
         ("/v1/cdrs?from=2000&to=1000", "from (2000) is not before to (1000)"),
+        ("/v1/cdrs?since=soon", "invalid duration \"soon\""),
+        ("/v1/cdrs?since=1h&from=2026-11-23", "cannot be combined"),
         ("/v1/cdrs?cursor=x", "cursor \"x\""),
     ] {
         let answer = get(&fake, path).await;
@@ -142,7 +144,7 @@ async fn cdrs_are_selected_paged_and_also_lines() {
     let fake = Fake::populated().shared();
     for (query, count) in [
         ("", 3),
-        ("?account=acme", 1),
+        ("?tenant=acme", 1),
         ("?from=2026-11-23T00:02:00Z", 2),
         ("?to=2026-11-23T00:02:00Z", 1),
         ("?from=1795392120000&to=1795392180000", 1),
@@ -167,4 +169,14 @@ async fn cdrs_are_selected_paged_and_also_lines() {
     let records: Vec<Value> =
         lines.body.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(json!(records), first["items"]);
+}
+
+#[tokio::test]
+async fn since_selects_cdrs_back_from_now() {
+    let mut fake = Fake::populated();
+    let old = fake.cdrs.values_mut().next().unwrap();
+    old.ended_at = holdline_model::Millis(crate::fake::START.0 - 2 * 3_600_000);
+    let fake = fake.shared();
+    assert_eq!(ids(&get(&fake, "/v1/cdrs?since=1h").await.json()), ["4701.0", "4702.0"]);
+    assert_eq!(ids(&get(&fake, "/v1/cdrs?since=3h").await.json()).len(), 3);
 }

@@ -88,7 +88,7 @@ async fn every_change_leaves_its_intent_and_then_its_difference() {
     }
     assert_eq!(
         silent,
-        ["setAuditRetention", "exchangeKey", "undrainNode", "enableTrunk"],
+        ["setAuditRetention", "rotateKey", "undrainNode", "enableTrunk"],
         "all but what changes nothing"
     );
 }
@@ -102,7 +102,7 @@ async fn a_refusal_names_the_role_and_is_audited() {
         send_as(&fake, &secret, request("POST /v1/nodes/2/drain")).await.problem().detail,
         detail
     );
-    assert_eq!(status(&fake, &secret, "GET /v1/cdrs?account=default").await, 403);
+    assert_eq!(status(&fake, &secret, "GET /v1/cdrs?tenant=default").await, 403);
     assert_eq!(status(&fake, "hlt_guess", "GET /v1/users?x=1").await, 401);
     let own = send_as(&fake, &secret, request("GET /v1/cdrs/export")).await.body;
     assert!(own.lines().count() == 1 && own.contains("acme"), "{own}");
@@ -112,9 +112,9 @@ async fn a_refusal_names_the_role_and_is_audited() {
         .map(|it| json!([it["kind"], it["actor"], it["action"]]))
         .collect();
     let expected = json!([
-        ["refusal", "bill", "POST /v1/nodes/2/drain"],
-        ["refusal", "bill", "GET /v1/cdrs?account=default"],
-        ["refusal", null, "GET /v1/users"],
+        ["rejection", "bill", "POST /v1/nodes/2/drain"],
+        ["rejection", "bill", "GET /v1/cdrs?tenant=default"],
+        ["rejection", null, "GET /v1/users"],
         ["read", "bill", "GET /v1/cdrs/export"],
     ]);
     assert_eq!(json!(told), expected);
@@ -182,7 +182,7 @@ async fn without_a_majority_an_operator_looks_and_bans_and_changes_nothing_else(
         (&secret, "GET /v1/calls?consistency=stale", 200),
         (&secret, "POST /v1/bans/198.51.100.9", 201),
         (&secret, "POST /v1/nodes/2/drain", 503),
-        (TOKEN, "POST /v1/key", 503),
+        (TOKEN, "POST /v1/key/rotate", 503),
         ("hlt_made_elsewhere", "GET /v1/nodes", 503),
     ] {
         assert_eq!(status(&fake, secret, line).await, expected, "{line}");
@@ -237,7 +237,7 @@ async fn a_tenant_has_its_own_figures_and_none_of_carriers() {
     let secret = fake.access.grant("look", Viewer, Some("acme"));
     let own = send_as(&fake, &secret, request("GET /v1/stats?by=tenant")).await.json();
     assert_eq!(
-        (own["rows"].as_array().unwrap().len(), &own["total"]["figures"]["attempts"]),
+        (own["rows"].as_array().unwrap().len(), &own["total"]["stats"]["attempts"]),
         (1, &json!(1))
     );
     for query in ["?by=pop,trunk", "?trunk=carrier-a", "?tenant=default", "/compare?tenant=default"]

@@ -41,7 +41,7 @@ async fn the_last_node_that_could_take_over_is_not_drained() {
     let last = ask(&fake, Method::POST, "/v1/nodes/1/drain").await;
     assert_eq!(
         (last.status.as_u16(), last.problem().kind.as_str()),
-        (409, "urn:holdline:problem:no-heir")
+        (409, "urn:holdline:problem:no-successor")
     );
     assert_eq!(*fake.draining.lock(), [NodeId(2)].into());
 }
@@ -133,7 +133,7 @@ async fn changes_of_members_say_how_many_may_fail_and_why_they_are_refused() {
     let well = Fake::populated().shared();
     let added = ask(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=witness").await;
     assert_eq!((added.status.as_u16(), added.json()["node"].as_u64()), (201, Some(4)));
-    assert_eq!(added.json()["after"]["may_fail"], 1);
+    assert_eq!(added.json()["after"]["failure_tolerance"], 1);
     let odd = ask(&well, Method::POST, "/v1/members?rpc=127.0.0.14:7060&role=judge").await;
     assert_eq!(odd.status.as_u16(), 400);
     let unknown = ask(&well, Method::POST, "/v1/members/9/promote").await;

@@ -40,7 +40,7 @@ pub struct AlarmView {
     /// What to do about it.
     pub next_step: String,
     /// When it was committed; `null` without an id.
-    pub began_at: Option<Timestamp>,
+    pub started_at: Option<Timestamp>,
     /// `null` while it lasts.
     pub ended_at: Option<Timestamp>,
     /// Who sees to it.
@@ -94,7 +94,7 @@ impl AlarmView {
     pub fn new(alarm: &Alarm, silenced_until: Option<Millis>) -> Self {
         Self {
             id: Some(alarm.id),
-            began_at: Some(time::format(alarm.began_at)),
+            started_at: Some(time::format(alarm.began_at)),
             ended_at: alarm.ended_at.map(time::format),
             acknowledged: alarm.acknowledged.as_ref().map(|note| AcknowledgementView {
                 by: note.by.to_string(),
@@ -116,7 +116,7 @@ impl From<&Finding> for AlarmView {
             severity: finding.severity.as_str().to_owned(),
             cause: finding.cause.clone(),
             next_step: finding.next_step.clone(),
-            began_at: None,
+            started_at: None,
             ended_at: None,
             acknowledged: None,
             silenced_until: None,

@@ -90,11 +90,11 @@ impl From<AuditEntry> for AuditEntryView {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AuditLogView {
     /// For how many seconds.
-    pub keep_s: u64,
+    pub retention_s: u64,
     /// How many MiB of each kind, at most.
     pub max_mib: u64,
     /// The number of the newest entry.
-    pub last: u64,
+    pub last_seq: u64,
     /// One for each kind.
     pub chains: Vec<AuditChainView>,
 }
@@ -112,7 +112,7 @@ pub struct AuditChainView {
     /// How many were purged before their time, for lack of room.
     pub evicted: u64,
     /// The number of the last one that was purged; 0 if none was.
-    pub purged: u64,
+    pub last_purged_seq: u64,
     /// Its hash: the `previous` of the oldest one.
     pub anchor: String,
     /// The hash of the newest one.
@@ -127,11 +127,11 @@ impl From<AuditLog> for AuditLogView {
                 entries: chain.entries,
                 bytes: chain.bytes,
                 evicted: chain.evicted,
-                purged: chain.purged,
+                last_purged_seq: chain.purged,
                 anchor: hex::encode(chain.anchor),
                 head: hex::encode(chain.head),
             });
-        let (keep_s, max_mib) = (log.retention.keep_ms / 1_000, log.retention.max_bytes >> 20);
-        Self { keep_s, max_mib, last: log.last, chains: chains.collect() }
+        let (retention_s, max_mib) = (log.retention.keep_ms / 1_000, log.retention.max_bytes >> 20);
+        Self { retention_s, max_mib, last_seq: log.last, chains: chains.collect() }
     }
 }

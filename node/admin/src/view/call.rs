@@ -19,7 +19,7 @@ pub struct CallView {
     pub id: String,
     /// `inviting`, `answered`, `confirmed` or `finished`.
     #[schema(value_type = words::CallPhase)]
-    pub phase: String,
+    pub state: String,
     /// The slot it belongs to.
     pub slot: u16,
     /// Who acts for it now; `null` if its slot is not known here.
@@ -67,12 +67,12 @@ pub struct CallDetailView {
     /// The status of the last provisional answer.
     pub early_status: Option<u16>,
     /// Why it is being given up before an answer: `caller`, `no_answer` or `admin`.
-    #[schema(value_type = Option<words::GivingUp>)]
-    pub giving_up: Option<String>,
+    #[schema(value_type = Option<words::CancelReason>)]
+    pub cancel_reason: Option<String>,
     /// When it is given up if nobody answers; `null` if only its record is left.
-    pub answer_by: Option<Timestamp>,
+    pub answer_deadline: Option<Timestamp>,
     /// When the switch ends it; `null` without a limit.
-    pub end_by: Option<Timestamp>,
+    pub end_deadline: Option<Timestamp>,
     /// How it ended.
     pub end: Option<CallEndView>,
 }
@@ -130,7 +130,7 @@ pub struct CallEndView {
     pub at: Timestamp,
     /// `caller`, `callee`, `admin`, `timer` or `switch`.
     #[schema(value_type = words::HangupSide)]
-    pub by: String,
+    pub hangup_by: String,
     /// The SIP status that says best why.
     pub status: u16,
     /// The same in words.
@@ -138,7 +138,7 @@ pub struct CallEndView {
     /// Its call detail record.
     pub cdr: String,
     /// When this tombstone may go.
-    pub forget_at: Timestamp,
+    pub expires_at: Timestamp,
 }
 
 impl CallView {
@@ -149,7 +149,7 @@ impl CallView {
         let target = record.targets.get(usize::from(record.attempt));
         Self {
             id: record.call.to_string(),
-            phase: phase(record.phase).to_owned(),
+            state: phase(record.phase).to_owned(),
             slot: record.call.slot.0,
             owner: slot.map(|slot| slot.owner.0),
             tenant: admission.tenant.to_string(),
@@ -181,9 +181,9 @@ impl CallDetailView {
             callee: LegView::callee(record),
             targets: targets(record),
             early_status: record.early.last().map(|early| early.status),
-            giving_up: record.cancel.map(|cause| giving_up(cause).to_owned()),
-            answer_by: Some(time::format(record.answer_by)),
-            end_by: answer.and_then(|answer| answer.end_by).map(time::format),
+            cancel_reason: record.cancel.map(|cause| cancel_reason(cause).to_owned()),
+            answer_deadline: Some(time::format(record.answer_by)),
+            end_deadline: answer.and_then(|answer| answer.end_by).map(time::format),
             end: record
                 .end
                 .as_ref()
@@ -203,7 +203,7 @@ impl From<&Cdr> for CallDetailView {
         Self {
             call: CallView {
                 id: cdr.call.to_string(),
-                phase: phase(Phase::Finished).to_owned(),
+                state: phase(Phase::Finished).to_owned(),
                 slot: cdr.call.slot.0,
                 owner: cdr.owners.last().map(|owner| owner.node.0),
                 tenant: cdr.tenant.to_string(),
@@ -224,9 +224,9 @@ impl From<&Cdr> for CallDetailView {
             callee: leg(&cdr.callee_call_id),
             targets: Vec::new(),
             early_status: None,
-            giving_up: None,
-            answer_by: None,
-            end_by: None,
+            cancel_reason: None,
+            answer_deadline: None,
+            end_deadline: None,
             end: Some(CallEndView::new(cdr.ended_at, cdr.hangup_by, &cdr.cause, cdr.id)),
         }
     }
@@ -236,11 +236,11 @@ impl CallEndView {
     fn new(at: Millis, by: HangupBy, cause: &Cause, cdr: CdrId) -> Self {
         Self {
             at: time::format(at),
-            by: by.as_str().to_owned(),
+            hangup_by: by.as_str().to_owned(),
             status: cause.status,
             cause: cause.text.to_string(),
             cdr: cdr.to_string(),
-            forget_at: time::format(at.plus_ms(limits::TOMBSTONE_MS)),
+            expires_at: time::format(at.plus_ms(limits::TOMBSTONE_MS)),
         }
     }
 }
@@ -319,7 +319,7 @@ pub(super) const fn phase(phase: Phase) -> &'static str {
     }
 }
 
-pub(super) const fn giving_up(cause: CancelCause) -> &'static str {
+pub(super) const fn cancel_reason(cause: CancelCause) -> &'static str {
     match cause {
         CancelCause::Caller => "caller",
         CancelCause::NoAnswer => "no_answer",

@@ -17,7 +17,7 @@ pub struct CdrView {
     pub id: String,
     /// The call.
     pub call: String,
-    /// Whose call it was: what `account` selects.
+    /// Whose call it was: what `tenant` selects.
     pub tenant: String,
     /// The trunk it came from.
     pub trunk_in: String,
@@ -71,9 +71,9 @@ pub struct AttemptView {
     /// When it was sent.
     pub sent_ms: u32,
     /// When the first provisional answer other than 100 came.
-    pub rang_ms: Option<u32>,
+    pub ringing_ms: Option<u32>,
     /// When its final answer came, or it was given up for its silence.
-    pub over_ms: Option<u32>,
+    pub ended_ms: Option<u32>,
     /// Its final answer, as received.
     pub status: Option<u16>,
 }
@@ -81,7 +81,7 @@ pub struct AttemptView {
 impl From<&TrunkAttempt> for AttemptView {
     fn from(attempt: &TrunkAttempt) -> Self {
         let TrunkAttempt { sent_ms, rang_ms, over_ms, status, .. } = *attempt;
-        Self { trunk: attempt.trunk.to_string(), sent_ms, rang_ms, over_ms, status }
+        Self { trunk: attempt.trunk.to_string(), sent_ms, ringing_ms: rang_ms, ended_ms: over_ms, status }
     }
 }
 

@@ -20,11 +20,11 @@ pub struct ClusterHealthView {
     pub reasons: Vec<Reason>,
     /// The checks of `/readyz` that fail at the node that answers, each with its cause.
     #[serde(default)]
-    pub unready: BTreeMap<String, String>,
+    pub failed_checks: BTreeMap<String, String>,
     /// The cluster's name.
     pub cluster: String,
     /// The node that answers.
-    pub answered_by: u64,
+    pub served_by: u64,
     /// The leader, as far as that node knows.
     pub leader: Option<u64>,
     /// Raft's term.
@@ -36,7 +36,7 @@ pub struct ClusterHealthView {
     /// Voters that are alive.
     pub voters_alive: usize,
     /// How many more nodes may fail before calls are not served any more.
-    pub may_fail: usize,
+    pub failure_tolerance: usize,
     /// Index of the last entry known to be committed.
     pub committed_index: u64,
     /// Index of the last entry applied by the node that answers.
@@ -67,15 +67,15 @@ pub struct NodeView {
     /// Its software version; `null` if it never announced itself.
     pub version: Option<String>,
     /// The newest format that it reads; `null` if it has not said so.
-    pub reads_format: Option<u8>,
+    pub max_format: Option<u8>,
     /// When it announced itself.
-    pub up_at: Option<Timestamp>,
+    pub started_at: Option<Timestamp>,
     /// Entries it has not got yet; `null` if the node that answers does not know.
     pub lag: Option<u64>,
     /// Slots it owns.
     pub slots_owned: usize,
     /// Slots whose home it is.
-    pub slots_home: usize,
+    pub slots_preferred: usize,
     /// Calls it owns that are up.
     pub calls: usize,
     /// Its floating SIP addresses.
@@ -98,15 +98,15 @@ impl ClusterHealthView {
         Self {
             status: verdict.status,
             reasons: verdict.reasons,
-            unready: checks.filter_map(|it| Some((it.name.to_owned(), it.fault?))).collect(),
+            failed_checks: checks.filter_map(|it| Some((it.name.to_owned(), it.fault?))).collect(),
             cluster: facts.cluster.to_string(),
-            answered_by: facts.answered_by.0,
+            served_by: facts.served_by.0,
             leader: facts.leader.map(|node| node.0),
             term: facts.term,
             format: facts.format.0,
             quorum: verdict.quorum,
             voters_alive: verdict.voters_alive,
-            may_fail: verdict.may_fail,
+            failure_tolerance: verdict.failure_tolerance,
             committed_index: facts.committed_index,
             applied_index: facts.applied_index,
             slots: facts.slots,
@@ -133,11 +133,11 @@ impl NodeView {
             voter: member.voter,
             draining: record.is_some_and(|record| record.draining),
             version: record.map(|record| record.version.clone()),
-            reads_format: member.reads.map(|format| format.0),
-            up_at: record.map(|record| time::format(record.up_at)),
+            max_format: member.reads.map(|format| format.0),
+            started_at: record.map(|record| time::format(record.up_at)),
             lag: member.log_lag,
             slots_owned: member.slots_owned,
-            slots_home: member.slots_home,
+            slots_preferred: member.slots_preferred,
             calls: member.calls,
             sip: record.map(|record| record.sip.clone()).unwrap_or_default(),
             rpc: record.map(|record| record.rpc),

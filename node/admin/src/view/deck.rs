@@ -42,13 +42,13 @@ pub struct DeckFileView {
     /// Those of them that are blocked now.
     pub blocked: usize,
     /// Rates that come into force later.
-    pub later: usize,
+    pub future: usize,
     /// Of the prices.
     pub currency: Option<String>,
     /// The headings, by what they hold.
     pub columns: BTreeMap<String, Vec<String>>,
     /// What of that was named, now or before; the rest is guessed.
-    pub named: Vec<String>,
+    pub explicit_columns: Vec<String>,
     /// What else was guessed, a sentence each.
     pub guesses: Vec<String>,
     /// What is allowed but may be a slip.
@@ -65,11 +65,11 @@ pub struct DeckRateView {
     /// The carrier's name for it.
     pub destination: Option<String>,
     /// The carrier has blocked it, and there are no prices.
-    pub barred: bool,
+    pub blocked: bool,
     /// In force from then on.
-    pub effective: Option<Timestamp>,
+    pub effective_at: Option<Timestamp>,
     /// In force before then.
-    pub expires: Option<Timestamp>,
+    pub expires_at: Option<Timestamp>,
     /// Of the prices.
     pub currency: Option<String>,
     /// Of this call, if the deck has jurisdictions.
@@ -125,9 +125,9 @@ impl From<ImportReport> for DeckFileView {
         let ImportReport { layout, columns, guesses, warnings, rows, prefixes, blocked, later } =
             report;
         let columns = columns.into_iter().map(|(column, at)| (column.to_string(), at)).collect();
-        let named = layout.columns.keys().map(ToString::to_string).collect();
+        let explicit_columns = layout.columns.keys().map(ToString::to_string).collect();
         let currency = layout.currency.map(|currency| currency.to_string());
-        Self { rows, prefixes, blocked, later, currency, columns, named, guesses, warnings }
+        Self { rows, prefixes, blocked, future: later, currency, columns, explicit_columns, guesses, warnings }
     }
 }
 
@@ -147,9 +147,9 @@ impl DeckRateView {
             deck,
             prefix: Some(rate.prefix.to_string()),
             destination: Some(rate.destination().to_owned()).filter(|name| !name.is_empty()),
-            barred: priced.is_none(),
-            effective: (from.0 > 0).then(|| time::format(from)),
-            expires: (until < Tariff::NO_END).then(|| time::format(until)),
+            blocked: priced.is_none(),
+            effective_at: (from.0 > 0).then(|| time::format(from)),
+            expires_at: (until < Tariff::NO_END).then(|| time::format(until)),
             currency,
             jurisdiction: by_state.map(|_| jurisdiction.as_str().to_owned()),
             rate: priced.map(|it| it.rate(jurisdiction).to_string()),

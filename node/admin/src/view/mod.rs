@@ -41,7 +41,7 @@ pub use protection::{BanView, OverloadView, ProtectionView, TokenLeaseView, TopI
 pub use rerouted::{CallMoveView, ReroutedView};
 pub use slot::{OwnerView, SlotView};
 pub use stats::{
-    BreakawayView, FiguresView, StatsComparisonView, StatsPointView, StatsRowView,
+    AnomalyView, CallStatsView, StatsComparisonView, StatsPointView, StatsRowView,
     StatsSubjectView, StatsView, StatusCountView,
 };
 pub use trace::{

@@ -15,13 +15,13 @@ use crate::cluster_api::ProtectionFacts;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BanView {
     /// Who is banned: an address or a block.
-    pub block: String,
+    pub cidr: String,
     /// Until when.
     pub until: Timestamp,
     /// Since when.
     pub since: Timestamp,
     /// The node that made it.
-    pub by: u64,
+    pub node: u64,
     /// `operator`, or what the source had too much of.
     #[schema(value_type = words::BanCause)]
     pub reason: String,
@@ -37,11 +37,11 @@ pub struct TopView {
     #[schema(value_type = words::TopWhat)]
     pub dimension: String,
     /// Over how long they were counted, in milliseconds.
-    pub over_ms: u64,
+    pub window_ms: u64,
     /// How many datagrams or new calls there were in all.
     pub total: u64,
     /// By how much a count may be too high, but for one in fifty.
-    pub error: u64,
+    pub max_error: u64,
     /// How many nodes' counts are in it.
     pub nodes: usize,
     /// The heaviest first.
@@ -69,7 +69,7 @@ pub struct ProtectionView {
     /// New calls since the start that were let in, refused, or emergency calls.
     pub calls_admitted: u64,
     /// See above.
-    pub calls_refused: u64,
+    pub calls_rejected: u64,
     /// See above.
     pub emergency_calls: u64,
     /// Source addresses that the shield remembers.
@@ -107,7 +107,7 @@ pub struct OverloadView {
     /// Whether new calls are limited now.
     pub limited: bool,
     /// New calls per second that are let in; `null`: all.
-    pub calls_per_second: Option<u64>,
+    pub cps_limit: Option<u64>,
     /// The least time that a message waited lately, in microseconds.
     pub queue_us: u64,
     /// The least lateness of a timer lately, in microseconds.
@@ -119,10 +119,10 @@ pub struct OverloadView {
 impl From<&Ban> for BanView {
     fn from(ban: &Ban) -> Self {
         Self {
-            block: ban.block.to_string(),
+            cidr: ban.block.to_string(),
             until: time::format(ban.until),
             since: time::format(ban.at),
-            by: ban.by.0,
+            node: ban.by.0,
             reason: ban.reason.to_string(),
             scope: match ban.scope {
                 BanScope::New => "new",
@@ -144,27 +144,27 @@ impl TopView {
             count: heavy.count,
         };
         let items = items.into_iter().map(item).collect();
-        Self { dimension: dimension.as_str().to_owned(), over_ms, total, error, nodes, items }
+        Self { dimension: dimension.as_str().to_owned(), window_ms: over_ms, total, max_error: error, nodes, items }
     }
 }
 
 impl From<&ProtectionFacts> for ProtectionView {
     fn from(facts: &ProtectionFacts) -> Self {
-        let calls_per_second = match facts.overload {
+        let cps_limit = match facts.overload {
             OverloadState::Open => None,
             OverloadState::Limited { per_second } => Some(per_second),
         };
         Self {
             node: facts.node.0,
             overload: OverloadView {
-                limited: calls_per_second.is_some(),
-                calls_per_second,
+                limited: cps_limit.is_some(),
+                cps_limit,
                 queue_us: facts.load.queue_ns / 1000,
                 lag_us: facts.load.lag_ns / 1000,
                 commit_us: facts.load.commit_ns / 1000,
             },
             calls_admitted: facts.calls.admitted,
-            calls_refused: facts.calls.rejected,
+            calls_rejected: facts.calls.rejected,
             emergency_calls: facts.calls.emergencies,
             sources: facts.sources,
             max_sources: facts.max_sources,

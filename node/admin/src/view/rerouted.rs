@@ -9,9 +9,9 @@ pub struct ReroutedView {
     /// How many were looked at.
     pub calls: u64,
     /// There were more.
-    pub is_sample: bool,
+    pub sampled: bool,
     /// How many of them would have gone elsewhere first.
-    pub elsewhere: u64,
+    pub changed: u64,
     /// From where to where, the most frequent first; 20 at most.
     pub moves: Vec<CallMoveView>,
 }

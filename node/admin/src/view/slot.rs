@@ -13,7 +13,7 @@ pub struct SlotView {
     /// Which slot.
     pub slot: u16,
     /// The node it belongs to when all is well.
-    pub home: u64,
+    pub preferred_owner: u64,
     /// Who acts for it.
     pub owner: u64,
     /// Counts the owners.
@@ -40,7 +40,7 @@ impl From<&SlotRecord> for SlotView {
     fn from(record: &SlotRecord) -> Self {
         Self {
             slot: record.slot.0,
-            home: record.home.0,
+            preferred_owner: record.home.0,
             owner: record.owner.0,
             epoch: record.epoch.0,
             history: record.history.iter().map(OwnerView::from).collect(),

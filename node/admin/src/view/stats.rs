@@ -32,7 +32,7 @@ pub struct StatsSubjectView {
     /// The trunk that was tried.
     pub trunk: Option<String>,
     /// The trunk that the calls came from.
-    pub source: Option<String>,
+    pub trunk_in: Option<String>,
     /// Whose calls.
     pub tenant: Option<String>,
     /// What the dialled numbers begin with.
@@ -47,11 +47,11 @@ pub struct StatsRowView {
     /// Whose.
     pub subject: StatsSubjectView,
     /// Over the whole period.
-    pub figures: FiguresView,
+    pub stats: CallStatsView,
     /// Calls that are up or being set up now, whatever the period.
-    pub calls_now: u64,
+    pub active_calls: u64,
     /// Calls begun per second over the last ten seconds; `null` where the peaks are.
-    pub cps_now: Option<f64>,
+    pub current_cps: Option<f64>,
     /// One for each `step` of the period, the oldest first; empty without `step`.
     pub series: Vec<StatsPointView>,
 }
@@ -62,12 +62,12 @@ pub struct StatsPointView {
     /// Its begin.
     pub at: Timestamp,
     /// Of the calls that began in it.
-    pub figures: FiguresView,
+    pub stats: CallStatsView,
 }
 
 /// Counts, and what follows from them. A ratio or a mean of nothing is `null`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct FiguresView {
+pub struct CallStatsView {
     /// Attempts that have their final status.
     pub attempts: u64,
     /// Those that have none yet. They are in no ratio.
@@ -121,18 +121,18 @@ pub struct StatsComparisonView {
     /// Why calls are missing, in a sentence; `null` if none are.
     pub incomplete: Option<String>,
     /// Trunks, destinations and pairs of them that had calls enough to be judged.
-    pub judged: usize,
+    pub evaluated: usize,
     /// That which has harmed most calls first.
-    pub breakaways: Vec<BreakawayView>,
+    pub anomalies: Vec<AnomalyView>,
 }
 
 /// A figure that has become worse than chance explains, and still is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct BreakawayView {
+pub struct AnomalyView {
     /// Whose.
     pub subject: StatsSubjectView,
     /// `ASR`, `NER` or `PDD`.
-    pub figure: String,
+    pub metric: String,
     /// Since when.
     pub since: Timestamp,
     /// The failure that has grown most; `null` for PDD.
@@ -140,9 +140,9 @@ pub struct BreakawayView {
     /// `+33 by carrier-b: ASR 61 → 12 %, 503 since 14:02 UTC`.
     pub summary: String,
     /// Until then.
-    pub before: FiguresView,
+    pub before: CallStatsView,
     /// From then on.
-    pub after: FiguresView,
+    pub after: CallStatsView,
 }
 
 impl From<&StatsReport> for StatsView {
@@ -163,8 +163,8 @@ impl From<&holdline_stats::Comparison> for StatsComparisonView {
         Self {
             from: time::format(comparison.from),
             incomplete: incomplete(comparison.coverage),
-            judged: comparison.judged,
-            breakaways: comparison.breakaways.iter().map(Into::into).collect(),
+            evaluated: comparison.judged,
+            anomalies: comparison.breakaways.iter().map(Into::into).collect(),
         }
     }
 }
@@ -175,7 +175,7 @@ impl From<&Subject> for StatsSubjectView {
         Self {
             name: subject.to_string(),
             trunk: of(Dimension::Trunk),
-            source: of(Dimension::Source),
+            trunk_in: of(Dimension::Source),
             tenant: of(Dimension::Tenant),
             destination: of(Dimension::Destination),
             pop: of(Dimension::Pop),
@@ -188,18 +188,18 @@ impl From<&FigureRow> for StatsRowView {
         let series = row
             .series
             .iter()
-            .map(|(at, figures)| StatsPointView { at: time::format(*at), figures: figures.into() });
+            .map(|(at, figures)| StatsPointView { at: time::format(*at), stats: figures.into() });
         Self {
             subject: (&row.subject).into(),
-            figures: (&row.figures).into(),
-            calls_now: row.calls_now,
-            cps_now: row.cps_now,
+            stats: (&row.figures).into(),
+            active_calls: row.calls_now,
+            current_cps: row.cps_now,
             series: series.collect(),
         }
     }
 }
 
-impl From<&Figures> for FiguresView {
+impl From<&Figures> for CallStatsView {
     fn from(Figures { tally, peak }: &Figures) -> Self {
         let mut statuses: Vec<_> =
             tally.statuses().map(|(status, count)| StatusCountView { status, count }).collect();
@@ -226,11 +226,11 @@ impl From<&Figures> for FiguresView {
     }
 }
 
-impl From<&Breakaway> for BreakawayView {
+impl From<&Breakaway> for AnomalyView {
     fn from(breakaway: &Breakaway) -> Self {
         Self {
             subject: (&breakaway.subject).into(),
-            figure: breakaway.figure.as_str().to_owned(),
+            metric: breakaway.figure.as_str().to_owned(),
             since: time::format(breakaway.since),
             status: breakaway.status,
             summary: breakaway.to_string(),

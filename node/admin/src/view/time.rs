@@ -54,7 +54,8 @@ pub fn parse(text: &str) -> Option<Millis> {
     if let Ok(ms) = text.parse() {
         return Some(Millis(ms));
     }
-    let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
+    let midnight = || OffsetDateTime::parse(&format!("{text}T00:00:00Z"), &Rfc3339);
+    let time = OffsetDateTime::parse(text, &Rfc3339).or_else(|_| midnight()).ok()?;
     u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok().map(Millis)
 }
 
@@ -73,6 +74,7 @@ mod tests {
     fn text_and_number_are_the_same_time() {
         let at = Millis(1_795_392_000_123);
         assert_eq!(&*format(at), "2026-11-23T00:00:00.123Z");
+        assert_eq!(parse("2026-11-23"), Some(Millis(1_795_392_000_000)));
         for text in ["2026-11-23T00:00:00.123Z", "2026-11-23T01:00:00.123+01:00", "1795392000123"] {
             assert_eq!(parse(text), Some(at), "{text}");
         }
@@ -81,7 +83,7 @@ mod tests {
     #[test]
     fn what_is_no_time_is_none() {
         for text in
-            ["", "yesterday", "2026-11-23", "1969-12-31T23:59:59Z", "-5", "2026-13-01T00:00:00Z"]
+            ["", "yesterday", "2026-11", "1969-12-31T23:59:59Z", "-5", "2026-13-01T00:00:00Z"]
         {
             assert_eq!(parse(text), None, "{text}");
         }

@@ -76,7 +76,7 @@ pub struct TraceRowView {
     /// The same message went this way before.
     pub retransmission: bool,
     /// Transport and addresses of a message: `UDP 192.0.2.7:5060 → 192.0.2.1:5060`.
-    pub hop: Option<String>,
+    pub flow: Option<String>,
     /// The message as it is kept, with `\n` between its lines. A tenant's token gets none of the callee's leg.
     pub message: Option<String>,
 }
@@ -109,7 +109,7 @@ impl From<Ladder> for TraceView {
             text: row.text,
             status: row.status,
             retransmission: row.is_retransmission,
-            hop: row.message.as_ref().map(|message| {
+            flow: row.message.as_ref().map(|message| {
                 let (from, to) = message.ends();
                 format!("{} {from} → {to}", message.hop.transport)
             }),

@@ -21,14 +21,14 @@ pub struct TrunkView {
     /// Where calls to it go: an address, or a name.
     pub address: String,
     /// Where its name leads, in the order of priorities; empty if it has none.
-    pub leads_to: Vec<TrunkServerView>,
+    pub resolves_to: Vec<TrunkServerView>,
     /// Why its name leads nowhere, if so.
     pub lookup_error: Option<String>,
     /// Whether calls are sent to it: `open`, `trial`, `shut` or `disabled`.
     #[schema(value_type = words::TrunkState)]
     pub state: String,
     /// When calls are sent to it on trial, if it is shut and that is known.
-    pub shut_until: Option<Timestamp>,
+    pub down_until: Option<Timestamp>,
     /// Since when an administrator keeps calls from it, if one does.
     pub disabled_since: Option<Timestamp>,
     /// Whether it is asked by OPTIONS whether it is there.
@@ -56,21 +56,21 @@ pub struct TrunkServerView {
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<SocketAddr>,
     /// Those with a lower number are tried first; from 1.
-    pub rank: usize,
+    pub priority: usize,
     /// Its share among those of one rank.
     pub weight: u16,
 }
 
 fn servers(location: &Location) -> Vec<TrunkServerView> {
-    let view = |rank: usize, server: &LocatedServer| TrunkServerView {
+    let view = |priority: usize, server: &LocatedServer| TrunkServerView {
         server: server.name.clone(),
         transport: server.transport.param().to_owned(),
         addresses: server.addresses.iter().map(|ip| SocketAddr::new(*ip, server.port)).collect(),
-        rank,
+        priority,
         weight: server.weight,
     };
     let groups = location.groups.iter().zip(1_usize..);
-    groups.flat_map(|(group, rank)| group.iter().map(move |server| view(rank, server))).collect()
+    groups.flat_map(|(group, priority)| group.iter().map(move |server| view(priority, server))).collect()
 }
 
 impl From<&TrunkFacts> for TrunkView {
@@ -83,7 +83,7 @@ impl From<&TrunkFacts> for TrunkView {
             (None, Some(state)) => state.as_str(),
             (None, None) => TrunkState::Up.as_str(),
         };
-        let shut_until = match current {
+        let down_until = match current {
             Some(TrunkState::Down { until }) => *until,
             Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => None,
         };
@@ -91,13 +91,13 @@ impl From<&TrunkFacts> for TrunkView {
             name: facts.name.to_string(),
             tenant: facts.tenant.to_string(),
             address: facts.address.clone(),
-            leads_to: match &facts.leads_to {
+            resolves_to: match &facts.resolves_to {
                 Some(Ok(location)) => servers(location),
                 Some(Err(_)) | None => Vec::new(),
             },
-            lookup_error: facts.leads_to.as_ref().and_then(|found| found.as_ref().err().cloned()),
+            lookup_error: facts.resolves_to.as_ref().and_then(|found| found.as_ref().err().cloned()),
             state: state.to_owned(),
-            shut_until: shut_until.map(time::format),
+            down_until: down_until.map(time::format),
             disabled_since: facts.disabled_since.map(time::format),
             probed: facts.is_probed,
             prober: health.and_then(|health| health.prober).map(|node| node.0),

@@ -56,7 +56,7 @@ pub struct BindingView {
     /// What the device was promised, in seconds.
     pub granted_s: u32,
     /// When it ends unless it is refreshed.
-    pub ends_at: Timestamp,
+    pub expires_at: Timestamp,
 }
 
 impl From<&UserRecord> for UserView {
@@ -93,7 +93,7 @@ impl From<&Binding> for BindingView {
             local: binding.hop.local.to_string(),
             registered_at: time::format(binding.at),
             granted_s: binding.granted_s,
-            ends_at: time::format(binding.until),
+            expires_at: time::format(binding.until),
         }
     }
 }

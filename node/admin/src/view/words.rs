@@ -49,7 +49,7 @@ words! {
         Disposition::Failed,
         Disposition::Canceled,
     ].map(Disposition::as_str);
-    GivingUp = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin].map(call::giving_up);
+    CancelReason = [CancelCause::Caller, CancelCause::NoAnswer, CancelCause::Admin].map(call::cancel_reason);
     HangupSide = [
         HangupBy::Caller,
         HangupBy::Callee,
@@ -63,7 +63,7 @@ words! {
         TransferReason::Formed,
         TransferReason::Failure,
         TransferReason::Drain,
-        TransferReason::HandBack,
+        TransferReason::Failback,
         TransferReason::Restart,
     ].map(TransferReason::as_str);
     SipTransport = Transport::ALL.map(Transport::param);

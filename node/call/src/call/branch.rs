@@ -7,7 +7,7 @@
 //! to be over. The best failure is the caller's, if all fail; a 6xx ends the search for all.
 
 use holdline_model::{
-    Attempt, BranchFailure, BranchOver, CallChange, Cause, Disposition, Fail, HangupBy, Millis,
+    EndReason, Attempt, BranchFailure, BranchOver, CallChange, Cause, Disposition, Fail, HangupBy, Millis,
     Phase, Side, Target, Transport,
 };
 use holdline_sip::message::Message;
@@ -500,10 +500,7 @@ fn redirected_after(best: &BranchFailure, redirection: &Message) -> Fail {
     Fail {
         attempt,
         by: HangupBy::Switch,
-        cause: Cause {
-            status: status_of(redirection),
-            text: format!("redirected elsewhere after {status}").into(),
-        },
+        cause: EndReason::NextContact.cause_with(status_of(redirection), status),
         disposition: disposition(status),
         response: redirection.bytes().clone(),
         late_answer: None,
@@ -526,7 +523,7 @@ fn failed_with(best: BranchFailure) -> Fail {
         Err(_) => Fail {
             attempt,
             by: HangupBy::Timer,
-            cause: Cause { status: REQUEST_TIMEOUT, text: "no trunk or device responded".into() },
+            cause: EndReason::NoResponse.cause(REQUEST_TIMEOUT),
             disposition: Disposition::NoAnswer,
             response,
             late_answer: None,
@@ -537,7 +534,7 @@ fn failed_with(best: BranchFailure) -> Fail {
 /// What the bill says of a failure.
 fn reason(status: u16, message: &Message) -> &str {
     let is_as_received = message.status() == Some(status);
-    if is_as_received { messages::reason_of(message) } else { "the trunk rejected our credentials" }
+    if is_as_received { messages::reason_of(message) } else { EndReason::CredentialsRejected.text() }
 }
 
 /// The lower, the better for the caller (RFC 3261 section 16.7, step 6): a 6xx, then the lowest class, and

@@ -2,7 +2,7 @@
 //! 13.2.2.4, 13.3.1.4 and 15).
 
 use bytes::Bytes;
-use holdline_model::{AckSeen, CallChange, Cause, End, HangupBy, Phase, Side};
+use holdline_model::{EndReason, AckSeen, CallChange, Cause, End, HangupBy, Phase, Side};
 use holdline_sip::message::Message;
 
 use super::call_event::CallEvent;
@@ -23,8 +23,7 @@ impl Call {
             CallEvent::Cancel(request) => self.reply_ok(ctx, &request),
             CallEvent::Bye(side, request) => self.hung_up(ctx, side, CallEvent::Bye(side, request)),
             CallEvent::HangUp => {
-                let text = "hung up by an administrator";
-                self.end_both(ctx, HangupBy::Admin, 200, text, CallEvent::HangUp);
+                self.end_both(ctx, HangupBy::Admin, 200, EndReason::AdminHangup, CallEvent::HangUp);
             }
             CallEvent::Through(side, request) => self.count(ctx, side, request),
             CallEvent::Updated { from, number, message } => {
@@ -113,7 +112,7 @@ impl Call {
         let session_by = self.record.answer.as_ref().and_then(|answer| answer.session_by);
         if session_by.is_some_and(|at| at <= ctx.now) {
             // RFC 4028 section 10: nobody has refreshed it.
-            let cause = Cause { status: 408, text: "session expired".into() };
+            let cause = EndReason::SessionExpired.cause(408);
             let end = self.end(HangupBy::Timer, cause);
             self.propose(ctx, CallChange::End(end), None);
             return true;
@@ -145,12 +144,12 @@ impl Call {
 
     fn hung_up(&mut self, ctx: &mut Ctx<'_>, side: Side, trigger: CallEvent) {
         let CallEvent::Bye(_, request) = &trigger else { return };
-        let (by, text) = match side {
-            Side::Caller => (HangupBy::Caller, "hung up by the caller"),
-            Side::Callee => (HangupBy::Callee, "hung up by the callee"),
+        let (by, reason) = match side {
+            Side::Caller => (HangupBy::Caller, EndReason::CallerHangup),
+            Side::Callee => (HangupBy::Callee, EndReason::CalleeHangup),
         };
         let number = request.message.cseq().number;
-        let cause = Cause { status: 200, text: text.into() };
+        let cause = reason.cause(200);
         let mut end = self.end(by, cause);
         end.bye_cseq = Some(number);
         // The BYE goes on with the number that it has in the other dialog.
@@ -184,7 +183,7 @@ impl Call {
 
     /// The call has lasted as long as it may.
     fn end_by_duration(&mut self, ctx: &mut Ctx<'_>) {
-        let cause = Cause { status: 200, text: "maximum duration reached".into() };
+        let cause = EndReason::MaxDuration.cause(200);
         let end = self.end(HangupBy::Timer, cause);
         self.propose(ctx, CallChange::End(end), None);
     }
@@ -194,10 +193,10 @@ impl Call {
         ctx: &mut Ctx<'_>,
         by: HangupBy,
         status: u16,
-        text: &str,
+        reason: EndReason,
         trigger: CallEvent,
     ) {
-        let cause = Cause { status, text: text.into() };
+        let cause = reason.cause(status);
         let mut end = self.end(by, cause);
         if let CallEvent::Gone { side, status: 481 } = &trigger {
             // It has no dialog that a BYE could end.

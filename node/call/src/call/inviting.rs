@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    Attempt, BranchFailure, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, Dialog,
+    Attempt, BranchFailure, CallChange, CalleeAnswer, Cancel, CancelCause, EndReason, Dialog,
     Disposition, Early, Fail, HangupBy, Side, Target, limits,
 };
 use holdline_sip::message::{Message, Method};
@@ -184,11 +184,10 @@ impl Call {
         let Redirected::Number(uri, _) = to else { return None };
         let is_open = !self.is_forking() && !self.is_given_up();
         let is_followed = is_open && *by == attempt && is_redirection(message);
-        let text = format!("redirected to {}", Routing::number(uri));
         is_followed.then(|| Fail {
             attempt,
             by: HangupBy::Switch,
-            cause: Cause { status: status_of(message), text: text.into() },
+            cause: EndReason::Redirected.cause_with(status_of(message), Routing::number(uri)),
             disposition: Disposition::Failed,
             response: message.bytes().clone(),
             late_answer: None,
@@ -326,19 +325,19 @@ impl Call {
 
 /// How a call ends that was given up before an answer. The final answer is ours.
 pub(super) fn given_up(cause: CancelCause, attempt: u16) -> Fail {
-    let (by, status, text, disposition) = match cause {
-        CancelCause::Caller => (HangupBy::Caller, 487, "canceled", Disposition::Canceled),
+    let (by, status, reason, disposition) = match cause {
+        CancelCause::Caller => (HangupBy::Caller, 487, EndReason::Canceled, Disposition::Canceled),
         CancelCause::NoAnswer => {
-            (HangupBy::Timer, REQUEST_TIMEOUT, "not answered before the ring timeout", Disposition::NoAnswer)
+            (HangupBy::Timer, REQUEST_TIMEOUT, EndReason::NoAnswer, Disposition::NoAnswer)
         }
         CancelCause::Admin => {
-            (HangupBy::Admin, 480, "hung up by an administrator", Disposition::Failed)
+            (HangupBy::Admin, 480, EndReason::AdminHangup, Disposition::Failed)
         }
     };
     Fail {
         attempt,
         by,
-        cause: Cause { status, text: text.into() },
+        cause: reason.cause(status),
         disposition,
         response: Bytes::new(),
         late_answer: None,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
-    Attempt, CallChange, CancelCause, Cause, CdrId, Disposition, Fail, HangupBy, Millis,
+    Attempt, CallChange, CancelCause, EndReason, CdrId, Disposition, Fail, HangupBy, Millis,
 };
 
 use super::{Call, CallFate, Ctx};
@@ -56,7 +56,7 @@ impl Call {
         CallChange::Fail(Box::new(Fail {
             attempt: self.record.attempt,
             by: HangupBy::Switch,
-            cause: Cause { status: 503, text: "concurrent call limit reached on the last trunk".into() },
+            cause: EndReason::TrunkFull.cause(503),
             disposition: Disposition::Failed,
             response: Bytes::new(),
             late_answer: None,
@@ -88,7 +88,7 @@ fn refused(refusal: &LimitRejection) -> Fail {
     Fail {
         attempt: 0,
         by: HangupBy::Switch,
-        cause: Cause { status: refusal.status, text: refusal.class.clone() },
+        cause: EndReason::LimitReached.cause_with(refusal.status, &refusal.class),
         disposition: Disposition::Failed,
         response: Bytes::new(),
         late_answer: None,

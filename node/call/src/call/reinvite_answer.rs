@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, CallChange, Dialog, HangupBy, Hop, Millis, Reinvite, Reinvited, Side,
+    EndReason, AckSeen, CallChange, Dialog, HangupBy, Hop, Millis, Reinvite, Reinvited, Side,
 };
 use holdline_sip::message::Message;
 use holdline_sip::transaction::{InviteClient, InviteServer, InviteServerInput};
@@ -204,18 +204,18 @@ impl Call {
     pub(super) fn reinvite_ack_missing(&mut self, ctx: &mut Ctx<'_>) {
         let unacked = |known: &Reinvite| known.is_success() && !known.acked;
         if self.reinvite_state().is_some_and(unacked) && !self.reinvite_ack.has_come {
-            let text = "no ACK received for a re-INVITE";
-            self.end_both(ctx, HangupBy::Timer, 408, text, CallEvent::ReinviteNoAck);
+            let reason = EndReason::ReinviteAckTimeout;
+            self.end_both(ctx, HangupBy::Timer, 408, reason, CallEvent::ReinviteNoAck);
         }
     }
 
     /// A side's dialog is gone, or it does not answer any more: the call is over.
     pub(super) fn side_gone(&mut self, ctx: &mut Ctx<'_>, side: Side, status: u16) {
-        let text = match side {
-            Side::Caller => "the caller's dialog no longer exists",
-            Side::Callee => "the callee's dialog no longer exists",
+        let reason = match side {
+            Side::Caller => EndReason::CallerGone,
+            Side::Callee => EndReason::CalleeGone,
         };
-        self.end_both(ctx, HangupBy::Switch, status, text, CallEvent::Gone { side, status });
+        self.end_both(ctx, HangupBy::Switch, status, reason, CallEvent::Gone { side, status });
     }
 
     /// Goes on with the INVITE within the dialogs that a predecessor has committed something of;

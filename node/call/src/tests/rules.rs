@@ -144,8 +144,8 @@ fn what_is_refused_has_its_status_and_a_record_that_says_why_whoever_answers() {
         ("030555", "0900123", "", 603, "barred by premium: fraud"),
         ("030666", "069123", "", 607, "barred by blocked"),
         ("anonymous", "069123", "P-Asserted-Identity: <tel:030666>\r\n", 607, "barred by blocked"),
-        ("040555", "069123", "", 403, "caller ID 040555 is not allowed from pbx"),
-        ("030555", "069123", &large, 513, "the headers added by rules are too large"),
+        ("040555", "069123", "", 403, "caller ID not allowed: 040555 from pbx"),
+        ("030555", "069123", &large, 513, "headers added by rules are too large"),
     ] {
         let mut world = ruled(|_| {});
         world.decide = Decide::Withhold;

@@ -189,7 +189,7 @@ impl CdrFilterArgs {
         [
             from,
             to,
-            ("account", self.tenant.clone()),
+            ("tenant", self.tenant.clone()),
             ("caller", self.caller.clone()),
             ("callee", self.callee.clone()),
         ]

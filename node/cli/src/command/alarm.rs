@@ -74,7 +74,7 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
         (kind, subject) = (Some(alarm.kind), Some(alarm.subject));
     }
     let (for_s, comment) = (Some(args.duration_s.to_string()), args.comment.clone());
-    let query = [("kind", kind), ("subject", subject), ("for_s", for_s), ("comment", comment)];
+    let query = [("kind", kind), ("subject", subject), ("duration_s", for_s), ("comment", comment)];
     let answer = client.post(&format!("/v1/silences{}", query_string(&query)))?;
     let mut lines = vec![silenced(&answer.read()?)];
     if let Some(subject) = &args.subject {
@@ -91,7 +91,7 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
 
 fn active(alarm: &AlarmView) -> Vec<String> {
     let AlarmView { kind, subject, severity, cause, next_step, .. } = alarm;
-    let since = alarm.began_at.as_ref().map(|at| format!(", since {} UTC", human::time(at)));
+    let since = alarm.started_at.as_ref().map(|at| format!(", since {} UTC", human::time(at)));
     let (id, severity) = (human::dash(alarm.id), severity.to_uppercase());
     let mut lines = vec![
         format!("{id:<4} {severity} {kind} {subject}{}", since.unwrap_or_default()),
@@ -112,8 +112,8 @@ fn active(alarm: &AlarmView) -> Vec<String> {
 }
 
 fn ended(alarm: &AlarmView) -> Vec<Vec<String>> {
-    let AlarmView { id, kind, subject, severity, cause, began_at, ended_at, .. } = alarm.clone();
-    let [began, ended] = [began_at, ended_at].map(|at| human::dash(at.as_deref().map(human::time)));
+    let AlarmView { id, kind, subject, severity, cause, started_at, ended_at, .. } = alarm.clone();
+    let [began, ended] = [started_at, ended_at].map(|at| human::dash(at.as_deref().map(human::time)));
     vec![vec![human::dash(id), severity, kind, subject, began, ended, cause]]
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn run(
         BanCommand::List => list(&client, target, output)?,
         BanCommand::Add { cidr, duration_s, all } => {
             let scope = if *all { "all" } else { "new" };
-            let path = format!("/v1/bans/{}?for_s={duration_s}&scope={scope}", encoded(cidr));
+            let path = format!("/v1/bans/{}?duration_s={duration_s}&scope={scope}", encoded(cidr));
             let answer = client.post(&path)?;
             if target.output == OutputFormat::Json {
                 output.line(&answer.body)?;
@@ -27,7 +27,7 @@ pub(crate) fn run(
                 let ban: BanView = answer.read()?;
                 output.line(&format!(
                     "{} is banned until {}; calls that are up {}",
-                    ban.block,
+                    ban.cidr,
                     human::time(&ban.until),
                     if *all { "are cut off, too" } else { "go on" }
                 ))?;
@@ -56,11 +56,11 @@ fn list(
     let page: PageView<BanView> = answer.read()?;
     let row = |ban: &BanView| {
         vec![
-            ban.block.clone(),
+            ban.cidr.clone(),
             human::time(&ban.until),
             ban.reason.clone(),
             ban.scope.clone(),
-            ban.by.to_string(),
+            ban.node.to_string(),
         ]
     };
     let header = ["BLOCK", "UNTIL", "REASON", "SCOPE", "BY NODE"];

@@ -39,7 +39,7 @@ fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Re
 fn row(call: &CallView) -> Vec<String> {
     vec![
         call.id.clone(),
-        call.phase.clone(),
+        call.state.clone(),
         human::dash(call.owner),
         human::user(&call.from),
         human::user(&call.to),
@@ -69,7 +69,7 @@ fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         ("call", call.id.clone()),
         (
             "phase",
-            detail.step.map_or(call.phase.clone(), |step| format!("{}, step {step}", call.phase)),
+            detail.step.map_or(call.state.clone(), |step| format!("{}, step {step}", call.state)),
         ),
         ("tenant", call.tenant.clone()),
         ("from", call.from.clone()),
@@ -90,15 +90,15 @@ fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     match &detail.end {
         Some(end) => {
             let at = human::time(&end.at);
-            facts.push(("ended", format!("{at} by {}: {} {}", end.by, end.status, end.cause)));
+            facts.push(("ended", format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause)));
             facts.push(("cdr", end.cdr.clone()));
         }
         None if call.answered_at.is_none() => {
-            let limit = human::dash(detail.answer_by.as_deref().map(human::time));
+            let limit = human::dash(detail.answer_deadline.as_deref().map(human::time));
             facts.push(("deadline", format!("{limit} if not answered")));
         }
         None => {
-            let limit = detail.end_by.as_deref().map_or("no limit".to_owned(), human::time);
+            let limit = detail.end_deadline.as_deref().map_or("no limit".to_owned(), human::time);
             facts.push(("deadline", limit));
         }
     }

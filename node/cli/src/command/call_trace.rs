@@ -162,7 +162,7 @@ impl LadderDrawing {
             *self.drawn.entry(key).or_default() += 1;
             lines.push(self.line(row));
             if let Some((hop, message)) =
-                row.hop.as_ref().zip(row.message.as_ref()).filter(|_| self.has_messages)
+                row.flow.as_ref().zip(row.message.as_ref()).filter(|_| self.has_messages)
             {
                 lines.push(format!("\n    {hop}\n    {}\n", message.replace('\n', "\n    ")));
             }

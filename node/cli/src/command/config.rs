@@ -31,12 +31,12 @@ pub(crate) fn run(
         ConfigCommand::Apply { file, how } => apply(target, file, how, output)?,
         ConfigCommand::Rollback { version, how } => {
             let in_force = current(target)?.version;
-            let back_to = version.or((in_force > 1).then(|| in_force - 1));
-            let back_to = back_to.ok_or(CliError::NoEarlierVersion)?;
+            let rollback_to = version.or((in_force > 1).then(|| in_force - 1));
+            let rollback_to = rollback_to.ok_or(CliError::NoEarlierVersion)?;
             let how = ApplyArgs { if_version: how.if_version.or(Some(in_force)), ..how.clone() };
             send(
                 target,
-                &ConfigBody { back_to: Some(back_to), ..ConfigBody::default() },
+                &ConfigBody { rollback_to: Some(rollback_to), ..ConfigBody::default() },
                 &how,
                 output,
             )?;
@@ -218,10 +218,10 @@ pub(super) fn told(
         output.line(change)?;
     }
     if let Some(hour) = changed.rerouted.filter(|_| !changed.changes.is_empty()) {
-        let sampled = if hour.is_sample { " sampled" } else { "" };
+        let sampled = if hour.sampled { " sampled" } else { "" };
         output.line(&format!(
             "{} of {}{sampled} calls of the last hour would have gone elsewhere",
-            hour.elsewhere, hour.calls
+            hour.changed, hour.calls
         ))?;
         for moved in hour.moves {
             output.line(&format!("  {} → {}: {}", moved.from, moved.to, moved.calls))?;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
 
-use holdline_admin::view::{PageView, ThingView};
+use holdline_admin::view::{PageView, ResourceView};
 use holdline_config::{ConfigSection, is_secret};
 use toml::Value;
 
@@ -28,8 +28,8 @@ pub(super) fn run(
     let answer = AdminClient::new(target)?.get(&format!("{}{name}", path(section)), &[])?;
     match command {
         _ if target.output == OutputFormat::Json => output.line(&answer.body)?,
-        SectionCommand::List => list(&answer.read::<PageView<ThingView>>()?.items, output)?,
-        _ => show(&answer.read::<ThingView>()?.config, output)?,
+        SectionCommand::List => list(&answer.read::<PageView<ResourceView>>()?.items, output)?,
+        _ => show(&answer.read::<ResourceView>()?.config, output)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -88,13 +88,13 @@ pub(super) fn show(keys: &toml::Table, output: &mut Console) -> std::io::Result<
 }
 
 /// A column for each key that any of them has.
-fn list(things: &[ThingView], output: &mut Console) -> std::io::Result<()> {
+fn list(things: &[ResourceView], output: &mut Console) -> std::io::Result<()> {
     let keys = things.iter().flat_map(|thing| thing.config.keys());
     let keys: BTreeSet<&String> = keys.filter(|key| *key != "name").collect();
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let header: Vec<&str> =
         std::iter::once("NAME").chain(titles.iter().map(String::as_str)).collect();
-    let row = |thing: &ThingView| {
+    let row = |thing: &ResourceView| {
         let cells = keys.iter().map(|key| human::dash(thing.config.get(*key).map(cell)));
         std::iter::once(thing.name.clone()).chain(cells).collect()
     };

@@ -92,10 +92,10 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
     let LookupArgs { number: to, caller: from, at, seconds, .. } = *args;
     let Some(file) = &args.file else {
         let query = [
-            ("to", Some(to.to_string())),
-            ("from", from.map(|from| from.to_string())),
+            ("callee", Some(to.to_string())),
+            ("caller", from.map(|from| from.to_string())),
             ("at", at.map(|at| at.to_string())),
-            ("seconds", Some(seconds.to_string())),
+            ("duration_s", Some(seconds.to_string())),
             ("deck", args.deck.clone()),
         ];
         return Ok(AdminClient::new(target)?.get("/v1/rates", &query)?.read()?);
@@ -111,7 +111,7 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
 
 fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> {
     for (column, headings) in &file.columns {
-        let how = if file.named.contains(column) { "named:  " } else { "guessed:" };
+        let how = if file.explicit_columns.contains(column) { "named:  " } else { "guessed:" };
         output.line(&format!("{how} {column} is in column \"{}\"", headings.join("\" + \"")))?;
     }
     for guess in &file.guesses {
@@ -129,7 +129,7 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
 fn show_rates(rates: Vec<DeckRateView>, output: &mut Console) -> Result<(), CliError> {
     let rows = rates.into_iter().map(|it| {
         let rate = match (it.rate, it.jurisdiction, it.interstate.zip(it.intrastate)) {
-            (None, ..) => if it.barred { "blocked" } else { "no rate" }.to_owned(),
+            (None, ..) => if it.blocked { "blocked" } else { "no rate" }.to_owned(),
             (Some(rate), Some(kind), Some((inter, intra))) => {
                 format!("{rate} {kind} (inter {inter}, intra {intra})")
             }
@@ -139,7 +139,7 @@ fn show_rates(rates: Vec<DeckRateView>, output: &mut Console) -> Result<(), CliE
             it.deck,
             dash(it.prefix.map(|prefix| if prefix.is_empty() { "any".to_owned() } else { prefix })),
             dash(it.destination),
-            dash(it.effective.as_deref().map(human::time)),
+            dash(it.effective_at.as_deref().map(human::time)),
             rate,
             dash(it.connect_fee),
             dash(it.minimum_s.zip(it.increment_s).map(|(first, step)| format!("{first}/{step}"))),

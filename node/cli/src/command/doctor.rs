@@ -11,7 +11,7 @@ use crate::{CliError, RED};
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
     let answer = AdminClient::new(target)?.get("/v1/doctor", &[])?;
-    let DoctorView { asked, members, items } = answer.read()?;
+    let DoctorView { responded, members, items } = answer.read()?;
     if target.output == OutputFormat::Json {
         output.line(&answer.body)?;
     } else {
@@ -22,7 +22,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
         }
         let count = if items.is_empty() { "nothing".to_owned() } else { items.len().to_string() };
         output
-            .line(&format!("{asked} of {members} nodes have checked {CHECKED}: {count} to mend"))?;
+            .line(&format!("{responded} of {members} nodes have checked {CHECKED}: {count} to mend"))?;
     }
     Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(RED) })
 }

@@ -28,7 +28,7 @@ pub(crate) fn run(
         };
         node = now;
         let owned = node.slots_owned;
-        let is_done = if draining { owned == 0 } else { owned >= node.slots_home };
+        let is_done = if draining { owned == 0 } else { owned >= node.slots_preferred };
         Ok((!is_done).then(|| format!("node {id} owns {owned} slots")))
     })?;
     if target.output == OutputFormat::Json {
@@ -46,7 +46,7 @@ pub(crate) fn run(
             "node {id} is being drained: {slots} slots with {calls} calls move; see: holdline status --watch"
         )
     } else {
-        format!("node {id} may own slots again: its {} home slots come back to it", node.slots_home)
+        format!("node {id} may own slots again: its {} home slots come back to it", node.slots_preferred)
     };
     output.line(&line)?;
     Ok(ExitCode::SUCCESS)

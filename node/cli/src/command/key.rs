@@ -70,19 +70,19 @@ pub(crate) fn run(
 
 /// Exchanges the cluster's key, and waits until the old one is good no more.
 fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliError> {
-    client.post("/v1/key")?;
+    client.post("/v1/key/rotate")?;
     let (mut last, mut same) = (Vec::new(), 0);
     loop {
         let now: KeyView = client.get("/v1/key", &[])?.read()?;
-        if now.good.len() == 1 && now.waits_for.is_empty() {
+        if now.accepted.len() == 1 && now.pending_nodes.is_empty() {
             output.line(&format!(
                 "the cluster's key is {} now, and the old one is good for nothing: copy cluster.key from a node's data folder to where cluster.key_file is, on every node",
-                now.key
+                now.active
             ))?;
             return Ok(ExitCode::SUCCESS);
         }
-        same = if now.waits_for == last { same + 1 } else { 0 };
-        last = now.waits_for;
+        same = if now.pending_nodes == last { same + 1 } else { 0 };
+        last = now.pending_nodes;
         // All that are up take it within a second.
         if same == 2 && !last.is_empty() {
             let nodes: Vec<_> = last.iter().map(ToString::to_string).collect();

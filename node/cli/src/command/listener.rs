@@ -21,8 +21,8 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
         vec![
             format!("{}{}", listener.address, advertised.unwrap_or_default()),
             listener.transport.clone(),
-            listener.home.to_string(),
-            human::dash(listener.holder),
+            listener.preferred_owner.to_string(),
+            human::dash(listener.owner),
             if listener.open_here { "yes" } else { "no" }.to_owned(),
             human::dash(listener.connections),
         ]

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{ChangedView, MemberChangeView, MemberView, MembersView, ToleranceView};
+use holdline_admin::view::{MembershipChangeView, MemberChangeView, MemberView, MembersView, ToleranceView};
 
 use crate::args::{ClusterTarget, LeaderCommand, MemberCommand, OutputFormat};
 use crate::client::{AdminClient, HttpAnswer, encoded};
@@ -40,7 +40,7 @@ pub(crate) fn run(
         }
         MemberCommand::Remove { id, successor } => {
             confirmed(target, output, &format!("Remove node {id} for good?"))?;
-            let heir = successor.map(|heir| format!("?heir={heir}")).unwrap_or_default();
+            let heir = successor.map(|heir| format!("?successor={heir}")).unwrap_or_default();
             let answer = client.delete(&format!("/v1/members/{id}{heir}"))?;
             say(target, &answer, output, |_| format!("node {id} is removed for good"))?;
         }
@@ -68,7 +68,7 @@ pub(crate) fn leader(
     if target.output == OutputFormat::Json {
         output.line(&answer.body)?;
     } else {
-        let done: ChangedView = answer.read()?;
+        let done: MembershipChangeView = answer.read()?;
         output.line(&format!("node {} leads", done.node))?;
     }
     Ok(ExitCode::SUCCESS)
@@ -78,20 +78,20 @@ fn say(
     target: &ClusterTarget,
     answer: &HttpAnswer,
     output: &mut Console,
-    line: impl FnOnce(&ChangedView) -> String,
+    line: impl FnOnce(&MembershipChangeView) -> String,
 ) -> Result<(), CliError> {
     if target.output == OutputFormat::Json {
         return Ok(output.line(&answer.body)?);
     }
-    let done: ChangedView = answer.read()?;
+    let done: MembershipChangeView = answer.read()?;
     output.line(&line(&done))?;
     output.line(&format!("before: {}", votes(&done.before)))?;
     Ok(output.line(&format!("now:    {}", votes(&done.after)))?)
 }
 
 fn votes(votes: &ToleranceView) -> String {
-    let ToleranceView { voters, alive, needed, may_fail } = votes;
-    format!("{voters} voters, {alive} alive, {needed} needed; {may_fail} more may fail")
+    let ToleranceView { voters, alive, quorum, failure_tolerance } = votes;
+    format!("{voters} voters, {alive} alive, {quorum} needed; {failure_tolerance} more may fail")
 }
 
 fn list(
@@ -105,8 +105,8 @@ fn list(
     }
     let view: MembersView = answer.read()?;
     output.line(&votes(&view.votes))?;
-    for advice in &view.advice {
-        output.line(&format!("  {advice}"))?;
+    for warnings in &view.warnings {
+        output.line(&format!("  {warnings}"))?;
     }
     output.line("")?;
     let header =
@@ -116,7 +116,7 @@ fn list(
         output.line("")?;
         let changes = view.changes.iter();
         let row = |it: &MemberChangeView| {
-            vec![human::time(&it.asked_at), it.change.clone(), it.outcome.clone()]
+            vec![human::time(&it.requested_at), it.change.clone(), it.outcome.clone()]
         };
         output.table(&["ASKED HERE", "CHANGE", "OUTCOME"], &[], changes.map(row).collect())?;
     }
@@ -127,18 +127,18 @@ fn row(member: &MemberView) -> Vec<String> {
     let state = match (member.alive, member.leader) {
         (true, true) => "leader",
         (true, false) => "up",
-        (false, _) if member.standing == "removed" || member.standing == "expected" => "-",
+        (false, _) if member.state == "removed" || member.state == "expected" => "-",
         (false, _) => "down",
     };
     let standing =
-        if member.held && member.standing == "learner" { "held" } else { &member.standing };
+        if member.manual_promotion && member.state == "learner" { "held" } else { &member.state };
     vec![
         member.id.to_string(),
         standing.to_owned(),
         member.role.clone(),
         member.pop.clone(),
         state.to_owned(),
-        if member.safe { "yes" } else { "no" }.to_owned(),
+        if member.failover_ready { "yes" } else { "no" }.to_owned(),
         human::dash(member.lag),
         member.slots_owned.to_string(),
         member.calls.to_string(),

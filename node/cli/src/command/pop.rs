@@ -21,8 +21,8 @@ pub(crate) fn run(
         return Ok(ExitCode::SUCCESS);
     }
     let view: PopsView = answer.read()?;
-    for advice in &view.advice {
-        output.line(advice)?;
+    for warnings in &view.warnings {
+        output.line(warnings)?;
     }
     let header = ["POP", "NODES", "ALIVE", "VOTERS", "WITNESSES", "LEADS", "ROUND TRIPS"];
     output.table(&header, &[2, 3, 4], view.pops.iter().map(row).collect())?;
@@ -33,7 +33,7 @@ pub(crate) fn run(
         .map(|it| vec![it.from.to_string(), it.to.to_string(), millis(it.round_trip_us)]);
     output.table(&["FROM", "TO", "ROUND TRIP"], &[0, 1, 2], trips.collect())?;
     output.line("")?;
-    let fit = view.times_fit_ms;
+    let fit = view.max_round_trip_ms;
     output.line(&format!(
         "This node's times of elections and leases fit round trips of up to {fit} ms."
     ))?;
@@ -50,7 +50,7 @@ fn row(pop: &PopView) -> Vec<String> {
         pop.alive.to_string(),
         pop.voters.to_string(),
         pop.witnesses.to_string(),
-        if pop.leads { "yes" } else { "no" }.to_owned(),
+        if pop.has_leader { "yes" } else { "no" }.to_owned(),
         if trips.is_empty() { "-".to_owned() } else { trips.join(", ") },
     ]
 }

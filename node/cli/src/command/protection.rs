@@ -17,7 +17,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     }
     let view: ProtectionView = answer.read()?;
     let overload = &view.overload;
-    let state = match overload.calls_per_second {
+    let state = match overload.cps_limit {
         None => "lets all new calls in".to_owned(),
         Some(rate) => format!("is overloaded: it lets {rate} new calls per second in"),
     };
@@ -30,7 +30,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     ))?;
     output.line(&format!(
         "  new calls since the start: {} let in, {} refused; {} emergency calls",
-        view.calls_admitted, view.calls_refused, view.emergency_calls
+        view.calls_admitted, view.calls_rejected, view.emergency_calls
     ))?;
     let shield = match view.max_sources {
         0 => "the shield is off".to_owned(),

@@ -38,7 +38,7 @@ fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result
 
 fn row(known: &RegistrationView, binding: &BindingView) -> Vec<String> {
     let from = format!("{} {}", binding.transport, binding.peer);
-    vec![known.aor.clone(), binding.contact.clone(), from, human::time(&binding.ends_at)]
+    vec![known.aor.clone(), binding.contact.clone(), from, human::time(&binding.expires_at)]
 }
 
 fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), CliError> {
@@ -59,7 +59,7 @@ fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), C
             ("registered", human::time(&binding.registered_at)),
             (
                 "ends",
-                format!("{} ({} s granted)", human::time(&binding.ends_at), binding.granted_s),
+                format!("{} ({} s granted)", human::time(&binding.expires_at), binding.granted_s),
             ),
         ] {
             output.line(&format!("{name:<10} {value}"))?;

@@ -35,7 +35,7 @@ pub(crate) fn run(
         pop: args.pop,
         at: args.at.map(|at| at.to_string()),
         headers: args.headers,
-        record: args.cdr,
+        cdr: args.cdr,
     })?;
     let answer = AdminClient::new(target)?.post_body("/v1/route-tests", &body)?;
     if target.output == OutputFormat::Json {

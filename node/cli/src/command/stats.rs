@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use holdline_admin::view::{FiguresView, StatsComparisonView, StatsRowView, StatsView};
+use holdline_admin::view::{CallStatsView, StatsComparisonView, StatsRowView, StatsView};
 
 use crate::args::{ClusterTarget, OutputFormat, PeriodArgs};
 use crate::client::{AdminClient, HttpAnswer};
@@ -14,8 +14,7 @@ use crate::{CliError, ClientError, RED, human};
 pub(crate) struct StatsArgs {
     #[command(subcommand)]
     command: Option<StatsCommand>,
-    /// Group by trunk (the default), source, tenant, destination or pop. Separate several with
-    /// commas
+    /// A row for each trunk (the default), trunk_in, tenant, destination or pop; several with commas
     #[arg(long, value_name = "DIMENSION")]
     by: Option<String>,
     #[command(flatten)]
@@ -28,7 +27,7 @@ pub(crate) struct StatsArgs {
     trunk: Option<String>,
     /// Only calls from this inbound trunk
     #[arg(long, value_name = "NAME")]
-    source: Option<String>,
+    trunk_in: Option<String>,
     /// Only calls of this tenant
     #[arg(long, value_name = "NAME", global = true)]
     tenant: Option<String>,
@@ -65,13 +64,13 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
     if let Some(StatsCommand::Compare { since }) = &args.command {
-        let query = [("before", Some(format!("{since}s"))), ("tenant", args.tenant.clone())];
+        let query = [("since", Some(format!("{since}s"))), ("tenant", args.tenant.clone())];
         let answer = client.get("/v1/stats/compare", &query)?;
         let found: StatsComparisonView = answer.read()?;
         output.line(&if is_json { answer.body } else { in_words(&found).join("\n") })?;
-        return Ok(ExitCode::from(if found.breakaways.is_empty() { 0 } else { RED }));
+        return Ok(ExitCode::from(if found.anomalies.is_empty() { 0 } else { RED }));
     }
-    let usual = if args.trunk.is_some() || args.source.is_some() { "destination" } else { "trunk" };
+    let usual = if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
     let mut by = args.by.as_deref().or(args.step.is_none().then_some(usual));
     let answer = match args.ask(&client, by) {
         // A tenant's token sees no trunks.
@@ -93,12 +92,12 @@ impl StatsArgs {
     fn ask(&self, client: &AdminClient, by: Option<&str>) -> Result<HttpAnswer, ClientError> {
         let query = [
             ("by", by.map(str::to_owned)),
-            ("last", self.period.since.map(|seconds| format!("{seconds}s"))),
+            ("since", self.period.since.map(|seconds| format!("{seconds}s"))),
             ("from", self.period.from.map(|at| at.to_string())),
             ("to", self.period.to.map(|at| at.to_string())),
             ("step", self.step.clone()),
             ("trunk", self.trunk.clone()),
-            ("source", self.source.clone()),
+            ("trunk_in", self.trunk_in.clone()),
             ("tenant", self.tenant.clone()),
             ("destination", self.destination.clone()),
             ("pop", self.pop.clone()),
@@ -120,14 +119,14 @@ impl StatsArgs {
         header.push("FAILURES");
         let mut rows = Vec::new();
         for row in stats.rows.iter().chain([&stats.total]) {
-            rows.push(self.row(row.subject.name.clone(), &row.figures, Some(row)));
-            let points = row.series.iter().skip_while(|it| it.figures.attempts == 0);
+            rows.push(self.row(row.subject.name.clone(), &row.stats, Some(row)));
+            let points = row.series.iter().skip_while(|it| it.stats.attempts == 0);
             rows.extend(
-                points.map(|it| self.row(format!("  {}", human::time(&it.at)), &it.figures, None)),
+                points.map(|it| self.row(format!("  {}", human::time(&it.at)), &it.stats, None)),
             );
         }
         output.table(&header, &right, rows)?;
-        if stats.total.figures.attempts == 0 {
+        if stats.total.stats.attempts == 0 {
             output.note("no call fits: look at the period, and at the spelling of names");
         }
         output
@@ -141,18 +140,18 @@ impl StatsArgs {
         Ok(())
     }
 
-    fn row(&self, name: String, figures: &FiguresView, now: Option<&StatsRowView>) -> Vec<String> {
+    fn row(&self, name: String, figures: &CallStatsView, now: Option<&StatsRowView>) -> Vec<String> {
         let mut row = vec![name];
         row.extend(cells(figures));
         row.push(format!("{:.1}", figures.minutes));
-        row.extend([human::dash(now.map(|it| it.calls_now)), human::dash(figures.calls_peak)]);
+        row.extend([human::dash(now.map(|it| it.active_calls)), human::dash(figures.calls_peak)]);
         if self.wide {
             row.extend([
                 percent(figures.seer_percent),
                 percent(figures.isa_percent),
                 figures.sdc.to_string(),
                 human::dash(figures.pdd_p99_ms.map(human::duration)),
-                human::dash(now.and_then(|it| it.cps_now)),
+                human::dash(now.and_then(|it| it.current_cps)),
                 human::dash(figures.cps_peak),
             ]);
         }
@@ -163,7 +162,7 @@ impl StatsArgs {
 
 fn in_words(found: &StatsComparisonView) -> Vec<String> {
     let mut lines = Vec::new();
-    for it in &found.breakaways {
+    for it in &found.anomalies {
         let filters = [("trunk", &it.subject.trunk), ("destination", &it.subject.destination)];
         let filters = filters
             .iter()
@@ -177,7 +176,7 @@ fn in_words(found: &StatsComparisonView) -> Vec<String> {
         ));
     }
     let from = human::time(&found.from);
-    lines.extend(found.breakaways.is_empty().then(|| match found.judged {
+    lines.extend(found.anomalies.is_empty().then(|| match found.evaluated {
         0 => format!("too few calls since {from} UTC to tell; look further back with --since"),
         judged => format!(
             "nothing has broken away since {from} UTC ({judged} trunks and destinations judged)"
@@ -188,7 +187,7 @@ fn in_words(found: &StatsComparisonView) -> Vec<String> {
 }
 
 /// The main figures, as in [`COLUMNS`].
-pub(crate) fn cells(figures: &FiguresView) -> [String; 6] {
+pub(crate) fn cells(figures: &CallStatsView) -> [String; 6] {
     let time = |ms: Option<u64>| human::dash(ms.map(human::duration));
     [
         figures.attempts.to_string(),
@@ -201,7 +200,7 @@ pub(crate) fn cells(figures: &FiguresView) -> [String; 6] {
 }
 
 /// The most frequent: `12×486 3×503`.
-pub(crate) fn failures(figures: &FiguresView, most: usize) -> String {
+pub(crate) fn failures(figures: &CallStatsView, most: usize) -> String {
     let failures = figures.statuses.iter().filter(|it| it.status >= 300).take(most);
     failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")
 }

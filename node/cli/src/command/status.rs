@@ -33,7 +33,7 @@ pub(crate) fn run(
     let views =
         answers.iter().map(HttpAnswer::read).collect::<Result<Vec<ClusterHealthView>, _>>()?;
     // The leader knows best who is alive.
-    let leads = |view: &ClusterHealthView| view.leader == Some(view.answered_by);
+    let leads = |view: &ClusterHealthView| view.leader == Some(view.served_by);
     let first = views.iter().position(leads).unwrap_or(0);
     let (Some(answer), Some(health)) = (answers.get(first), views.get(first)) else {
         return Err(ClientError::Unreachable { tried: silent }.into());
@@ -54,7 +54,7 @@ pub(crate) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientEr
 
 /// What another node sees otherwise, as reasons.
 fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Reason> {
-    let node = other.answered_by;
+    let node = other.served_by;
     let is_known = |reason: &&Reason| {
         health.reasons.iter().any(|known| {
             let is_its_own = OF_EACH_NODE.contains(&reason.code.as_str());
@@ -104,8 +104,8 @@ fn show(
         "leader {leader}, term {}, {} calls, {} more {} may fail",
         health.term,
         health.calls,
-        health.may_fail,
-        if health.may_fail == 1 { "node" } else { "nodes" }
+        health.failure_tolerance,
+        if health.failure_tolerance == 1 { "node" } else { "nodes" }
     ))?;
     if let Some(line) = format_line(health) {
         output.line(&line)?;
@@ -126,9 +126,9 @@ fn show(
 
 /// Which nodes keep the cluster from going on in a newer format, if any do.
 fn format_line(health: &ClusterHealthView) -> Option<String> {
-    let newest = health.members.iter().filter_map(|node| node.reads_format).max()?;
+    let newest = health.members.iter().filter_map(|node| node.max_format).max()?;
     let behind =
-        health.members.iter().filter(|node| node.reads_format.is_none_or(|it| it < newest));
+        health.members.iter().filter(|node| node.max_format.is_none_or(|it| it < newest));
     let behind: Vec<_> = behind.map(|node| node.id.to_string()).collect();
     (newest > health.format && !behind.is_empty()).then(|| {
         format!(
@@ -158,7 +158,7 @@ fn row(node: &NodeView) -> Vec<String> {
         node.pop.clone(),
         state(node).to_owned(),
         node.slots_owned.to_string(),
-        node.slots_home.to_string(),
+        node.slots_preferred.to_string(),
         node.calls.to_string(),
         human::dash(node.lag),
         human::dash(node.version.as_ref()),

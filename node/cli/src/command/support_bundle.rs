@@ -87,7 +87,7 @@ const KEPT: [&str; 19] = [
     ".trunk.auth",
     ".redirect",
     ".state",
-    ".standing",
+    ".reachability",
     ".kind",
     ".severity",
 ];

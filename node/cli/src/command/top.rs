@@ -28,9 +28,9 @@ pub(crate) fn run(
     output.line(&format!(
         "{} {what} in the last {} at {} {nodes}; a count may be {} too high",
         top.total,
-        human::duration(top.over_ms),
+        human::duration(top.window_ms),
         top.nodes,
-        top.error
+        top.max_error
     ))?;
     let row = |item: &TopItemView| {
         let per_mille = (item.count * 1000).checked_div(top.total).unwrap_or(0).min(1000);

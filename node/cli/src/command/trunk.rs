@@ -62,7 +62,7 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     }
     let TrunkDetailView { trunk, config } = answer.read()?;
     let until =
-        trunk.shut_until.as_deref().map(|at| format!(", on trial from {}", human::time(at)));
+        trunk.down_until.as_deref().map(|at| format!(", on trial from {}", human::time(at)));
     let since = trunk.disabled_since.as_deref().map(|at| format!(" since {}", human::time(at)));
     let probes = match (trunk.probed, trunk.prober) {
         (true, Some(node)) => format!("{}, asked by node {node}", trunk.reachability),
@@ -81,11 +81,11 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     ] {
         output.line(&format!("{fact:<10} {value}"))?;
     }
-    for TrunkServerView { server, transport, addresses, rank, weight } in trunk.leads_to {
+    for TrunkServerView { server, transport, addresses, priority, weight } in trunk.resolves_to {
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         let addresses = addresses.join(", ");
         output.line(&format!(
-            "leads to   {transport} {addresses} ({server}, rank {rank}, weight {weight})"
+            "leads to   {transport} {addresses} ({server}, rank {priority}, weight {weight})"
         ))?;
     }
     if let Some(why) = trunk.lookup_error {

@@ -69,7 +69,7 @@ impl MonitorFeed {
             }
         }
         let stats = self.state.stats.as_ref().ok().filter(|_| self.state.fault.is_none());
-        let rate = stats.and_then(|it| it.total.cps_now).map(|cps| (cps * 10.0).round() as u64);
+        let rate = stats.and_then(|it| it.total.current_cps).map(|cps| (cps * 10.0).round() as u64);
         self.state.rates.push_front(rate);
         self.state.rates.truncate(MAX_RATES);
         self.state.clone()
@@ -103,9 +103,9 @@ impl MonitorFeed {
         self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
         if polls.is_multiple_of(COMPARE_EVERY) {
             let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;
-            self.state.breakaways = found.breakaways.into_iter().map(|it| it.summary).collect();
+            self.state.breakaways = found.anomalies.into_iter().map(|it| it.summary).collect();
         }
-        client.get("/v1/stats?by=trunk&last=5m&limit=1000", &[])?.read()
+        client.get("/v1/stats?by=trunk&since=5m&limit=1000", &[])?.read()
     }
 
     /// Through a tunnel in clear the members' addresses are somebody else's, who must not get the token.

@@ -1,7 +1,7 @@
 //! The monitor's screen: what is wrong first, then nodes, calls per second and trunks. Colour only repeats a word.
 
 use holdline_admin::health::HealthStatus;
-use holdline_admin::view::{FiguresView, StatsRowView};
+use holdline_admin::view::{CallStatsView, StatsRowView};
 use ratatui::Frame;
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Rect};
@@ -28,7 +28,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usi
     frame.render_widget(nodes(state), left);
     rate(frame, state, right);
     frame.render_widget(trunks(state, bottom, scroll), bottom);
-    let help = format!("q quit   ↑↓ scroll   answered by node {}", state.health.answered_by);
+    let help = format!("q quit   ↑↓ scroll   answered by node {}", state.health.served_by);
     frame.render_widget(Line::from(help).dim(), keys);
     if state.fault.is_some() {
         frame.buffer_mut().set_style(middle.union(bottom), Style::new().dim());
@@ -47,7 +47,7 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     let (word, leader) = (status::word(health.status), human::dash(health.leader));
     let first = format!(
         "cluster {} is {word}: leader {leader}, {} calls, {} more may fail",
-        health.cluster, health.calls, health.may_fail
+        health.cluster, health.calls, health.failure_tolerance
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
@@ -74,8 +74,8 @@ fn nodes(state: &MonitorState) -> Table<'static> {
 
 fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
     let total = state.stats.as_ref().ok().map(|it| &it.total);
-    let now = human::dash(total.and_then(|it| it.cps_now));
-    let peak = human::dash(total.and_then(|it| it.figures.cps_peak));
+    let now = human::dash(total.and_then(|it| it.current_cps));
+    let peak = human::dash(total.and_then(|it| it.stats.cps_peak));
     let chart = Sparkline::default().data(state.rates.iter().copied().take(area.width.into()));
     let chart = chart.direction(RenderDirection::RightToLeft).cyan();
     frame
@@ -89,9 +89,9 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
     let row = |name: &str, of: Option<&StatsRowView>| {
         let gate =
             state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
-        let figures = of.map_or_else(FiguresView::default, |it| it.figures.clone());
+        let figures = of.map_or_else(CallStatsView::default, |it| it.stats.clone());
         let mut cells =
-            vec![name.to_owned(), gate.to_owned(), of.map_or(0, |it| it.calls_now).to_string()];
+            vec![name.to_owned(), gate.to_owned(), of.map_or(0, |it| it.active_calls).to_string()];
         cells.extend(stats::cells(&figures).into_iter().take(shown));
         cells.push(stats::failures(&figures, 6));
         (cells, !["", "up"].contains(&gate))

@@ -51,7 +51,7 @@ fn all_nodes_are_asked_and_what_one_sees_otherwise_is_shown() {
 fn what_became_of_a_change_of_the_members_can_be_asked() {
     let text = shown(&serve(Fake::populated()), &["member", "list"]);
     let change =
-        "ASKED HERE           CHANGE         OUTCOME\n2026-11-23 00:00:00  remove node 4  made\n";
+        "ASKED HERE           CHANGE         OUTCOME\n2026-11-23 00:00:00  remove node 4  done\n";
     assert!(text.ends_with(change), "{text}");
 }
 

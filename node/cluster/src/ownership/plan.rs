@@ -2,9 +2,9 @@
 //!
 //! | reason | slots | destination |
 //! |---|---|---|
-//! | `Failure` | the owner is dead or no longer a member | one survivor for each preferred owner |
-//! | `HandBack` | the owner is not the preferred owner | the preferred owner, once it is settled |
-//! | `Drain` | the owner is draining or may no longer own slots | one survivor for each preferred owner |
+//! | `Failure` | the owner is dead, or no member any more | one survivor for all of one home |
+//! | `Failback` | the owner is not the home | the home, once it is settled |
+//! | `Drain` | the owner is draining, or may not own any more | one survivor for all of one home |
 //!
 //! A node is *settled* when it may own slots, is alive, is caught up, is not draining, and has been
 //! up for [`PlanOptions::failback_delay`]. Learners and witnesses never get slots.
@@ -84,7 +84,7 @@ pub fn plan(
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum MoveCause {
     Failure,
-    HandBack,
+    Failback,
     Drain,
 }
 
@@ -92,7 +92,7 @@ impl MoveCause {
     const fn reason(self) -> TransferReason {
         match self {
             Self::Failure => TransferReason::Failure,
-            Self::HandBack => TransferReason::HandBack,
+            Self::Failback => TransferReason::Failback,
             Self::Drain => TransferReason::Drain,
         }
     }
@@ -129,7 +129,7 @@ impl<'a> Planner<'a> {
             // The owner's lease may still be valid, and it might not learn of the move.
             Presence::Suspect => None,
             Presence::Alive if record.owner != record.home && self.is_settled(record.home) => {
-                Some(MoveCause::HandBack)
+                Some(MoveCause::Failback)
             }
             Presence::Alive => (owner.draining || !owner.may_own).then_some(MoveCause::Drain),
         }
@@ -160,7 +160,7 @@ impl<'a> Planner<'a> {
                 && match cause {
                     // The slots have no owner, so any live node will do.
                     MoveCause::Failure => true,
-                    MoveCause::HandBack => false,
+                    MoveCause::Failback => false,
                     // The owner still serves its slots, so they can wait for a healthy node.
                     MoveCause::Drain => !state.draining && state.caught_up && state.node != home,
                 }

@@ -33,7 +33,7 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
                 (table("Severity|Cause|Began|Ended", "None.", &html! { @for alarm in &page.items { tr {
                     td { (badge(Tone::Plain, &alarm.severity)) }
                     td.wrap { (sentence(&alarm.cause)) }
-                    @for at in [&alarm.began_at, &alarm.ended_at] {
+                    @for at in [&alarm.started_at, &alarm.ended_at] {
                         td { @if let Some(at) = at { (moment(at, visitor.now())) } }
                     }
                 } } }))
@@ -61,7 +61,7 @@ fn active(visitor: &Visitor, alarm: &AlarmView) -> Markup {
             p.next { (alarm.next_step) }
             small {
                 (alarm.kind) " · " (alarm.subject)
-                @if let Some(at) = &alarm.began_at { " · since " (moment(at, now)) }
+                @if let Some(at) = &alarm.started_at { " · since " (moment(at, now)) }
                 @if let Some(it) = &alarm.acknowledged { " · acknowledged by " (it.by) " " (it.comment) }
                 @if let Some(at) = &alarm.silenced_until { " · silenced until " (moment(at, now)) }
             }

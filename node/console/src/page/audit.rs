@@ -57,4 +57,4 @@ fn row(visitor: &Visitor, entry: &AuditEntryView) -> Markup {
 }
 
 const KINDS: [(&str, &str); 3] =
-    [("change", "Changes"), ("read", "Reads of personal data"), ("refusal", "Refusals")];
+    [("change", "Changes"), ("read", "Reads of personal data"), ("rejection", "Refusals")];

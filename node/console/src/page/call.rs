@@ -60,7 +60,7 @@ fn facts(visitor: &Visitor, detail: &CallDetailView) -> Markup {
         dt { "Began" } dd { (moment(&call.started_at, now)) }
         @if let Some(at) = &call.answered_at { dt { "Answered" } dd { (moment(at, now)) } }
         @if let Some(end) = &detail.end {
-            dt { "Ended" } dd { (moment(&end.at, now)) " by the " (end.by) ": " (end.status) " " (end.cause) }
+            dt { "Ended" } dd { (moment(&end.at, now)) " by the " (end.hangup_by) ": " (end.status) " " (end.cause) }
         }
         dt { "Owners" }
         dd #owners { @for (place, owner) in detail.owners.iter().enumerate() { div {

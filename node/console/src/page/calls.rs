@@ -53,7 +53,7 @@ pub(super) async fn failed(visitor: &Visitor, query: &PageQuery) -> Markup {
 }
 
 pub(super) fn phase(call: &CallView) -> Markup {
-    match &*call.phase {
+    match &*call.state {
         "inviting" => badge(Tone::Warn, "setting up"),
         "confirmed" => badge(Tone::Good, "talking"),
         "finished" => badge(Tone::Plain, "ended"),

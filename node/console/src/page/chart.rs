@@ -6,7 +6,7 @@ use maud::{Markup, html};
 use crate::text::grouped;
 
 pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
-    let most = series.iter().map(|it| it.figures.attempts).max().unwrap_or(0);
+    let most = series.iter().map(|it| it.stats.attempts).max().unwrap_or(0);
     // An even number with two digits that count.
     let top = most.max(1).next_multiple_of(2 * 10_u64.pow(most.max(10).ilog10() - 1));
     let is_daily = series.iter().all(|it| it.at.contains("T00:00"));
@@ -19,10 +19,10 @@ pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
             div.scale aria-hidden="true" { @for mark in [top, top / 2, 0] { span { (grouped(mark)) } } }
             svg viewBox={ "0 0 " (series.len().max(1) * 5) " " (top) } preserveAspectRatio="none" role="img"
                 aria-label={ "Attempts over time, at most " (most) } {
-                @for (at, point) in series.iter().enumerate().filter(|(_, it)| it.figures.attempts > 0) {
-                    @let (all, answered) = (point.figures.attempts, point.figures.answered);
+                @for (at, point) in series.iter().enumerate().filter(|(_, it)| it.stats.attempts > 0) {
+                    @let (all, answered) = (point.stats.attempts, point.stats.answered);
                     // What NER does not count is the network's fault.
-                    @let reached = (all as f64 * point.figures.ner_percent.unwrap_or(0.0) / 100.0).round() as u64;
+                    @let reached = (all as f64 * point.stats.ner_percent.unwrap_or(0.0) / 100.0).round() as u64;
                     g {
                         title { (when(point)) ": " (answered) " of " (all) " answered" }
                         @for (kind, low, high) in [("answered", 0, answered), ("reached", answered, reached), ("failed", reached, all)] {

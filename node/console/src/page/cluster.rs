@@ -25,7 +25,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
                 div.sites { @for site in sites { div.site {
                     h3 { "Site " (site) }
                     div.nodes { @for it in health.members.iter().filter(|it| it.pop == *site) {
-                        (node(visitor, it, all, health.may_fail))
+                        (node(visitor, it, all, health.failure_tolerance))
                     } }
                 } } }
                 p.legend {
@@ -70,10 +70,10 @@ fn state(node: &NodeView) -> Markup {
     }
 }
 
-fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView], may_fail: usize) -> Markup {
+fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView], failure_tolerance: usize) -> Markup {
     let action = if node.draining { ConsoleAction::Undrain } else { ConsoleAction::Drain };
-    let home = slots.iter().filter(|it| it.home == node.id);
-    let guests = slots.iter().filter(|it| it.owner == node.id && it.home != node.id);
+    let home = slots.iter().filter(|it| it.preferred_owner == node.id);
+    let guests = slots.iter().filter(|it| it.owner == node.id && it.preferred_owner != node.id);
     let moved = home.clone().filter(|it| it.owner != node.id).count();
     html! { article.node.down[!node.alive] id={ "node-" (node.id) } {
         header { h4 { "Node " (node.id) } (state(node)) (action(node.id).button(visitor)) }
@@ -81,18 +81,18 @@ fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView], may_fail: usize)
             dt { "Owns" } dd { (counted(node.slots_owned, "slot")) ", " (counted(node.calls, "call")) }
             dt { "SIP" } dd { @for address in &node.sip { (address) " " } }
             dt { "Version" } dd { (dash(node.version.as_ref())) }
-            @if let Some(at) = &node.up_at { dt { "Started" } dd { (moment(at, visitor.now())) } }
+            @if let Some(at) = &node.started_at { dt { "Started" } dd { (moment(at, visitor.now())) } }
             dt { "Log lag" } dd { (dash(node.lag)) }
         }
         div.slots role="img" aria-label={ (guests.clone().count()) " slots taken over, " (moved) " with other nodes" } {
             @for slot in home.chain(guests) {
-                i.slot.guest[slot.home != node.id].away[slot.owner != node.id]
-                    title={ "Slot " (slot.slot) ": home " (slot.home) ", owner " (slot.owner) } {}
+                i.slot.guest[slot.preferred_owner != node.id].away[slot.owner != node.id]
+                    title={ "Slot " (slot.slot) ": home " (slot.preferred_owner) ", owner " (slot.owner) } {}
             }
         }
         @if node.draining && node.alive { label {
             @if node.slots_owned > 0 { (counted(node.slots_owned, "slot")) " still to move" }
-            @else if node.voter && may_fail == 0 { b { "Do not stop it: the majority needs its vote." } }
+            @else if node.voter && failure_tolerance == 0 { b { "Do not stop it: the majority needs its vote." } }
             @else { "It owns nothing, and can be stopped." }
             progress value=(moved) max=(moved + node.slots_owned) {}
         } }
@@ -111,7 +111,7 @@ fn round_trips(pops: &PopsView, nodes: &[NodeView]) -> Markup {
             th { "Node " (from.id) " " span.muted { (from.pop) } }
             @for to in nodes { td.num { (between(from, to)) } }
         } } }))
-        @for advice in &pops.advice { (notice(Tone::Warn, advice, "")) }
+        @for warnings in &pops.warnings { (notice(Tone::Warn, warnings, "")) }
     }
 }
 

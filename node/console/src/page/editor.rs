@@ -74,7 +74,7 @@ pub(crate) async fn plan(visitor: Visitor, body: Body) -> Result<Html<String>, P
             }))
             @for warning in &plan.warnings { (notice(Tone::Warn, warning, "")) }
             @if let Some(calls) = plan.rerouted.as_ref().filter(|it| it.calls > 0) { div.more {
-                p { "Of " (calls.calls) " calls of the last hour, " (calls.elsewhere) " would have gone elsewhere." }
+                p { "Of " (calls.calls) " calls of the last hour, " (calls.changed) " would have gone elsewhere." }
                 @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
             } }
             div.more { (ConsoleAction::Apply(draft).button(&visitor)) }

@@ -1,6 +1,6 @@
 //! Figures by trunk, tenant, destination or site. `docs/figures.md` says how each is counted.
 
-use holdline_admin::view::{FiguresView, StatsView};
+use holdline_admin::view::{CallStatsView, StatsView};
 use maud::{Markup, html};
 
 use super::{PageQuery, chart};
@@ -13,9 +13,9 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
     let groupings =
         &GROUPINGS[..if visitor.identity.tenant.is_some() { 2 } else { GROUPINGS.len() }];
     let (by, column) = *groupings.iter().find(|it| it.0 == query.by).unwrap_or(&GROUPINGS[0]);
-    let (last, period, step) = *PERIODS.iter().find(|it| it.0 == query.last).unwrap_or(&PERIODS[0]);
+    let (since, period, step) = *PERIODS.iter().find(|it| it.0 == query.since).unwrap_or(&PERIODS[0]);
     let [over_time, in_rows] =
-        [("step", step), ("by", by)].map(|it| [it, ("last", last), ("trunk", &*query.trunk)]);
+        [("step", step), ("by", by)].map(|it| [it, ("since", since), ("trunk", &*query.trunk)]);
     let [total, rows] = [&over_time, &in_rows].map(|it| with_query("/v1/stats", it));
     let (total, rows) =
         tokio::join!(visitor.read::<StatsView>(&total), visitor.read::<StatsView>(&rows));
@@ -24,11 +24,11 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
             (table(&format!("{column}|>Up|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {
                 @for row in &stats.rows { tr {
                     th { (row.subject.name) }
-                    td.num { (grouped(row.calls_now)) }
-                    td.num { (format!("{:.1}", row.figures.minutes)) }
-                    td.num { (percent(row.figures.seer_percent)) }
-                    td.num { (percent(row.figures.isa_percent)) }
-                    (cells(Some(&row.figures)))
+                    td.num { (grouped(row.active_calls)) }
+                    td.num { (format!("{:.1}", row.stats.minutes)) }
+                    td.num { (percent(row.stats.seer_percent)) }
+                    td.num { (percent(row.stats.isa_percent)) }
+                    (cells(Some(&row.stats)))
                 } }
             }))
             @if stats.omitted > 0 { p.more.muted { "And " (stats.omitted) " with fewer attempts." } }
@@ -37,7 +37,7 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
     html! {
         form.filter data-submit="filter" data-page="figures" data-keep {
             (select("By", "by", by, groupings))
-            (select("Last", "last", last, &PERIODS.map(|it| (it.0, it.1))))
+            (select("Last", "since", since, &PERIODS.map(|it| (it.0, it.1))))
             @if visitor.identity.tenant.is_none() { label { "Only to trunk" input name="trunk" value=(query.trunk); } }
             button.primary { "Show" }
         }
@@ -50,13 +50,13 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
 }
 
 pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
-    let (total, all) = (&stats.total, &stats.total.figures);
+    let (total, all) = (&stats.total, &stats.total.stats);
     let peak = |peak: Option<u32>| format!("peak {}", dash(peak.map(|it| grouped(it.into()))));
     html! {
         @if let Some(why) = &stats.incomplete { (notice(Tone::Warn, why, "")) }
         dl.tiles {
-            (tile("Calls up", &grouped(total.calls_now), &peak(all.calls_peak)))
-            (tile("Calls per second", &dash(total.cps_now.map(|it| format!("{it:.1}"))), &peak(all.cps_peak)))
+            (tile("Calls up", &grouped(total.active_calls), &peak(all.calls_peak)))
+            (tile("Calls per second", &dash(total.current_cps.map(|it| format!("{it:.1}"))), &peak(all.cps_peak)))
             (tile("Attempts", &grouped(all.attempts), period))
             (tile("ASR", &percent(all.asr_percent), &format!("NER {}", percent(all.ner_percent))))
             (tile("ACD", &dash(all.acd_ms.map(duration)), &format!("{} minutes", grouped(all.duration_ms / 60_000))))
@@ -66,7 +66,7 @@ pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
 }
 
 /// Those under [`COLUMNS`].
-pub(super) fn cells(figures: Option<&FiguresView>) -> Markup {
+pub(super) fn cells(figures: Option<&CallStatsView>) -> Markup {
     let Some(it) = figures else {
         return html! { @for _ in 0..5 { td.num.muted { "–" } } td {} };
     };
@@ -94,7 +94,7 @@ pub(super) const COLUMNS: &str = ">Attempts|>ASR|>NER|>ACD|>PDD p95|Not answered
 
 const GROUPINGS: &[(&str, &str)] = &[
     ("destination", "Destination"),
-    ("source", "Incoming trunk"),
+    ("trunk_in", "Incoming trunk"),
     ("trunk", "Outgoing trunk"),
     ("tenant", "Tenant"),
     ("pop", "Site"),

@@ -21,7 +21,7 @@ pub(super) fn picture(trace: &TraceView) -> Markup {
             @match row.to {
                 Some(to) => details {
                     summary.rung { (offset(row)) (arrow(trace, row, to)) }
-                    pre { @for text in row.hop.iter().chain(&row.message) { (text.trim_end()) "\n" } }
+                    pre { @for text in row.flow.iter().chain(&row.message) { (text.trim_end()) "\n" } }
                 },
                 None => div.rung { (offset(row)) (note(trace, row)) },
             }

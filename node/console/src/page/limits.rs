@@ -105,12 +105,12 @@ fn caps(limits: &LimitsView) -> Markup {
 fn banned(visitor: &Visitor, bans: &[BanView]) -> Markup {
     html! {
         (table("Source|Why|Scope|Until|", "Nobody is banned.", &html! { @for ban in bans.iter().take(BANS) {
-            tr id={ "ban-" (ban.block) } {
-                th { (ban.block) }
+            tr id={ "ban-" (ban.cidr) } {
+                th { (ban.cidr) }
                 td { (ban.reason) }
                 td { (ban.scope) }
                 td { (moment(&ban.until, visitor.now())) }
-                td.num { (ConsoleAction::LiftBan(ban.block.clone()).button(visitor)) }
+                td.num { (ConsoleAction::LiftBan(ban.cidr.clone()).button(visitor)) }
             }
         } }))
         @if bans.len() > BANS { p.more.muted { "And " (bans.len() - BANS) " more." } }

@@ -14,7 +14,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     let (health, alarms, stats, trunks) = tokio::join!(
         visitor.read::<ClusterHealthView>("/v1/cluster/health"),
         visitor.read::<AlarmsView>("/v1/alarms"),
-        visitor.read::<StatsView>("/v1/stats?last=1h&step=minute"),
+        visitor.read::<StatsView>("/v1/stats?since=1h&step=minute"),
         visitor.read::<PageView<TrunkView>>("/v1/trunks"),
     );
     shown(&health, |health| {
@@ -66,7 +66,7 @@ fn verdict(
         p.muted {
             "Cluster " b { (health.cluster) } ": " (health.members.iter().filter(|it| it.alive).count())
             " of " (counted(health.members.len(), "node")) " up, and "
-            @if health.may_fail == 0 { "none" } @else { (health.may_fail) } " may fail. "
+            @if health.failure_tolerance == 0 { "none" } @else { (health.failure_tolerance) } " may fail. "
             @if !raised.is_empty() { a href="#/alarms" { (counted(raised.len(), "alarm")) } }
         }
         @for (tone, what, next_step) in findings.iter().take(FINDINGS) { (notice(*tone, what, next_step)) }

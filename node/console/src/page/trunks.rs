@@ -11,8 +11,8 @@ use crate::widget::{Tone, badge, card, failure, notice, shown, table};
 
 pub(super) async fn page(visitor: &Visitor) -> Markup {
     let is_tenant = visitor.identity.tenant.is_some();
-    let (by, side) = if is_tenant { ("source", "from") } else { ("trunk", "to") };
-    let path = format!("/v1/stats?by={by}&last=1h&limit=1000");
+    let (by, side) = if is_tenant { ("trunk_in", "from") } else { ("trunk", "to") };
+    let path = format!("/v1/stats?by={by}&since=1h&limit=1000");
     let (trunks, stats, compared) = tokio::join!(
         visitor.read::<PageView<TrunkView>>("/v1/trunks"),
         visitor.read::<StatsView>(&path),
@@ -21,7 +21,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     let of = |name: &str| {
         let mut rows = stats.as_ref().ok()?.rows.iter();
         rows.find(|it| {
-            [&it.subject.trunk, &it.subject.source].iter().any(|it| it.as_deref() == Some(name))
+            [&it.subject.trunk, &it.subject.trunk_in].iter().any(|it| it.as_deref() == Some(name))
         })
     };
     let columns = format!("Trunk|State|>Latency|>Up|{}|", figures::COLUMNS);
@@ -38,7 +38,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
                     }
                     td { (state(trunk)) @if let Some(why) = &trunk.lookup_error { small.wrap { (why) } } }
                     (load(trunk))
-                    (figures::cells(of(&trunk.name).map(|it| &it.figures)))
+                    (figures::cells(of(&trunk.name).map(|it| &it.stats)))
                     td.num { (action(trunk.name.clone()).button(visitor)) }
                 }
             } },
@@ -48,12 +48,12 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
         @if let Err(problem) = &stats { (failure(problem)) }
         @if let Ok(StatsView { incomplete: Some(why), .. }) = &stats { (notice(Tone::Warn, why, "")) }
         @if let Some(compared) = &compared { (shown(compared, |it| html! {
-            @for broken in it.breakaways.iter().take(8) { (notice(Tone::Warn, &broken.summary, "holdline stats compare")) }
+            @for broken in it.anomalies.iter().take(8) { (notice(Tone::Warn, &broken.summary, "holdline stats compare")) }
         })) }
         div #trunks {
             (card(&format!("Trunks, and the last hour's calls {side} them"), &format!("stats --by {by} --since 1h"), &list))
         }
-        p { a href="#/figures?by=source" { "Figures of the calls that come from them" } }
+        p { a href="#/figures?by=trunk_in" { "Figures of the calls that come from them" } }
     }
 }
 

@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{Cause, Name};
+use holdline_model::{Cause, EndReason, Name};
 
 use super::route::SHORT_CODE_DIGITS;
 use super::{Dialled, EMERGENCY_NUMBERS, Routing, is_sos, with_number};
@@ -109,10 +109,10 @@ impl Routing {
             });
         let mut refusal = match shown {
             Some(_) => barring.map(|barring| barring.cause()),
-            None => Some(Cause {
-                status: 403,
-                text: format!("caller ID {received} is not allowed from {}", origin.trunk).into(),
-            }),
+            None => Some(
+                EndReason::CallerIdNotAllowed
+                    .cause_with(403, format_args!("{received} from {}", origin.trunk)),
+            ),
         };
         if let Some(cause) = refusal.take_if(|_| is_exempt(dialled)) {
             steps.record(|| format!("emergency call allowed despite: {}", cause.text));

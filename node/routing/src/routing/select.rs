@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use holdline_deck::Price;
-use holdline_model::{Cause, Millis, Name, Target, limits};
+use holdline_model::{EndReason, Cause, Millis, Name, Target, limits};
 use rand::SeedableRng as _;
 use rand_xoshiro::SplitMix64;
 
@@ -166,17 +166,14 @@ impl Selector {
             None => {}
             Some(Exclusion::Transit) => return Err(TrunkChoice::NoTransit),
             Some(Exclusion::NoRate) => {
-                let text = "no trunk of the route has a rate for this number".into();
-                return Err(TrunkChoice::Refused(Cause { status: 404, text }));
+                return Err(TrunkChoice::Refused(EndReason::NoRate.cause(404)));
             }
             Some(Exclusion::Blocked) => {
-                let text = "the number is blocked by a rate deck".into();
-                return Err(TrunkChoice::Refused(Cause { status: 403, text }));
+                return Err(TrunkChoice::Refused(EndReason::BlockedByDeck.cause(403)));
             }
             Some(Exclusion::CallerId) => {
-                let text =
-                    format!("no trunk of the route allows caller ID {}", request.origin.caller);
-                return Err(TrunkChoice::Refused(Cause { status: 403, text: text.into() }));
+                let cause = EndReason::NoTrunkForCallerId.cause_with(403, &request.origin.caller);
+                return Err(TrunkChoice::Refused(cause));
             }
         }
         let key = key(found.group.policy, request, number);

@@ -1,6 +1,6 @@
 //! Call barring: block lists of called and calling numbers.
 
-use holdline_model::{Cause, Millis, Name};
+use holdline_model::{EndReason, Cause, Millis, Name};
 
 use super::schedule::timestamp;
 use super::{CallOrigin, Conditions, NumberSet};
@@ -37,9 +37,6 @@ impl Barring {
     pub(crate) fn cause(&self) -> Cause {
         let until = self.until.map(|at| format!(" until {}", timestamp(at))).unwrap_or_default();
         let reason = self.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
-        Cause {
-            status: self.status,
-            text: format!("barred by {}{until}{reason}", self.name).into(),
-        }
+        EndReason::Barred.cause_with(self.status, format_args!("{}{until}{reason}", self.name))
     }
 }

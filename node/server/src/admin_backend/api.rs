@@ -276,7 +276,7 @@ impl ClusterApi for NodeApi {
             name: trunk.name.clone(),
             tenant: trunk.tenant.clone(),
             address: trunk.next().0.to_string(),
-            leads_to: self.leads_to(trunk),
+            resolves_to: self.resolves_to(trunk),
             is_probed: trunk.probe,
             health: view.trunks.get(&trunk.name).cloned(),
             disabled_since: disabled.since(&trunk.name),
@@ -296,7 +296,7 @@ impl ClusterApi for NodeApi {
                 ListenerFacts {
                     listener: *listener,
                     home,
-                    holder: table.holder_of(addr),
+                    owner: table.holder_of(addr),
                     is_open_here,
                     connections: count.filter(|_| is_open_here && transport.is_reliable()),
                 }
@@ -356,14 +356,14 @@ impl NodeApi {
                 status.entries_behind(*node)
             },
             slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
-            slots_home: slots.iter().filter(|slot| slot.home == *node).count(),
+            slots_preferred: slots.iter().filter(|slot| slot.home == *node).count(),
             calls: 0,
         };
         let members = status.members.iter().map(member).collect();
         ClusterFacts {
             cluster: self.cluster.clone(),
             format: self.state.format(),
-            answered_by: self.me,
+            served_by: self.me,
             leader: status.leader,
             term: status.term,
             committed_index: status.committed.unwrap_or(0),
@@ -386,7 +386,7 @@ impl NodeApi {
     }
 
     /// Where a trunk's name leads, or why nowhere; `None` if it has none.
-    fn leads_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
+    fn resolves_to(&self, trunk: &TrunkConfig) -> Option<Result<Arc<Location>, String>> {
         let TrunkAddress::Name(asked) = trunk.next().0 else { return None };
         Some(match self.locator.last(asked) {
             Some(found) => found.map_err(|error| error.to_string()),

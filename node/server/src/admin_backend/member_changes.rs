@@ -30,7 +30,7 @@ impl MemberChanges {
         let mut known = self.0.lock();
         if let Some((_, facts)) = known.iter_mut().find(|(other, _)| *other == number) {
             facts.outcome = match outcome {
-                Ok(_) => "made".to_owned(),
+                Ok(_) => "done".to_owned(),
                 Err(ChangeError::Undecided) => ChangeError::Undecided.to_string(),
                 Err(error) => format!("failed: {error}"),
             };

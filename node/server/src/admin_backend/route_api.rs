@@ -88,11 +88,11 @@ fn rerouted(
             limit: CALLS_OF_PART,
             ..CdrQuery::default()
         })?;
-        found.is_sample |= page.next.is_some();
+        found.sampled |= page.next.is_some();
         for [from, to] in page.cdrs.iter().map(&ways) {
             found.calls += 1;
             if from != to {
-                found.elsewhere += 1;
+                found.changed += 1;
                 *moves.entry((from, to)).or_default() += 1;
             }
         }

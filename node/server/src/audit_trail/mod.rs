@@ -91,7 +91,7 @@ impl AuditTrail {
     fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {
         // Strangers leave room for readers, those for changes, and intents for results.
         let room = match (event.kind, event.status) {
-            (AuditKind::Refusal, _) => SPOOL_EVENTS / 4,
+            (AuditKind::Rejection, _) => SPOOL_EVENTS / 4,
             (AuditKind::Read, _) => SPOOL_EVENTS / 4 * 3,
             (AuditKind::Change, None) => SPOOL_EVENTS / 8 * 7,
             (AuditKind::Change, Some(_)) => SPOOL_EVENTS,

@@ -30,7 +30,7 @@ impl AuditRepeats {
             count(repeated, event);
             return Ok(());
         }
-        if event.kind == AuditKind::Refusal {
+        if event.kind == AuditKind::Rejection {
             let (written, beyond) = self.refusals.entry(event.actor.clone()).or_default();
             if *written == REFUSALS {
                 event.details =
@@ -104,7 +104,7 @@ mod tests {
     fn a_flood_of_strangers_is_counted_and_hides_no_token_s_refusal() {
         let mut asked: Vec<_> = (0..10_000).map(|n| ("", format!("/{n}"))).collect();
         asked.push(("ann", "/a".into()));
-        assert_eq!(counts(AuditKind::Refusal, &asked), (21, vec![9_980]));
+        assert_eq!(counts(AuditKind::Rejection, &asked), (21, vec![9_980]));
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(crate) struct KeyExchange {
     pub(crate) clock: Clock,
     tasks: TaskTracker,
     /// Members that have not said that they take the newest key, and no other.
-    waits_for: watch::Sender<BTreeSet<NodeId>>,
+    pending_nodes: watch::Sender<BTreeSet<NodeId>>,
 }
 
 /// What a node asks another: to take these keys, if any, and to say what it has.
@@ -66,7 +66,7 @@ impl KeyExchange {
             raft: raft.clone(),
             clock: context.clock.clone(),
             tasks: context.tasks.clone(),
-            waits_for: watch::Sender::default(),
+            pending_nodes: watch::Sender::default(),
         };
         context.tasks.spawn(exchange.clone().run(halt.clone()));
         exchange
@@ -116,7 +116,7 @@ impl KeyExchange {
         let exchanges = async {
             while ring.wait_for(ClusterKeys::is_changing).await.is_ok() {
                 self.raft.suspend_admission(true);
-                while self.keyring.ring().is_changing() || !self.waits_for.borrow().is_empty() {
+                while self.keyring.ring().is_changing() || !self.pending_nodes.borrow().is_empty() {
                     if let Err(error) = self.go_on().await {
                         warn!(
                             event = "key.write_failed", %error,
@@ -166,9 +166,9 @@ impl KeyExchange {
         let is_done = |said: &Option<RingFacts>| {
             said.as_ref().is_some_and(|it| it.taken.len() == 1 && it.taken.contains(&newest))
         };
-        let waits_for =
+        let pending_nodes =
             said.iter().filter(|(_, said)| !is_done(said)).map(|(node, _)| *node).collect();
-        self.waits_for.send_replace(waits_for);
+        self.pending_nodes.send_replace(pending_nodes);
         self.change(move |ring| {
             let said: Vec<_> = said.into_iter().map(|(_, said)| said).collect();
             ring.advance(&said);
@@ -181,9 +181,9 @@ impl KeyExchange {
 impl KeyApi for NodeApi {
     fn cluster_key(&self) -> KeyFacts {
         let keys = &self.peer_service.keys;
-        let waits_for = keys.waits_for.borrow().clone();
+        let pending_nodes = keys.pending_nodes.borrow().clone();
         let RingFacts { spoken, taken } = keys.keyring.ring().said();
-        KeyFacts { spoken, taken, waits_for }
+        KeyFacts { spoken, taken, pending_nodes }
     }
 
     async fn exchange_key(&self) -> Result<(), ClusterApiError> {

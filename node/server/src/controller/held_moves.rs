@@ -104,7 +104,7 @@ impl HeldMoves {
 fn patience(reason: TransferReason, options: &PlanOptions) -> Option<Duration> {
     match reason {
         TransferReason::Drain => Some(DRAIN_PATIENCE),
-        TransferReason::HandBack => Some(options.failback_delay),
+        TransferReason::Failback => Some(options.failback_delay),
         TransferReason::Formed | TransferReason::Failure | TransferReason::Restart => None,
     }
 }

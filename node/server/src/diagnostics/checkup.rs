@@ -59,7 +59,7 @@ fn clock(ahead_ms: i64) -> Option<FindingView> {
 
 /// Whether a listener answers from here. Over UDP a refusal is an answer, too.
 async fn port(facts: &ListenerFacts) -> Option<FindingView> {
-    let (Listener { transport, addr, .. }, holder) = (facts.listener, facts.holder?);
+    let (Listener { transport, addr, .. }, holder) = (facts.listener, facts.owner?);
     let probe = async {
         match transport {
             Transport::Udp => UserAgent::new(socket_to(addr)?, "doctor")?.ping().await,
@@ -82,7 +82,7 @@ async fn port(facts: &ListenerFacts) -> Option<FindingView> {
 /// Whether this host could take these addresses over. `own`: where other nodes reach it.
 fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
     let mut found = Vec::new();
-    let mut say = |detail, next_step| found.push(FindingView::new("floating", detail, next_step));
+    let mut say = |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
     if addresses.len() > 1 && addresses.contains(&own) && !own.is_loopback() {
         say(
             format!(
@@ -130,7 +130,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
 
 /// Whether a trunk's name leads somewhere, and an INVITE gets there in one piece.
 fn trunk(facts: &TrunkFacts, transport: Transport) -> Option<FindingView> {
-    let TrunkView { name, address, leads_to, lookup_error, .. } = facts.into();
+    let TrunkView { name, address, resolves_to, lookup_error, .. } = facts.into();
     if let Some(error) = lookup_error {
         let next_step =
             "check the trunk's address, and dns.servers or /etc/resolv.conf of the host";
@@ -140,7 +140,7 @@ fn trunk(facts: &TrunkFacts, transport: Transport) -> Option<FindingView> {
             next_step,
         ));
     }
-    let addresses = leads_to.into_iter().flat_map(|it| it.addresses).chain(address.parse().ok());
+    let addresses = resolves_to.into_iter().flat_map(|it| it.addresses).chain(address.parse().ok());
     let mtu = addresses.map(|to| path_mtu(to).ok()).max()?;
     way_to(&name, mtu).filter(|_| mtu.is_none() || transport == Transport::Udp)
 }
@@ -232,7 +232,7 @@ mod tests {
         let facts = ListenerFacts {
             listener,
             home,
-            holder: Some(home),
+            owner: Some(home),
             is_open_here: false,
             connections: None,
         };

@@ -282,7 +282,7 @@ impl<'a> LadderBuilder<'a> {
             TransferReason::Failure => ("failed", true),
             TransferReason::Restart => ("was started again", true),
             TransferReason::Drain => ("is drained", false),
-            TransferReason::HandBack | TransferReason::Formed => ("hands the slot back", false),
+            TransferReason::Failback | TransferReason::Formed => ("hands the slot back", false),
         };
         if is_sudden {
             self.note(

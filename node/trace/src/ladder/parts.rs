@@ -58,7 +58,7 @@ pub struct TraceVerdict {
 #[serde(rename_all = "snake_case")]
 pub enum Blame {
     /// An ordinary end: hung up, busy, given up.
-    Nobody,
+    NoFault,
     /// Who placed the call.
     Caller,
     /// The called device.

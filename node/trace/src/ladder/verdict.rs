@@ -2,7 +2,7 @@
 //!
 //! Commands in it hold names of the configuration only, never text from the network: people paste them.
 
-use super::parts::Blame::{self, Callee, Caller, Configuration, Nobody, Switch, Trunk};
+use super::parts::Blame::{self, Callee, Caller, Configuration, NoFault, Switch, Trunk};
 use super::parts::TraceVerdict;
 use super::{MAX_TEXT_BYTES, printable};
 use crate::CallEnding;
@@ -31,9 +31,9 @@ pub(super) fn of(ending: &CallEnding, heard: Option<u16>, silent_ms: u64) -> Tra
     let blame = if blame == Trunk && is_device { Callee } else { blame };
     let failed = ending.status >= 300;
     let whose = match blame {
-        Nobody if !failed => "Answered",
-        Nobody if ending.cause == "session_lost" => "One of the two ends is at fault",
-        Nobody => "Nobody's fault",
+        NoFault if !failed => "Answered",
+        NoFault if ending.cause == "session_lost" => "One of the two ends is at fault",
+        NoFault => "Nobody's fault",
         Caller => "The caller's fault",
         Callee => "The callee's fault",
         Trunk => "The trunk's fault",
@@ -55,15 +55,15 @@ pub(super) fn of(ending: &CallEnding, heard: Option<u16>, silent_ms: u64) -> Tra
 
 fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
     Some(match cause {
-        "caller_hung_up" => (Nobody, "the caller hung up"),
-        "callee_hung_up" => (Nobody, "the callee hung up"),
-        "max_duration" => (Nobody, "it was ended at its maximum duration"),
-        "admin" => (Nobody, "an administrator hung up; `holdline audit list` says who"),
-        "canceled" => (Nobody, "the caller gave up before an answer; there is nothing to do"),
-        "busy" => (Nobody, "the callee was busy or declined ({status}); try again later"),
-        "no_answer" => (Nobody, "nobody picked up in time; try again later"),
+        "caller_hung_up" => (NoFault, "the caller hung up"),
+        "callee_hung_up" => (NoFault, "the callee hung up"),
+        "max_duration" => (NoFault, "it was ended at its maximum duration"),
+        "admin" => (NoFault, "an administrator hung up; `holdline audit list` says who"),
+        "canceled" => (NoFault, "the caller gave up before an answer; there is nothing to do"),
+        "busy" => (NoFault, "the callee was busy or declined ({status}); try again later"),
+        "no_answer" => (NoFault, "nobody picked up in time; try again later"),
         "restored" => (Switch, "the cluster was restored from a backup; call again"),
-        "redirected" => (Nobody, "it was {detail}; trace that number"),
+        "redirected" => (NoFault, "it was {detail}; trace that number"),
         "no_response" => (
             Trunk,
             "{peer} did not answer the INVITE; check its address and the firewall, and see {show}",
@@ -73,7 +73,7 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
             "it never sent the ACK for the 200; check NAT and firewall between it and our Contact",
         ),
         "session_lost" => (
-            Nobody,
+            NoFault,
             "the call was cut off ({detail}); look above for who fell silent, and check its NAT",
         ),
         "no_route" => (
@@ -94,12 +94,12 @@ fn admitted(cause: &str) -> Option<(Blame, &'static str)> {
 
 const fn rejected(status: u16) -> (Blame, &'static str) {
     match status {
-        300..=399 => (Nobody, "{peer} redirected it ({status}); the caller has to follow that"),
+        300..=399 => (NoFault, "{peer} redirected it ({status}); the caller has to follow that"),
         404 | 410 | 484 | 485 | 604 => (
             Caller,
             "{peer} does not know the number ({status}); check it, and its format in our INVITE",
         ),
-        480 | 487 => (Nobody, "the callee was not available ({status}); try again later"),
+        480 | 487 => (NoFault, "the callee was not available ({status}); try again later"),
         415 | 488 | 606 => (
             Caller,
             "{peer} takes none of the offered media ({status}); compare the codecs of both",

@@ -77,12 +77,12 @@ fn a_flood_of_one_kind_evicts_no_other_kind_and_age_purges_all() {
     assert!(cluster.access(AccessCommand::RetainAudit(too_short)).is_err());
     cluster.access(AccessCommand::RetainAudit(retention)).unwrap();
     cluster.audit(AuditKind::Change, &[0], 1);
-    (1..=200).for_each(|request| cluster.audit(AuditKind::Refusal, &[request], 2));
-    assert_eq!(cluster.chain(AuditKind::Refusal), (98..=200).collect::<Vec<_>>());
+    (1..=200).for_each(|request| cluster.audit(AuditKind::Rejection, &[request], 2));
+    assert_eq!(cluster.chain(AuditKind::Rejection), (98..=200).collect::<Vec<_>>());
     assert_eq!(cluster.chain(AuditKind::Change), [0]);
     cluster.audit(AuditKind::Change, &[500], retention.keep_ms + 3);
     assert_eq!(cluster.chain(AuditKind::Change), [500]);
-    assert!(cluster.chain(AuditKind::Refusal).is_empty());
+    assert!(cluster.chain(AuditKind::Rejection).is_empty());
 }
 
 #[test]

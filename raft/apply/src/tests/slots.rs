@@ -108,7 +108,7 @@ fn the_history_of_a_slot_is_bounded() {
     let mut cluster = Cluster::new();
     for epoch in 1..100 {
         let owner = 1 + epoch % 3;
-        cluster.run(&transfer(vec![to(0, epoch, owner)], TransferReason::HandBack));
+        cluster.run(&transfer(vec![to(0, epoch, owner)], TransferReason::Failback));
     }
     let slot = &cluster.state.slots[&SlotId(0)];
     assert_eq!(slot.epoch, Epoch(100));

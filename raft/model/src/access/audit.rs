@@ -186,12 +186,12 @@ pub enum AuditKind {
     /// Personal data was read.
     Read,
     /// A request had no valid token, or its token lacked the required role.
-    Refusal,
+    Rejection,
 }
 
 impl AuditKind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Change, Self::Read, Self::Refusal];
+    pub const ALL: [Self; 3] = [Self::Change, Self::Read, Self::Rejection];
 
     /// Returns the name used in the API and in metrics.
     #[must_use]
@@ -199,7 +199,7 @@ impl AuditKind {
         match self {
             Self::Change => "change",
             Self::Read => "read",
-            Self::Refusal => "refusal",
+            Self::Rejection => "rejection",
         }
     }
 }

@@ -48,7 +48,7 @@ pub enum TransferReason {
     /// The previous owner was drained.
     Drain,
     /// The slot returned to its preferred owner.
-    HandBack,
+    Failback,
     /// The owner restarted.
     Restart,
 }
@@ -61,7 +61,7 @@ impl TransferReason {
             Self::Formed => "formed",
             Self::Failure => "failure",
             Self::Drain => "drain",
-            Self::HandBack => "hand_back",
+            Self::Failback => "failback",
             Self::Restart => "restart",
         }
     }

@@ -460,7 +460,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
         NodeUp { node, incarnation, pop, sip, rpc, admin, version, at, listeners, gossip, role };
     let form =
         FormCluster { token_key: token_key(), cluster: ClusterId(77), slots: 64, members: vec![node, NodeId(1)], at };
-    let reason = TransferReason::HandBack;
+    let reason = TransferReason::Failback;
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
         ("node_up", Command::NodeUp(Box::new(up))),

@@ -41,7 +41,7 @@ pub struct CdrQuery {
     /// Only calls that ended before this time.
     pub ended_before: Option<Millis>,
     /// Only calls of this tenant.
-    pub account: Option<Name>,
+    pub tenant: Option<Name>,
     /// Only calls from these numbers.
     pub caller: Option<NumberPattern>,
     /// Only calls to these numbers.
@@ -70,7 +70,7 @@ impl Default for CdrQuery {
             after: None,
             ended_from: None,
             ended_before: None,
-            account: None,
+            tenant: None,
             caller: None,
             callee: None,
             call_id: None,
@@ -86,7 +86,7 @@ impl CdrQuery {
     pub fn matches(&self, cdr: &Cdr) -> bool {
         self.ended_from.is_none_or(|from| cdr.ended_at >= from)
             && self.ended_before.is_none_or(|before| cdr.ended_at < before)
-            && self.account.as_ref().is_none_or(|account| cdr.tenant == *account)
+            && self.tenant.as_ref().is_none_or(|tenant| cdr.tenant == *tenant)
             && self.caller.as_ref().is_none_or(|caller| caller.matches(cdr.caller()))
             && self.callee.as_ref().is_none_or(|callee| callee.matches(cdr.callee()))
             && self

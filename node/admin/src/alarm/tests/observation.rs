@@ -90,7 +90,7 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
             name: if word == "gone" { "b" } else { "a" }.into(),
             tenant: "t".into(),
             address: String::new(),
-            leads_to: None,
+            resolves_to: None,
             is_probed: false,
             health: Some(TrunkHealth {
                 state,

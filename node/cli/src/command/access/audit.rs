@@ -126,7 +126,7 @@ fn retention(
         AuditRetentionCommand::Show => client.get(RETENTION, &[])?,
         AuditRetentionCommand::Set { keep, max_mib } => {
             confirmed(target, output, "Purge for good what the new retention does not keep?")?;
-            let query = [("keep_s", keep), ("max_mib", max_mib)]
+            let query = [("retention_s", keep), ("max_mib", max_mib)]
                 .map(|(key, it)| (key, it.map(|it| it.to_string())));
             client.put(&format!("{RETENTION}{}", query_string(&query)), "")?
         }
@@ -135,7 +135,7 @@ fn retention(
         return Ok(output.line(&answer.body)?);
     }
     let log: AuditLogView = answer.read()?;
-    let keep = human::long(log.keep_s);
+    let keep = human::long(log.retention_s);
     output.line(&format!(
         "entries are kept for {keep}, and {} MiB of each kind at most",
         log.max_mib

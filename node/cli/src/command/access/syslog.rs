@@ -11,7 +11,7 @@ use serde_json::json;
 /// Facility "log audit"; the kind is the MSGID, and the entry in JSON the MSG.
 pub(super) fn message(entry: &AuditEntryView) -> String {
     let severity = match entry.kind {
-        AuditKind::Refusal => 4,
+        AuditKind::Rejection => 4,
         AuditKind::Change => 5,
         AuditKind::Read => 6,
     };

@@ -90,9 +90,9 @@ impl ChainCheck<'_> {
             let page = page(node, &AuditFilter::default(), &mut after)?;
             page.items
                 .into_iter()
-                .filter(|it| it.seq <= log.last)
+                .filter(|it| it.seq <= log.last_seq)
                 .try_for_each(|it| self.push(it))?;
-            if page.next.is_none() || after >= log.last {
+            if page.next.is_none() || after >= log.last_seq {
                 break;
             }
         }
@@ -100,8 +100,8 @@ impl ChainCheck<'_> {
         let later: AuditLogView = node.get(RETENTION, &[])?.read()?;
         for (chain, later) in log.chains.iter().zip(&later.chains) {
             let head = match self.chains.get(&chain.kind) {
-                Some((first, ..)) if first.seq > later.purged && first.previous != later.anchor => {
-                    return Err(self.broken(ChainFault::Gap(later.purged, first.seq)));
+                Some((first, ..)) if first.seq > later.last_purged_seq && first.previous != later.anchor => {
+                    return Err(self.broken(ChainFault::Gap(later.last_purged_seq, first.seq)));
                 }
                 Some((_, last, _)) => &last.hash,
                 None => &later.anchor,

@@ -141,7 +141,7 @@ fn an_owner_that_is_no_longer_a_member_counts_as_dead() {
 fn slots_fail_back_only_when_the_preferred_owner_is_settled() {
     let slots = round_robin(6, &[(1, 1), (2, 1), (3, 3)]);
     let with = |home: NodeState| moves(&slots, &[up(1), home, up(3)]);
-    assert_eq!(with(up(2)), [(TransferReason::HandBack, vec![(1, 2), (4, 2)])]);
+    assert_eq!(with(up(2)), [(TransferReason::Failback, vec![(1, 2), (4, 2)])]);
     for unsettled in [
         NodeState { up_for_ms: 999, ..up(2) },
         NodeState { caught_up: false, ..up(2) },
@@ -164,7 +164,7 @@ fn a_drain_moves_each_group_of_slots_to_one_healthy_survivor() {
     assert_eq!(
         got,
         [
-            (TransferReason::HandBack, vec![(2, 3), (5, 3)]),
+            (TransferReason::Failback, vec![(2, 3), (5, 3)]),
             (TransferReason::Drain, vec![(0, 2), (3, 2)])
         ]
     );
@@ -281,7 +281,7 @@ proptest! {
                     TransferReason::Failure => {
                         prop_assert!(matches!(owner, None | Some(Presence::Dead)));
                     }
-                    TransferReason::HandBack => {
+                    TransferReason::Failback => {
                         prop_assert_eq!(owner, Some(Presence::Alive));
                         prop_assert_eq!(step.to, record.home);
                         prop_assert!(to.up_for_ms >= 1000 && to.caught_up && !to.draining);

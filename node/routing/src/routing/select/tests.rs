@@ -226,7 +226,7 @@ fn rate_decks_order_and_exclude_trunks() {
         ("sip:+331@h", "", 0, "b a spare"),
         ("sip:+12052010123@h", "+13125550100", 0, "b a"),
         ("sip:+12052010123@h", "+12515550100", 0, "a b"),
-        ("sip:+49900@h", "", 0, "the number is blocked by a rate deck"),
+        ("sip:+49900@h", "", 0, "number blocked by a rate deck"),
         ("sip:+81@h", "", 0, "no trunk of the route has a rate for this number"),
         ("sip:112@h", "", 0, "a b spare"),
         ("sip:112123456789@h", "", 0, "a"),

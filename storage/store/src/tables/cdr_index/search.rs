@@ -162,7 +162,7 @@ impl PageWalk<'_> {
         ] {
             lists.extend(number.map(|(term, hint)| TermEntries::new(term, hint)));
         }
-        lists.extend(query.account.as_ref().map(|name| TermEntries::new(hash.tenant(name), None)));
+        lists.extend(query.tenant.as_ref().map(|name| TermEntries::new(hash.tenant(name), None)));
         lists
     }
 }

@@ -84,11 +84,11 @@ fn any_query() -> impl Strategy<Value = CdrQuery> {
         1_usize..40,
         5_usize..200,
     )
-        .prop_map(|(from, to, account, caller, callee, call_id, limit, scan_limit)| CdrQuery {
+        .prop_map(|(from, to, tenant, caller, callee, call_id, limit, scan_limit)| CdrQuery {
             after: None,
             ended_from: from.map(Millis),
             ended_before: to.map(Millis),
-            account: account.map(Into::into),
+            tenant: tenant.map(Into::into),
             caller: caller.map(|text| text.parse().unwrap()),
             callee: callee.map(|text| text.parse().unwrap()),
             call_id: call_id.map(str::to_owned),
@@ -172,8 +172,8 @@ fn a_backlog_makes_the_same_index_though_a_crash_takes_its_progress() {
     crash.put(Table::CdrIndex, super::progress_key(GROUP), early);
     engine.write(crash, Durability::State).unwrap();
     let (ended_from, ended_before) = (Some(record(10).ended_at), Some(record(150).ended_at));
-    let account = Some("acme".into());
-    let query = CdrQuery { account, ended_from, ended_before, ..CdrQuery::default() };
+    let tenant = Some("acme".into());
+    let query = CdrQuery { tenant, ended_from, ended_before, ..CdrQuery::default() };
     let expected: Vec<_> = records().filter(|it| query.matches(it)).map(|it| it.id).collect();
     assert_eq!(ids(&reader, query), expected);
     assert!(!reader.is_settled());
@@ -195,7 +195,7 @@ fn it_is_thrown_away_when_a_snapshot_is_installed() {
     let sorted = store.reader().sort_cdr_backlog(100).unwrap();
     store.install_snapshot(&snapshots, &file).unwrap();
     assert_eq!(store.reader().index_cdr_backlog(sorted).unwrap().indexed, 0, "of the old records");
-    let acme = CdrQuery { account: Some("acme".into()), ..CdrQuery::default() };
+    let acme = CdrQuery { tenant: Some("acme".into()), ..CdrQuery::default() };
     let before = ids(&store.reader(), acme.clone());
     assert_eq!(store.reader().index_cdrs(100).unwrap().indexed, 9, "made anew");
     assert_eq!(ids(&store.reader(), acme), before);
@@ -316,7 +316,7 @@ fn questions(middle: Millis) -> Vec<(&'static str, CdrQuery)> {
         (
             "tenant, time",
             CdrQuery {
-                account: Some("tenant-7".into()),
+                tenant: Some("tenant-7".into()),
                 ended_from: Some(middle),
                 ended_before: Some(middle.plus_ms(3_600_000)),
                 ..CdrQuery::default()
@@ -344,7 +344,7 @@ fn questions(middle: Millis) -> Vec<(&'static str, CdrQuery)> {
         (
             "tenant, caller, callee",
             CdrQuery {
-                account: Some("tenant-7".into()),
+                tenant: Some("tenant-7".into()),
                 caller: Some("+491*".parse().unwrap()),
                 callee: Some("+442*".parse().unwrap()),
                 ..CdrQuery::default()

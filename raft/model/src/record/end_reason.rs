@@ -1,0 +1,105 @@
+//! The end reasons that Holdline writes to a CDR's `cause`. `docs/reference/cdr.md` is generated
+//! from this list.
+
+use super::Cause;
+
+macro_rules! end_reasons {
+    ($($(#[doc = $doc:literal])+ $name:ident = $text:literal,)+) => {
+        /// Why Holdline ended or rejected a call. A call that fails with the callee's own response
+        /// carries that response's reason phrase instead.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum EndReason {
+            $($(#[doc = $doc])+ $name,)+
+        }
+
+        impl EndReason {
+            /// All reasons, in the order in which they are documented.
+            pub const ALL: &[Self] = &[$(Self::$name),+];
+
+            /// Returns the text of `cause`. A trailing `<placeholder>` stands for a detail of the call.
+            #[must_use]
+            pub const fn text(self) -> &'static str {
+                match self {
+                    $(Self::$name => $text,)+
+                }
+            }
+
+            /// Returns the description for the reference documentation.
+            #[must_use]
+            pub fn description(self) -> &'static str {
+                match self {
+                    $(Self::$name => concat!($($doc),+).trim(),)+
+                }
+            }
+        }
+    };
+}
+
+end_reasons! {
+    /// The caller sent BYE (status 200).
+    CallerHangup = "hung up by the caller",
+    /// The callee sent BYE (status 200).
+    CalleeHangup = "hung up by the callee",
+    /// The call was ended through the API (status 200, or 480 if it was not yet answered).
+    AdminHangup = "hung up by an administrator",
+    /// The call reached its configured maximum duration (status 200).
+    MaxDuration = "maximum duration reached",
+    /// Neither side refreshed the session before its RFC 4028 timer expired (status 408).
+    SessionExpired = "session expired",
+    /// The caller did not acknowledge the 2xx response within 32 s (status 408). The duration is 0.
+    AckTimeout = "ACK timeout",
+    /// The 2xx response to a re-INVITE was not acknowledged (status 408).
+    ReinviteAckTimeout = "re-INVITE ACK timeout",
+    /// An in-dialog request to the caller failed with 481 or 408, or timed out.
+    CallerGone = "the caller's dialog no longer exists",
+    /// An in-dialog request to the callee failed with 481 or 408, or timed out.
+    CalleeGone = "the callee's dialog no longer exists",
+    /// The caller abandoned the call before it was answered (status 487).
+    Canceled = "canceled",
+    /// The callee did not answer before the ring timeout (status 408).
+    NoAnswer = "no answer",
+    /// The INVITE timed out, and no other target sent a better response (status 408).
+    NoResponse = "no response from any target",
+    /// The trunk challenged the INVITE again after Holdline had sent its credentials.
+    CredentialsRejected = "the trunk rejected our credentials",
+    /// The callee redirected the call to another number. It continues as a new call with its own CDR.
+    Redirected = "redirected to <number>",
+    /// One contact of a redirect failed. The call continues to the next contact with its own CDR.
+    NextContact = "redirected elsewhere after <status>",
+    /// No route matches the called number (status 404).
+    NoRoute = "no route to the called number",
+    /// The rate decks of the route's trunks have no rate for the called number (status 404).
+    NoRate = "no trunk of the route has a rate for this number",
+    /// A rate deck blocks the called number, and the route has no other usable trunk (status 403).
+    BlockedByDeck = "number blocked by a rate deck",
+    /// A barring rule matched (with the status that the rule sets).
+    Barred = "barred by <rule>",
+    /// The inbound trunk may not use this caller ID (status 403).
+    CallerIdNotAllowed = "caller ID not allowed: <number from trunk>",
+    /// None of the route's trunks may present this caller ID (status 403).
+    NoTrunkForCallerId = "no trunk of the route allows caller ID <number>",
+    /// The header fields added by header rules exceed the size limit (status 513).
+    HeadersTooLarge = "headers added by rules are too large",
+    /// A limit rejected the call after Holdline had sent 100 Trying (with the status that the limit sets).
+    LimitReached = "rejected by limit <name>",
+    /// The last remaining target was at its concurrent call limit (status 503).
+    TrunkFull = "concurrent call limit reached on the last target",
+    /// The call was active in a backup, and was closed when that backup was restored (status 503).
+    Restored = "restored from a backup",
+}
+
+impl EndReason {
+    /// Returns the cause for a reason whose text has no placeholder.
+    #[must_use]
+    pub fn cause(self, status: u16) -> Cause {
+        debug_assert!(!self.text().contains('<'), "{self:?} needs a detail");
+        Cause { status, text: self.text().into() }
+    }
+
+    /// Returns the cause with `detail` in place of the text's placeholder.
+    #[must_use]
+    pub fn cause_with(self, status: u16, detail: impl std::fmt::Display) -> Cause {
+        let prefix = self.text().split('<').next().unwrap_or_default();
+        Cause { status, text: format!("{prefix}{detail}").into() }
+    }
+}
