@@ -64,7 +64,7 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     let contexts = folder.join(".config/holdline/contexts.toml");
     assert_eq!(fs::metadata(&contexts).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(!ask("status").unwrap().contains("not asked"));
-    refused("cdr list", "this needs the role billing");
+    refused("cdr list", "requires the role billing");
 
     let bob = rcgen::generate_simple_self_signed(["bob".to_owned()]).unwrap();
     fs::write(folder.join("bob.pem"), bob.signing_key.serialize_pem() + &bob.cert.pem()).unwrap();
@@ -89,7 +89,7 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     ask("token renew ann --context b").unwrap();
     assert!(ask("whoami").unwrap().starts_with("ann: viewer for all tenants, until"));
     ask("token revoke ann --context b").unwrap();
-    refused("whoami", "was withdrawn");
+    refused("whoami", "has been revoked");
     fs::set_permissions(&contexts, fs::Permissions::from_mode(0o644)).unwrap();
     refused("whoami", "chmod 600");
     cluster.pass().unwrap();

@@ -99,7 +99,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     assert!(said.starts_with("silence 1: quorum_at_risk of cluster until "), "{said}");
     assert!(say(&cluster, "alarm list").contains("silenced until"));
     say(&cluster, "alarm unsilence 1");
-    refused(&cluster, "alarm silence 999", "alarm 999 has ended, or never began");
+    refused(&cluster, "alarm silence 999", "alarm 999 is not active");
     let audit = admin.document("/v1/audit").await.unwrap().to_string();
     assert!(audit.contains("acknowledged alarm") && audit.contains("DELETE /v1/silences/1"));
 

@@ -154,7 +154,7 @@ async fn what_nobody_confirms_is_taken_back_although_the_leader_dies() {
     assert!(now["text"].as_str().unwrap().ends_with("# 2\n"), "{now}");
     assert_eq!(now["comment"], "version 3 was not confirmed");
     let kept = cluster.admin(other).document("/v1/cdrs/retention").await.unwrap();
-    assert_eq!(kept["keep_s"], 200 * 86_400, "{kept}");
+    assert_eq!(kept["retention_s"], 200 * 86_400, "{kept}");
     cluster.restart(leader).unwrap();
     in_force(&cluster, 4).await;
     cluster.pass().unwrap();
@@ -306,7 +306,7 @@ async fn domains_timers_protection_and_limits_change_without_a_restart() {
     assert_eq!(phone.register(cluster.sip(1), 600).await.unwrap().status, 423);
     let starved = "[[limits.class]]\nname = \"x\"\nassured = \"1/h\"\nburst = 1\nmatch.operation = [\"api\"]\n";
     write(cluster, "c.toml", &(text + starved));
-    refused(cluster, "config apply c.toml", "This would cut you off");
+    refused(cluster, "config apply c.toml", "Lockout: ");
     say(cluster, "config apply c.toml --confirm 5m");
     say(cluster, "config rollback");
     let after = stage.bring_up(1, 1).await.unwrap();
@@ -442,7 +442,7 @@ async fn limit_and_retention_commands_create_versions_that_can_be_rolled_back() 
     let enforced = async || {
         let limits = admin.document("/v1/limits").await.unwrap();
         let retention = admin.document("/v1/cdrs/retention").await.unwrap();
-        (limits["config"].clone(), retention["keep_s"].clone())
+        (limits["config"].clone(), retention["retention_s"].clone())
     };
     let initial = enforced().await;
     refused(&cluster, "cdr retention set 30d", "--force");

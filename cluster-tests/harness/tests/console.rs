@@ -1,4 +1,5 @@
-//! The console without a browser: single sign-on, and a thousand consoles. `pages` has a browser.
+//! Console tests that need no browser: single sign-on, and a thousand open consoles. The browser
+//! tests are in `pages`.
 
 mod browser;
 mod pages;
@@ -13,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-/// What a page of that node would send, and the whole answer.
+/// Sends a request as a console page of that node would, and returns the raw response.
 pub(crate) async fn exchange(
     admin: &Admin,
     line: &str,
@@ -28,18 +29,18 @@ pub(crate) async fn exchange(
         body.len()
     );
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.map(|_| answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.map(|_| response)
 }
 
 async fn post(admin: &Admin, path: &str, body: &str) -> Value {
-    let answer = exchange(admin, &format!("POST /console/{path}"), "", body).await.unwrap();
-    answer.split_once("\r\n\r\n").unwrap().1.parse().unwrap_or_default()
+    let response = exchange(admin, &format!("POST /console/{path}"), "", body).await.unwrap();
+    response.split_once("\r\n\r\n").unwrap().1.parse().unwrap_or_default()
 }
 
-/// The form with which a tab comes back from the provider.
-async fn authorized(admin: &Admin, provider: &Provider, lies: Value) -> String {
-    *provider.lies.lock() = lies;
+/// Runs the authorization step, and returns the form that the tab would post to `oidc/finish`.
+async fn authorized(admin: &Admin, provider: &Provider, overrides: Value) -> String {
+    *provider.overrides.lock() = overrides;
     let begun = post(admin, "oidc/begin", "").await;
     let url = begun["url"].as_str().unwrap_or_else(|| panic!("{begun}"));
     format!(
@@ -49,12 +50,12 @@ async fn authorized(admin: &Admin, provider: &Provider, lies: Value) -> String {
     )
 }
 
-/// With the timeouts of sites that are far apart: a browser beside the nodes starves them.
-fn patient() -> ClusterOptions {
+/// Returns options with long timeouts, because a browser on the same host starves the nodes of CPU.
+fn slow_timers() -> ClusterOptions {
     ClusterOptions { round_trip_ms: Some(250), ..ClusterOptions::default() }
 }
 
-/// What a command prints.
+/// Runs a CLI command and returns its output.
 fn run(cluster: &Cluster, line: &str) -> String {
     let output = cluster.operator(&line.split(' ').collect::<Vec<_>>()).output().unwrap();
     assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -62,17 +63,17 @@ fn run(cluster: &Cluster, line: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
+async fn only_a_valid_id_token_creates_a_session_which_works_on_every_node() {
     let provider = Provider::start().await;
     let options = ClusterOptions { more_per_node: provider.section(), ..ClusterOptions::default() };
     let cluster = Cluster::start(&options).await.unwrap();
     let first = cluster.admin(1);
     let finish = async |form: &str| post(&first, "oidc/finish", form).await;
-    let sign_in = async |lies| finish(&authorized(&first, &provider, lies).await).await;
-    for (lies, why) in [
+    let sign_in = async |overrides| finish(&authorized(&first, &provider, overrides).await).await;
+    for (overrides, why) in [
         (json!({"forged": "another key"}), "InvalidSignature"),
         (json!({"forged": "public key"}), "InvalidAlgorithm"),
-        (json!({"forged": "shared key"}), "no public key"),
+        (json!({"forged": "shared key"}), "the provider's public keys"),
         (json!({"forged": "no key"}), "unknown variant `none`"),
         (json!({"exp": jsonwebtoken::get_current_timestamp() - 120}), "has expired"),
         (json!({"iss": "https://other.example"}), "InvalidIssuer"),
@@ -82,15 +83,15 @@ async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
         (json!({"email_verified": false}), "no verified claim"),
         (json!({"groups": ["nocturnal"]}), "no grant gives ann@example.com a role"),
     ] {
-        let answer = sign_in(lies).await;
-        assert!(answer["status"] == 403 && answer.to_string().contains(why), "{why}: {answer}");
+        let response = sign_in(overrides).await;
+        assert!(response["status"] == 403 && response.to_string().contains(why), "{why}: {response}");
     }
     let stolen = authorized(&first, &provider, json!({})).await + "x";
     assert!(finish(&stolen).await.to_string().contains("invalid_grant"));
     assert_eq!(first.document("/v1/tokens").await.unwrap()["items"], json!([]));
 
     let at =
-        |node, answer: &Value| cluster.admin(node).with_token(answer["token"].as_str().unwrap());
+        |node, response: &Value| cluster.admin(node).with_token(response["token"].as_str().unwrap());
     let bill = at(3, &sign_in(json!({"groups": [], "org": {"name": "Acme"}})).await);
     let bill = bill.document("/v1/whoami").await.unwrap();
     assert!(
@@ -104,17 +105,17 @@ async fn only_a_true_id_token_makes_a_session_which_counts_at_every_node() {
     assert_eq!(at(1, &ann).request("GET", "/v1/whoami").await.unwrap().status, 401);
     let log = run(&cluster, "audit export");
     for action in ["sign in", "POST /v1/trunks/backup/disable", "sign out"] {
-        let told = [action, "\"ann@example.com~", "\"127."];
-        assert!(log.lines().any(|line| told.iter().all(|it| line.contains(it))), "{action}: {log}");
+        let parts = [action, "\"ann@example.com~", "\"127."];
+        assert!(log.lines().any(|line| parts.iter().all(|it| line.contains(it))), "{action}: {log}");
     }
     assert!(log.contains("InvalidSignature") && !log.contains(ann["token"].as_str().unwrap()));
     cluster.pass().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it takes half a minute: make chaos"]
-async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log() {
-    let mut cluster = Cluster::start(&patient()).await.unwrap();
+#[ignore = "takes half a minute; run with make chaos"]
+async fn a_thousand_consoles_do_not_starve_the_cli_or_flood_the_audit_log() {
+    let mut cluster = Cluster::start(&slow_timers()).await.unwrap();
     let tokens =
         [0, 1, 2, 3, 4].map(|n| run(&cluster, &format!("token create wall{n} --role operator")));
     let (before, began) = (cluster.node(1).unwrap().usage(), Instant::now());
@@ -122,7 +123,7 @@ async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log()
     for n in 0..1_000 {
         let admin = cluster.admin(1).with_token(&tokens[n as usize % 5]);
         let line = format!("GET /console/live/{}", ["overview", "calls"][n as usize % 2]);
-        // As the script does it, but all at one node.
+        // Reconnects like the console's script, but always to the same node.
         consoles.spawn(async move {
             sleep(Duration::from_millis(10 * n)).await;
             loop {
@@ -134,19 +135,19 @@ async fn a_thousand_consoles_leave_room_for_the_command_line_and_the_audit_log()
     let (admin, mut slowest) = (cluster.admin(1), Duration::ZERO);
     let metrics = loop {
         sleep(Duration::from_millis(500)).await;
-        let asked = Instant::now();
-        let answer = exchange(&admin, "GET /v1/cluster/health", "Connection: close\r\n", "").await;
-        assert!(answer.unwrap().starts_with("HTTP/1.1 200"));
-        slowest = slowest.max(asked.elapsed());
+        let started = Instant::now();
+        let response = exchange(&admin, "GET /v1/cluster/health", "Connection: close\r\n", "").await;
+        assert!(response.unwrap().starts_with("HTTP/1.1 200"));
+        slowest = slowest.max(started.elapsed());
         let metrics = admin.metrics().await.unwrap();
         if metrics.sum("holdline_console_requests_rejected_total", &[]) > 1_500.0 {
             break metrics;
         }
-        assert!(began.elapsed() < Duration::from_secs(120), "nobody is put off");
+        assert!(began.elapsed() < Duration::from_secs(120), "the node never shed load");
     };
     let (after, seconds) = (cluster.node(1).unwrap().usage(), began.elapsed().as_secs_f64());
     let clicked = exchange(&admin, "GET /console/live/nodes", "", "").await.unwrap();
-    assert!(clicked.contains("Round trips"), "{clicked}");
+    assert!(clicked.contains("Round-trip times"), "{clicked}");
     let pages = metrics.sum("holdline_console_renders_total", &[]) / seconds;
     let grown = after.rss_bytes.saturating_sub(before.rss_bytes) >> 20;
     let reads = run(&cluster, "audit export --kind read").matches("\"wall").count();

@@ -119,7 +119,7 @@ async fn calls_go_to_the_cheapest_carrier_and_the_rates_are_never_lost() {
     // Several chunks, and dearer.
     fs::write(cluster.folder().join("new.csv"), deck_of(9_999) + "771,,0.5,1,1,\n").unwrap();
     let planned = run(&cluster, "deck plan b new.csv");
-    assert!(planned.contains("1 dearer") && planned.contains("b → a: 1"), "{planned}");
+    assert!(planned.contains("1 increased") && planned.contains("b → a: 1"), "{planned}");
     run(&cluster, "deck apply b new.csv");
     assert_eq!(call(&cluster, 3, "7712").await.unwrap()["trunk_out"], "a");
     run(&cluster, "config rollback");

@@ -113,7 +113,7 @@ async fn a_node_joins_takes_its_share_and_goes_again_while_calls_go_on() {
         .await;
         assert_eq!((seen.votes.voters, seen.votes.quorum, seen.votes.failure_tolerance), (4, 3, 1));
         assert_eq!(seen.members.iter().map(|it| it.slots_preferred).max(), Some(16));
-        assert!(seen.warnings[0].contains("survive no more failures than 3"), "{:?}", seen.warnings);
+        assert!(seen.warnings[0].contains("tolerate no more failures than 3"), "{:?}", seen.warnings);
     }
     until("the new node is ready", async || stage.cluster.admin(4).ready().await).await;
     // Calls arrive at the new node's own address, too.
@@ -200,7 +200,7 @@ async fn votes_are_given_and_taken_and_never_so_that_the_majority_is_lost() {
     // Its own view of itself comes a moment later than another's.
     until("it says that it has no vote", async || {
         let answer = cluster.admin(leader).request("GET", "/readyz?verbose").await.unwrap();
-        answer.body.contains("[-] failover: it has no vote")
+        answer.body.contains("[-] failover: the node is not a voter")
     })
     .await;
     // With two voters neither can be spared.

@@ -88,7 +88,7 @@ async fn wait_matrix(cluster: &Cluster) {
 async fn times(cluster: &Cluster, id: u64) -> (u64, bool) {
     let view = cluster.admin(id).document("/v1/pops").await.unwrap();
     let warnings = view["warnings"].as_array().unwrap();
-    let advised = warnings.iter().any(|it| it.as_str().unwrap().contains("fit round trips"));
+    let advised = warnings.iter().any(|it| it.as_str().unwrap().contains("tuned for round trips"));
     (view["max_round_trip_ms"].as_u64().unwrap(), advised)
 }
 

@@ -84,6 +84,6 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
     says(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
     says(&cluster, &format!("route test --cdr {}", of(1, "call")), &["refused with 603"]).await;
-    says(&cluster, "route test --cdr 99999999.0", &["there is no record"]).await;
+    says(&cluster, "route test --cdr 99999999.0", &["does not exist"]).await;
     cluster.pass().unwrap();
 }

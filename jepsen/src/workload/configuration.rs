@@ -96,7 +96,7 @@ async fn read(admin: &Admin, base: &mut String, fact: &mut ConfigFact) -> Result
         let parts = vec![
             number(&admin.document("/v1/trunks/marked").await?["tenant"]),
             number(&admin.document("/v1/limits").await?["config"]["concurrent"][0]["name"]),
-            number(&admin.document("/v1/cdrs/retention").await?["keep_s"]),
+            number(&admin.document("/v1/cdrs/retention").await?["retention_s"]),
         ];
         // They are of this version if there was no other meanwhile.
         if admin.document("/v1/config").await?["version"] == fact.version {

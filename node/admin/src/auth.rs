@@ -1,5 +1,5 @@
-//! Authentication: a bearer token (RFC 6750) or a client certificate. Being on the host proves nothing.
-//! Then authorization ([`rights`]), and the trace of it ([`audit`]).
+//! Authentication by bearer token (RFC 6750) or client certificate, followed by authorization
+//! ([`rights`]) and audit logging ([`audit`]). A request from the local host needs credentials too.
 
 mod audit;
 mod caller;
@@ -21,31 +21,31 @@ use subtle::ConstantTimeEq;
 
 pub use caller::Caller;
 
-use super::problem::kind::{ForbiddenToWebPages, HttpsNeeded, NotAvailable, TokenNeeded};
+use super::problem::kind::{CrossOrigin, HttpsRequired, Unavailable, Unauthorized};
 use super::view::time;
 use super::{AdminOptions, ClusterApi, Problem, routes, token};
 use rights::{AuditRule, Right};
 
-/// What a connection proves; its server knows.
+/// The security of a client's connection. The server adds it to each request's extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChannelSecurity {
-    /// Plain HTTP that has crossed a network.
+    /// Plain HTTP from another host.
     Exposed,
-    /// TLS, or it has not left this host.
+    /// TLS, or plain HTTP from the local host.
     Private,
-    /// TLS with a client that has the key of a certificate.
+    /// TLS with a client certificate.
     Certified { fingerprint: Sha256Hash, not_after: Millis },
 }
 
-/// What a request shows.
+/// The credential that a request presents.
 enum Credential {
-    /// The token of this node's file.
+    /// The root token from this node's token file.
     Root,
-    /// What may be one of the cluster's tokens.
+    /// The digest of a token or certificate, to be looked up in the replicated state.
     Stored { digest: Sha256Hash, is_certificate: bool },
 }
 
-/// Lets a request through if its caller has the right, or it needs none.
+/// Middleware that authenticates, authorizes and audits a request. Probes are exempt.
 pub(super) async fn check(
     State(options): State<AdminOptions>,
     request: Request,
@@ -55,9 +55,9 @@ pub(super) async fn check(
     if routes::PROBES.contains(&path) {
         return next.run(request).await;
     }
-    let shows_none = !headers.contains_key(header::AUTHORIZATION);
-    if options.metrics_are_open && path == routes::METRICS && shows_none {
-        return match no_web_page(headers) {
+    let is_anonymous = !headers.contains_key(header::AUTHORIZATION);
+    if options.metrics_are_open && path == routes::METRICS && is_anonymous {
+        return match reject_web_pages(headers) {
             Ok(()) => next.run(request).await,
             Err(problem) => problem.into_response(),
         };
@@ -72,34 +72,36 @@ pub(super) async fn check(
     let caller = match caller {
         Ok(caller) => caller,
         Err(problem) => {
-            return audit::refuse(api, audit::event(api, &request, None), problem).await;
+            return audit::reject(api, audit::event(api, &request, None), problem).await;
         }
     };
-    // Nobody else keeps its place: not who asks for what is open to all.
+    // Only an authenticated client is protected from eviction when connections run out.
     if let Some(permit) = request.extensions().get::<Arc<ConnectionPermit>>() {
         permit.mark_trusted();
     }
-    // Without a route it is answered with 404.
+    // No route matched, so the fallback responds with 404.
     let Some(right) = right else { return next.run(request).await };
     if let Err(problem) = right.check(&caller) {
         holdline_metrics::admin_requests_rejected_total("role").increment(1);
-        return audit::refuse(api, audit::event(api, &request, Some(&caller)), problem).await;
+        return audit::reject(api, audit::event(api, &request, Some(&caller)), problem).await;
     }
     audit::run(api, (caller, right.audit), request, next).await
 }
 
-/// Goes by digests, so that neither the time nor the length tells anything about a token.
+/// Extracts the request's credential. Tokens are compared by digest, so that timing reveals neither
+/// their content nor their length.
 fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, Problem> {
     let channel = request.extensions().get().copied();
-    let shown = match (channel, request.headers().get(header::AUTHORIZATION)) {
+    let authorization = match (channel, request.headers().get(header::AUTHORIZATION)) {
         (Some(ChannelSecurity::Exposed), _) => {
             holdline_metrics::admin_requests_rejected_total("http").increment(1);
-            return Err(HttpsNeeded::problem(
-                "plain HTTP is answered on the node's own host only",
-                "ask the same port with https:// (docs/access.md), and replace a token that was sent in clear",
+            return Err(HttpsRequired::problem(
+                "plain HTTP is accepted only from the node's own host",
+                "use https:// on the same port (docs/how-to/remote-api-access.md), and \
+                 replace any token that was sent in plaintext",
             ));
         }
-        (_, Some(shown)) => shown.to_str().unwrap_or_default(),
+        (_, Some(authorization)) => authorization.to_str().unwrap_or_default(),
         (Some(ChannelSecurity::Certified { fingerprint, not_after }), None) => {
             if not_after <= options.api.now() {
                 return Err(unauthorized("the client certificate has expired"));
@@ -108,21 +110,23 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
         }
         (_, None) => return Err(unauthorized("the request has no Authorization header")),
     };
-    let bearer = shown.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+    let bearer = authorization.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     let secret =
-        bearer.ok_or_else(|| unauthorized("the Authorization header has no token"))?.1.trim();
+        bearer.ok_or_else(|| unauthorized("the Authorization header has no bearer token"))?.1.trim();
     let digest: Sha256Hash = Sha256::digest(secret).into();
     if digest.ct_eq(Sha256::digest(options.token.as_str()).as_slice()).into() {
         Ok(Credential::Root)
     } else if secret.starts_with(token::PREFIX) {
         Ok(Credential::Stored { digest, is_certificate: false })
     } else {
-        Err(unauthorized("the token is not this node's"))
+        Err(unauthorized("the token is not valid on this node"))
     }
 }
 
-/// A token may have been made or withdrawn elsewhere a moment ago, so the node catches up. If it cannot, it goes by
-/// what it knows, but not for a change.
+/// Resolves a credential to its caller.
+///
+/// A token may just have been created or revoked on another node, so this node catches up first.
+/// Without a quorum it falls back to its local state, except for requests that make changes.
 async fn identify(
     api: &dyn ClusterApi,
     credential: Credential,
@@ -139,18 +143,18 @@ async fn identify(
     if !is_current && (is_change || token.is_none()) {
         let which =
             token.map_or_else(|| "the token".to_owned(), |it| format!("token \"{}\"", it.name));
-        return Err(NotAvailable::problem(
-            format!("no majority answers, so this node cannot tell whether {which} is good"),
-            "ask another node; holdline status names the members that are down",
+        return Err(Unavailable::problem(
+            format!("cannot validate {which}: this node has no quorum"),
+            "try another node; holdline status lists the members that are down",
         ));
     }
     let token = token.ok_or_else(|| match is_certificate {
-        true => unauthorized("the client certificate is unknown, or was withdrawn"),
-        false => unauthorized("the token is unknown, or was withdrawn"),
+        true => unauthorized("the client certificate is unknown or has been revoked"),
+        false => unauthorized("the token is unknown or has been revoked"),
     })?;
     match token.expires_at {
         Some(at) if token.has_expired(api.now()) => Err(Problem {
-            next_step: format!("ask an admin for: holdline token renew {}", token.name),
+            next_step: format!("have an admin run: holdline token renew {}", token.name),
             ..unauthorized(&format!("token \"{}\" expired at {}", token.name, time::format(at)))
         }),
         Some(_) | None => Ok(token.into()),
@@ -159,23 +163,23 @@ async fn identify(
 
 fn unauthorized(detail: &str) -> Problem {
     holdline_metrics::admin_requests_rejected_total("token").increment(1);
-    let next_step = "on the node's host ask as its user or root, who can read admin.token in its \
-                     data folder; elsewhere use holdline login, --token-file or \
-                     HOLDLINE_TOKEN; over HTTP send \"Authorization: Bearer TOKEN\"";
-    TokenNeeded::problem(detail, next_step)
+    let next_step = "on the node's host, run as the node's user or root, so that admin.token in the data \
+     directory is readable; from another host use holdline login, --token-file or \
+     HOLDLINE_TOKEN; over HTTP send \"Authorization: Bearer TOKEN\"";
+    Unauthorized::problem(detail, next_step)
 }
 
-/// A browser on the operator's own host must not become a way in: requests of web pages carry
-/// Origin, and a page that had its name resolved to loopback carries that name in Host.
-fn no_web_page(headers: &HeaderMap) -> Result<(), Problem> {
+/// Rejects unauthenticated requests from web pages, so that a browser on the node's host cannot be
+/// used to reach the API. Such requests carry Origin or, after DNS rebinding, a host name in Host.
+fn reject_web_pages(headers: &HeaderMap) -> Result<(), Problem> {
     let host = headers.get(header::HOST).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if !headers.contains_key(header::ORIGIN) && is_address_or_localhost(host) {
         return Ok(());
     }
     holdline_metrics::admin_requests_rejected_total("cross_origin").increment(1);
-    Err(ForbiddenToWebPages::problem(
-        "without the token, requests of web pages (with Origin, or with a host name in Host) are refused",
-        "ask by IP address, without Origin, or show the token",
+    Err(CrossOrigin::problem(
+        "unauthenticated requests with an Origin header, or with a host name in Host, are rejected",
+        "use the IP address and omit Origin, or send a token",
     ))
 }
 
@@ -187,5 +191,6 @@ fn is_address_or_localhost(host: &str) -> bool {
     name.is_empty() || name == "localhost" || name.parse::<std::net::IpAddr>().is_ok()
 }
 
-/// Longer than two round trips over an ocean; `status` without a majority takes so much longer.
+/// How long a read waits for this node to catch up. It exceeds two intercontinental round trips,
+/// and delays `holdline status` by this much when there is no quorum.
 pub(crate) const CATCH_UP: Duration = Duration::from_millis(750);

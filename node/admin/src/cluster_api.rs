@@ -1,8 +1,8 @@
-//! What the admin layer needs of the node: the seam between HTTP and the cluster.
+//! The interface between the HTTP layer and the cluster.
 //!
-//! The composition root implements [`ClusterApi`] over the replicated state and the Raft handle;
-//! tests implement it over maps. It speaks in persisted records and facts, not in JSON: what they
-//! look like outside is in [`super::view`], what they mean for health in [`super::health`].
+//! The server implements [`ClusterApi`] over the replicated state and Raft; tests implement it in
+//! memory. It returns stored records and status structs. [`super::view`] turns them into JSON, and
+//! [`super::health`] evaluates them.
 
 mod access;
 mod alarm;
@@ -13,7 +13,7 @@ mod consistency;
 mod deck;
 mod diagnostics;
 mod error;
-mod facts;
+mod status;
 mod key;
 mod limits;
 mod protection;
@@ -35,29 +35,29 @@ pub use access::AccessApi;
 pub use alarm::AlarmApi;
 pub use backup::{BackupApi, BackupStream};
 pub use cdrs::CdrApi;
-pub use config::{ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, NewConfig};
+pub use config::{ConfigApi, ConfigChange, ConfigRevision, ConfigOutcome, NewConfig};
 pub use consistency::ConsistencyApi;
-pub use deck::{ActiveDecks, DeckApi, DeckFacts, DeckUpload, ImportedRates};
+pub use deck::{ActiveDecks, DeckApi, ActiveDeck, DeckUpload, ImportedRates};
 pub use diagnostics::{Checkup, DiagnosticsApi, DiagnosticsError, TestCallOrder};
 pub use error::ClusterApiError;
-pub use facts::{
-    ChangeFacts, ClusterFacts, ListenerFacts, LocalFacts, LostMessages, MemberFacts,
-    NodeCertificate, RoundTrip, TimesFacts, TrunkFacts, farthest,
+pub use status::{
+    MemberChangeStatus, ClusterStatus, ListenerStatus, LocalStatus, LostMessages, MemberStatus,
+    NodeCertificate, RoundTrip, TimerTuning, TrunkStatus, farthest,
 };
-pub use key::{KeyApi, KeyError, KeyFacts};
-pub use limits::LimitFacts;
-pub use protection::{BanRequest, ProtectionApi, ProtectionFacts};
+pub use key::{KeyApi, KeyError, KeyStatus};
+pub use limits::LimitStatus;
+pub use protection::{BanRequest, ProtectionApi, ProtectionStatus};
 pub use query::{CallFilter, CallQuery, Page};
 pub use routes::RouteApi;
 pub use stats::StatsApi;
 pub use traces::TraceApi;
 
-/// The cluster, as one node sees it and can change it.
+/// Reads and changes the cluster through one node.
 ///
-/// Every node answers for the whole cluster, because all state is replicated to it; reads may lag
-/// behind the leader by what [`LocalFacts`] says. All methods are cancel-safe: a caller that goes
-/// away (a request that times out) leaves reads without effect, and writes proposed or not proposed,
-/// never half done. Implementations keep blocking reads off the async threads.
+/// All state is replicated, so every node can serve every request; reads may lag behind the leader
+/// by the amount that [`LocalStatus`] reports. All methods are cancel-safe: a cancelled write is
+/// either proposed in full or not at all. Implementations keep blocking reads off the async
+/// threads.
 #[async_trait]
 pub trait ClusterApi:
     AccessApi
@@ -77,91 +77,93 @@ pub trait ClusterApi:
     + Sync
     + 'static
 {
-    /// This node alone, at once and without touching disk or network: for probes.
-    fn local(&self) -> LocalFacts;
+    /// Returns this node's status from memory, without disk or network I/O. Used by probes.
+    fn local(&self) -> LocalStatus;
 
-    /// The whole cluster.
-    async fn cluster(&self) -> Result<ClusterFacts, ClusterApiError>;
+    /// Returns the status of the whole cluster.
+    async fn cluster(&self) -> Result<ClusterStatus, ClusterApiError>;
 
-    /// A page of calls, by id. At most `query.limit`; it may be shorter although `next` is set,
-    /// because the records looked at are bounded, too.
+    /// Returns up to `query.limit` calls, ordered by id. A page may be short although `next` is
+    /// set, because the number of records scanned is bounded too.
     async fn calls(&self, query: &CallQuery) -> Result<Page<CallRecord, CallId>, ClusterApiError>;
 
-    /// One call, with its slot; `None` if it does not exist or its tombstone is gone.
+    /// Returns a call and its slot, or `None` if it never existed or its tombstone has expired.
     async fn call(
         &self,
         call: CallId,
     ) -> Result<Option<(CallRecord, Option<SlotRecord>)>, ClusterApiError>;
 
-    /// A page of call detail records, in the order of the log; short pages as in
-    /// [`ClusterApi::calls`].
+    /// Returns a page of CDRs in log order. Pages may be short, as with [`ClusterApi::calls`].
     async fn cdrs(&self, query: &CdrQuery) -> Result<Page<Cdr, CdrId>, ClusterApiError>;
 
-    /// All slots, by id.
+    /// Returns all slots, ordered by id.
     async fn slots(&self) -> Result<Vec<SlotRecord>, ClusterApiError>;
 
-    /// Asks the call's owner to hang up both sides. Returns when the owner has the request, not
-    /// when the call has ended: that is a commit away, and the CDR says who did it.
+    /// Requests that the call's owner hang up both legs. Returns once the owner has the request,
+    /// which is before the call has ended.
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError>;
 
-    /// The time by this node's clock.
+    /// Returns the time on this node's clock.
     fn now(&self) -> Millis;
 
-    /// A page of users, by address of record.
+    /// Returns a page of users, ordered by address of record.
     async fn users(
         &self,
         after: Option<Aor>,
         limit: usize,
     ) -> Result<Page<UserRecord, Aor>, ClusterApiError>;
 
-    /// One user.
+    /// Returns one user.
     async fn user(&self, aor: Aor) -> Result<Option<UserRecord>, ClusterApiError>;
 
-    /// Commits a user, stamped with the time; returns the index of that entry.
+    /// Commits a user with the current time, and returns the log index.
     async fn put_user(&self, record: UserRecord, replace: bool) -> Result<u64, ClusterApiError>;
 
-    /// Commits that a user and its bindings are gone; returns the index of that entry.
+    /// Removes a user and its bindings, and returns the log index.
     async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError>;
 
-    /// A page of the bindings of users, by address of record; some may have ended.
+    /// Returns a page of registrations, ordered by address of record. It may include expired
+    /// bindings.
     async fn registrations(
         &self,
         after: Option<Aor>,
         limit: usize,
     ) -> Result<Page<LocationRecord, Aor>, ClusterApiError>;
 
-    /// The bindings of one user; some may have ended.
+    /// Returns one user's registration. It may include expired bindings.
     async fn registration(&self, aor: Aor) -> Result<Option<LocationRecord>, ClusterApiError>;
 
-    /// Commits that a user's binding with this key, or all, are gone; returns how many that were.
+    /// Removes the user's binding with this key, or all its bindings, and returns how many were
+    /// removed.
     async fn remove_bindings(&self, aor: Aor, key: Option<String>) -> Result<u32, ClusterApiError>;
 
-    /// The limits and how they stand.
-    async fn limits(&self) -> Result<LimitFacts, ClusterApiError>;
+    /// Returns the limits and their current usage.
+    async fn limits(&self) -> Result<LimitStatus, ClusterApiError>;
 
     /// Commits that buckets are full: of a class and those beneath it, of a set, or all; returns the
     /// index of that entry.
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError>;
 
-    /// Commits that a node is to own nothing, or may own again; returns the index of that entry.
-    /// The leader moves the slots after.
+    /// Starts or stops draining a node, and returns the log index. The leader moves the slots
+    /// afterwards.
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError>;
 
-    /// Changes the members, through the leader; returns when it is committed, slots and all.
+    /// Changes the membership through the leader. Returns once the change and its slot moves are
+    /// committed.
     async fn change_members(
         &self,
         change: MemberChange,
     ) -> Result<ChangedMembership, ClusterApiError>;
 
-    /// What listens for calls, in the whole cluster.
-    fn listeners(&self) -> Vec<ListenerFacts>;
+    /// Returns the SIP listeners of all nodes.
+    fn listeners(&self) -> Vec<ListenerStatus>;
 
-    /// The certificates of this node: a chain each, its own certificate first.
+    /// Returns this node's certificates, chain by chain, each leaf certificate first.
     fn certificates(&self) -> Vec<NodeCertificate>;
 
-    /// The trunks of this node's configuration, in its order, and what this node knows of them.
-    async fn trunks(&self) -> Result<Vec<TrunkFacts>, ClusterApiError>;
+    /// Returns the status of each configured trunk as seen by this node, in configuration order.
+    async fn trunks(&self) -> Result<Vec<TrunkStatus>, ClusterApiError>;
 
-    /// Commits that a trunk is to be called, or not; returns the index of that entry.
+    /// Enables or disables a trunk, and returns the log index.
     async fn set_trunk(&self, trunk: &Name, enabled: bool) -> Result<u64, ClusterApiError>;
 }

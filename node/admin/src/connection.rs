@@ -1,4 +1,4 @@
-//! A client's connection to the admin port, for whoever asks the API on that client's behalf.
+//! A client's connection to the admin port, for code that calls the API on that client's behalf.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use holdline_transport::ConnectionPermit;
 use crate::auth::ChannelSecurity;
 use crate::metered::RequestSource;
 
-/// Where a request came from, and over what.
+/// The source address and security of a client's connection.
 #[derive(Clone, Debug)]
 pub struct ClientConnection {
     source: Option<RequestSource>,
@@ -19,24 +19,25 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
-    /// Whether it is plain HTTP that has crossed a network.
+    /// Returns whether this is plain HTTP from another host.
     #[must_use]
     pub fn is_exposed(&self) -> bool {
         self.channel == Some(ChannelSecurity::Exposed)
     }
 
-    /// The client's address.
+    /// Returns the client's address.
     #[must_use]
     pub fn source(&self) -> Option<std::net::IpAddr> {
         self.source.map(|source| source.0)
     }
 
-    /// From now on it need not make room for others.
+    /// Protects the connection from eviction when connections run out.
     pub fn keep(&self) {
         self.permit.iter().for_each(|permit| permit.mark_trusted());
     }
 
-    /// The request as if it had come over this connection, which is not kept for it.
+    /// Marks an internal request as coming from this client. The request does not protect the
+    /// connection from eviction.
     #[must_use]
     pub fn carry(&self, mut request: Request) -> Request {
         if let Some(source) = self.source {
@@ -48,7 +49,7 @@ impl ClientConnection {
         request
     }
 
-    /// The request as if it had crossed a network in clear.
+    /// Marks a request as plain HTTP from another host.
     #[cfg(feature = "testing")]
     #[must_use]
     pub fn exposed(request: Request) -> Request {

@@ -1,26 +1,25 @@
-//! How fresh an answer must be, and what a change goes by: `?consistency=linearizable` (the default) or
-//! `stale`, on every GET that reads replicated state.
+//! Read consistency: `?consistency=linearizable` (the default) or `stale`, on every GET of
+//! replicated state.
 //!
-//! A linearizable answer shows everything that was committed before it was asked for, whichever node
-//! is asked. Without a majority there is none: 503. A stale one is this node's copy as it is, with
-//! its age in a header.
+//! A linearizable response reflects everything committed before the request, on any node, and is
+//! 503 without a quorum. A stale response is the node's local state, with its age in a header.
 
 use axum::extract::{Request, State};
 use axum::http::{HeaderName, HeaderValue, Method, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::problem::kind::{BadRequest, NotAvailable};
+use super::problem::kind::{BadRequest, Unavailable};
 use super::{AdminOptions, Problem};
 
-/// Sees to it that the answer is as fresh as was asked for.
+/// Middleware that enforces the requested consistency.
 pub(super) async fn check(
     State(options): State<AdminOptions>,
     mut request: Request,
     next: Next,
 ) -> Response {
     if request.method() != Method::GET {
-        // Most changes look first at what they change, which must not be what this node knew once.
+        // Most changes read the current state first, and must not act on a stale copy.
         return match catch_up(&options).await {
             Ok(()) => next.run(request).await,
             Err(problem) => problem.into_response(),
@@ -36,7 +35,7 @@ pub(super) async fn check(
             Err(error) => Problem::from(error).into_response(),
         };
     }
-    // Asked before the answer is made: it is no older than that.
+    // Read before the handler runs, so that it is an upper bound on the age of the response.
     let age = options.api.state_age_ms();
     let mut response = next.run(request).await;
     let age = age.map_or_else(|| "unknown".to_owned(), |ms| ms.to_string());
@@ -46,15 +45,16 @@ pub(super) async fn check(
     response
 }
 
-/// Has a change go by everything that was committed before.
+/// Waits until this node has applied everything committed so far.
 pub(super) async fn catch_up(options: &AdminOptions) -> Result<(), Problem> {
     let next_step =
-        "look at GET /v1/cluster/health for the members that are down; bring back a majority";
+        "check GET /v1/cluster/health for members that are down, and restore quorum";
     let current = options.api.linearize().await;
-    current.map_err(|error| NotAvailable::problem(error.to_string(), next_step))
+    current.map_err(|error| Unavailable::problem(error.to_string(), next_step))
 }
 
-/// Lets whoever asks for all that a node knows ask so everywhere.
+/// Middleware that accepts and ignores the parameter, so that clients can pass it to every
+/// endpoint.
 pub(super) async fn ignore(mut request: Request, next: Next) -> Response {
     match take(request.uri_mut()) {
         Ok(_) => next.run(request).await,
@@ -62,7 +62,8 @@ pub(super) async fn ignore(mut request: Request, next: Next) -> Response {
     }
 }
 
-/// Takes the parameter out of a query string, because handlers know their own only.
+/// Removes the parameter from the URI, because handlers reject unknown parameters. Returns whether
+/// it was `stale`.
 fn take(uri: &mut Uri) -> Result<bool, Problem> {
     let Some(query) = uri.query() else { return Ok(false) };
     let (ours, others): (Vec<_>, Vec<_>) =
@@ -73,8 +74,8 @@ fn take(uri: &mut Uri) -> Result<bool, Problem> {
         ["consistency=linearizable"] => false,
         _ => {
             return Err(BadRequest::problem(
-                "consistency is neither linearizable nor stale",
-                "write it as in consistency=stale; linearizable is the default",
+                "consistency must be linearizable or stale",
+                "pass it once, as in consistency=stale; the default is linearizable",
             ));
         }
     };
@@ -83,12 +84,13 @@ fn take(uri: &mut Uri) -> Result<bool, Problem> {
         false => format!("{}?{}", uri.path(), others.join("&")),
     };
     *uri = text.parse().map_err(|_| {
-        BadRequest::problem("the query string cannot be read", "see GET /v1/openapi.json")
+        BadRequest::problem("invalid query string", "see GET /v1/openapi.json")
     })?;
     Ok(is_stale)
 }
 
 const NAME: &str = "consistency";
 
-/// How old a stale answer may be, in milliseconds; `unknown` before this node first caught up.
+/// The maximum age of a stale response in milliseconds, or `unknown` if the node has never caught
+/// up.
 pub(super) const STATE_AGE: HeaderName = HeaderName::from_static("holdline-state-age-ms");

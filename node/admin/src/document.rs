@@ -1,5 +1,5 @@
-//! The OpenAPI document: what the handlers and their types say of themselves, and here, once, what goes
-//! for many of them.
+//! The OpenAPI document: the handlers' annotations, plus the parameters and responses that
+//! middleware adds to them.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -18,15 +18,15 @@ use utoipa::{IntoResponses, PartialSchema, ToSchema};
 
 use super::auth::rights::{AuditRule, Right, TenantScope};
 use super::problem::kind::{
-    AnswerNotKept, BadRequest, BodyTooLarge, HttpsNeeded, KeyInUse, KeyReused, NotAvailable,
-    OutcomeUnknown, RoleNeeded, StateUnreadable, TokenNeeded, TooManyRequests, TookTooLong,
+    ResponseNotStored, BadRequest, BodyTooLarge, HttpsRequired, RequestInProgress, KeyReused, Unavailable,
+    OutcomeUnknown, Forbidden, StateUnreadable, Unauthorized, TooManyRequests, Timeout,
 };
 use super::problem::{KIND, MEDIA_TYPE};
 use super::{Problem, consistency, handler, idempotency, metered, version};
 
-/// The document, as it is served.
+/// The document as JSON.
 pub(super) static DOCUMENT: LazyLock<String> =
-    LazyLock::new(|| document().to_json().expect("no map in it has other keys than texts"));
+    LazyLock::new(|| document().to_json().expect("all map keys are strings"));
 
 fn document() -> OpenApi {
     let mut document = OpenApiBuilder::new()
@@ -43,16 +43,16 @@ fn document() -> OpenApi {
         .security(Some([SecurityRequirement::new("token", [""; 0])]))
         .build();
     document.merge(handler::probes().into_openapi());
-    let mut guarded = handler::of_any_node().into_openapi();
-    let mut of_the_cluster = handler::of_the_cluster().into_openapi();
-    for get in of_the_cluster.paths.paths.values_mut().filter_map(|item| item.get.as_mut()) {
-        reads_the_cluster(get);
+    let mut guarded = handler::local_endpoints().into_openapi();
+    let mut linearizable_endpoints = handler::linearizable_endpoints().into_openapi();
+    for get in linearizable_endpoints.paths.paths.values_mut().filter_map(|item| item.get.as_mut()) {
+        add_consistency(get);
     }
-    guarded.merge(of_the_cluster);
+    guarded.merge(linearizable_endpoints);
     for (path, item) in &mut guarded.paths.paths {
-        operations(item).for_each(|operation| is_guarded(path, operation));
-        name_rights(path, item);
-        item.post.iter_mut().for_each(takes_a_key);
+        operations(item).for_each(|operation| add_common_problems(path, operation));
+        add_roles(path, item);
+        item.post.iter_mut().for_each(add_idempotency);
         if version::DEPRECATED.iter().any(|old| old.path == path) {
             operations(item).for_each(|operation| operation.deprecated = Some(Deprecated::True));
         }
@@ -64,8 +64,8 @@ fn document() -> OpenApi {
         operations(item).for_each(|operation| share_problems(operation, components));
     }
     for (name, schema) in &mut components.schemas {
-        answers_are_whole(schema);
-        pages_name_their_items(name, schema);
+        require_all_fields(schema);
+        reference_page_items(name, schema);
     }
     let token = Http::builder().scheme(HttpAuthScheme::Bearer).description(Some(TOKEN)).build();
     components.add_security_scheme("token", SecurityScheme::Http(token));
@@ -77,49 +77,49 @@ fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
     all.into_iter().filter_map(Option::as_mut)
 }
 
-/// What [`super::auth`], [`super::guard`] and [`super::metered`] may answer in a handler's place, and
-/// what whoever asks the cluster may hear.
-fn is_guarded(path: &str, operation: &mut Operation) {
+/// Adds the problems that [`super::auth`], [`super::guard`], [`super::metered`] and any cluster
+/// operation can return.
+fn add_common_problems(path: &str, operation: &mut Operation) {
     let responses = &mut operation.responses.responses;
-    responses.extend(TokenNeeded::responses());
-    responses.extend(RoleNeeded::responses());
-    responses.extend(HttpsNeeded::responses());
+    responses.extend(Unauthorized::responses());
+    responses.extend(Forbidden::responses());
+    responses.extend(HttpsRequired::responses());
     responses.extend(BadRequest::responses());
     responses.extend(BodyTooLarge::responses());
     responses.extend(StateUnreadable::responses());
-    responses.extend(NotAvailable::responses());
-    responses.extend(TookTooLong::responses());
+    responses.extend(Unavailable::responses());
+    responses.extend(Timeout::responses());
     responses.extend(OutcomeUnknown::responses());
-    if !metered::is_free(path) {
+    if !metered::is_exempt(path) {
         responses.extend(TooManyRequests::responses());
     }
 }
 
-/// What [`super::idempotency`] adds to a POST.
-fn takes_a_key(post: &mut Operation) {
+/// Documents what [`super::idempotency`] adds to a POST.
+fn add_idempotency(post: &mut Operation) {
     let text = ObjectBuilder::new().schema_type(Type::String).min_length(Some(1));
     let key = ParameterBuilder::new()
         .name(idempotency::KEY)
         .parameter_in(ParameterIn::Header)
         .required(Required::False)
         .description(Some(
-            "A repetition within a day, at any node, does nothing and gets the first answer",
+            "A retry with the same key within a day, on any node, has no effect and returns the first response",
         ))
         .schema(Some(text.max_length(Some(idempotency::MAX_KEY_BYTES))));
     post.parameters.get_or_insert_default().push(key.build().into());
-    let kinds = [KeyInUse::responses(), AnswerNotKept::responses(), KeyReused::responses()];
+    let kinds = [RequestInProgress::responses(), ResponseNotStored::responses(), KeyReused::responses()];
     post.responses.responses.extend(kinds.into_iter().flatten());
 }
 
-/// Who may ask: in words, and for programs.
-fn name_rights(path: &str, item: &mut PathItem) {
+/// Documents the required roles, in the description and in `x-access`.
+fn add_roles(path: &str, item: &mut PathItem) {
     let methods = [Method::GET, Method::PUT, Method::POST, Method::PATCH, Method::DELETE];
     let all = [&mut item.get, &mut item.put, &mut item.post, &mut item.patch, &mut item.delete];
     for (method, operation) in methods.iter().zip(all) {
         let Some(operation) = operation else { continue };
         let right = Right::of(method, path);
         let about = operation.description.take().unwrap_or_default();
-        operation.description = Some(format!("{about}\n\nNeeds {right}.").trim().to_owned());
+        operation.description = Some(format!("{about}\n\nRequires {right}.").trim().to_owned());
         let access = serde_json::json!({
             "roles": right.roles,
             "one_tenant": right.scope == TenantScope::OwnTenant,
@@ -129,15 +129,15 @@ fn name_rights(path: &str, item: &mut PathItem) {
     }
 }
 
-/// What [`super::consistency`] adds to a GET.
-fn reads_the_cluster(get: &mut Operation) {
+/// Documents what [`super::consistency`] adds to a GET.
+fn add_consistency(get: &mut Operation) {
     get.parameters.get_or_insert_default().push(consistency().into());
     let age = HeaderBuilder::new().schema(Some(ObjectBuilder::new().schema_type(Type::String)));
     let age = age.description(Some(
-        "How old a stale answer may be, in milliseconds; unknown before this node first caught up",
+        "Maximum age of a stale response in milliseconds, or unknown if the node has never caught up",
     ));
-    if let Some(RefOr::T(answer)) = get.responses.responses.get_mut("200") {
-        answer.headers.insert(consistency::STATE_AGE.to_string(), age.build().into());
+    if let Some(RefOr::T(response)) = get.responses.responses.get_mut("200") {
+        response.headers.insert(consistency::STATE_AGE.to_string(), age.build().into());
     }
     get.responses.responses.extend(BadRequest::responses());
 }
@@ -152,15 +152,15 @@ fn consistency() -> Parameter {
         .parameter_in(ParameterIn::Query)
         .required(Required::False)
         .description(Some(
-            "linearizable: everything that was committed before is shown, or 503; stale: what this \
-             node knows, with its age in Holdline-State-Age-Ms",
+            "linearizable: reflects everything committed before the request, or fails with \
+             503; stale: the node's local state, with its age in Holdline-State-Age-Ms",
         ))
         .schema(Some(words))
         .build()
 }
 
-/// Handlers name kinds of problems. Those of one status become one response, which all share that may
-/// answer with the same kinds.
+/// Merges the problem types that a handler lists into one response per status. Operations with the
+/// same types share that response as a component.
 fn share_problems(operation: &mut Operation, components: &mut Components) {
     let all = std::mem::take(&mut operation.responses.responses);
     let mut kinds: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
@@ -183,7 +183,7 @@ fn share_problems(operation: &mut Operation, components: &mut Components) {
             .item(Ref::from_schema_name(Problem::name()))
             .item(ObjectBuilder::new().property("type", types));
         let content = ContentBuilder::new().schema(Some(Schema::from(schema))).build();
-        // A handler may say the same in a way of its own, too.
+        // The handler may document its own body for this status too.
         if let Some(RefOr::T(own)) = operation.responses.responses.get_mut(&status) {
             own.content.insert(MEDIA_TYPE.to_owned(), content.into());
             continue;
@@ -194,20 +194,20 @@ fn share_problems(operation: &mut Operation, components: &mut Components) {
     }
 }
 
-/// An answer always has all its fields, `null` or not. What is sent may leave some out; it is known by
-/// taking no others.
-fn answers_are_whole(schema: &mut RefOr<Schema>) {
+/// Marks every field of a response as required, because absent values are sent as `null`. Request
+/// bodies, which are recognised by denying unknown fields, are left alone.
+fn require_all_fields(schema: &mut RefOr<Schema>) {
     match schema {
         RefOr::T(Schema::Object(object)) if object.additional_properties.is_none() => {
             object.required = object.properties.keys().cloned().collect();
         }
-        RefOr::T(Schema::AllOf(parts)) => parts.items.iter_mut().for_each(answers_are_whole),
+        RefOr::T(Schema::AllOf(parts)) => parts.items.iter_mut().for_each(require_all_fields),
         _ => {}
     }
 }
 
-/// What is derived for a generic type repeats the schema of its parameter.
-fn pages_name_their_items(name: &str, schema: &mut RefOr<Schema>) {
+/// Replaces the item schema that utoipa inlines into each generic page with a reference.
+fn reference_page_items(name: &str, schema: &mut RefOr<Schema>) {
     let Some(item) = name.strip_prefix("PageView_") else { return };
     if let RefOr::T(Schema::Object(page)) = schema
         && let Some(RefOr::T(Schema::Array(items))) = page.properties.get_mut("items")
@@ -216,10 +216,11 @@ fn pages_name_their_items(name: &str, schema: &mut RefOr<Schema>) {
     }
 }
 
-const ABOUT: &str = "Every node answers for the whole cluster. Times are RFC 3339 in UTC; durations \
-                     are milliseconds. Every error is application/problem+json with the cause and the \
-                     next step.";
+const ABOUT: &str = "Any node serves requests for the whole cluster. Times are RFC 3339 in UTC, and a duration \
+ has its unit in its name. Errors are application/problem+json, with the cause and the next \
+ step.";
 
-const TOKEN: &str = "One of POST /v1/tokens, or the first one: the file admin.token in a node's data \
-                     folder. A client certificate of POST /v1/tokens does as well. x-access of each \
-                     operation says who may. A node without admin.token_file answers /metrics without";
+const TOKEN: &str = "A token created with POST /v1/tokens, or the root token from admin.token in a node's data \
+ directory. A client certificate registered with POST /v1/tokens also works. Each operation \
+ lists its roles in x-access. A node without admin.token_file serves /metrics without a \
+ token.";

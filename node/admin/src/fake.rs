@@ -1,4 +1,4 @@
-//! A cluster of maps, for tests of routes and of the command line.
+//! An in-memory [`ClusterApi`] for tests of the API, the console and the CLI.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -35,56 +35,56 @@ use parking_lot::Mutex;
 
 use holdline_transport::CertificateInfo;
 
-pub use local::local_facts;
+pub use local::local_status;
 pub use protection::{FakeTokens, TRUSTED};
 
 use super::cluster_api::{
-    CallQuery, ChangeFacts, ClusterApi, ClusterApiError, ClusterFacts, LimitFacts, ListenerFacts,
-    LocalFacts, MemberFacts, NodeCertificate, Page, RoundTrip, TimesFacts, TrunkFacts,
+    CallQuery, MemberChangeStatus, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus,
+    LocalStatus, MemberStatus, NodeCertificate, Page, RoundTrip, TimerTuning, TrunkStatus,
 };
 
 /// 2026-11-23T00:00:00Z.
 pub const START: Millis = Millis(1_795_392_000_000);
 
-/// What it has, and what was asked of it.
+/// The fake cluster's state, and a record of the requests made to it.
 #[derive(Debug, Default)]
 pub struct Fake {
     pub access: access::FakeAccess,
     pub alarms: alarm::FakeAlarms,
     pub calls: BTreeMap<CallId, CallRecord>,
     pub cdrs: BTreeMap<CdrId, Cdr>,
-    /// Records up to this one are purged once a first page was read.
+    /// Simulates a purge up to this CDR after the first page has been read.
     pub overtaken_to: Option<CdrId>,
     pub keeping: Mutex<CdrKeeping>,
-    /// How often records were purged.
+    /// The number of purges performed.
     pub purges: AtomicUsize,
-    /// What it streams as a backup.
+    /// The bytes streamed as a backup.
     pub backup: Mutex<Vec<u8>>,
     pub draining: Mutex<BTreeSet<NodeId>>,
     pub hung_up: Mutex<Vec<CallId>>,
     pub users: Mutex<BTreeMap<Aor, UserRecord>>,
     pub limits: Mutex<holdline_limit::LimitTable>,
     /// The limits as this node knows them until it catches up; `None`: it has.
-    pub old_limits: Mutex<Option<LimitFacts>>,
+    pub old_limits: Mutex<Option<LimitStatus>>,
     pub disabled: Mutex<BTreeSet<Name>>,
-    /// The oldest first.
+    /// The configuration versions, oldest first.
     pub configs: Mutex<Vec<ConfigVersion>>,
     pub rates: Mutex<deck::StagedRates>,
     /// Nodes that are down.
     pub dead: BTreeSet<NodeId>,
-    /// There is no leader: reads of the cluster go on, changes fail.
-    pub no_majority: bool,
+    /// Simulates a lost quorum: stale reads work, and changes fail.
+    pub no_quorum: bool,
     pub addresses_elsewhere: usize,
-    /// Blocks that are banned.
+    /// The banned prefixes.
     pub banned: Mutex<BTreeSet<Cidr>>,
-    /// What is said to requests that cost a token, one after the other; then there are enough.
+    /// Scripted rate-limit decisions, consumed in order. Once they run out, requests pass.
     pub tokens: Mutex<std::collections::VecDeque<FakeTokens>>,
-    /// How long every answer takes.
+    /// How long [`ClusterApi::cluster`] takes.
     pub delay: std::time::Duration,
 }
 
 impl Fake {
-    /// Five calls that are up, one tombstone, three call detail records.
+    /// Returns a cluster with five active calls, one tombstone and three CDRs.
     pub fn populated() -> Self {
         let mut fake = Self::default();
         for n in 0..6_u16 {
@@ -113,31 +113,31 @@ impl Fake {
         Arc::new(self)
     }
 
-    fn majority(&self) -> Result<(), ClusterApiError> {
-        if self.no_majority { Err(ClusterApiError::NoMajority) } else { Ok(()) }
+    fn check_quorum(&self) -> Result<(), ClusterApiError> {
+        if self.no_quorum { Err(ClusterApiError::NoQuorum) } else { Ok(()) }
     }
 }
 
 #[async_trait]
 impl ClusterApi for Fake {
-    fn local(&self) -> LocalFacts {
-        let leader = (!self.no_majority).then_some(NodeId(1));
+    fn local(&self) -> LocalStatus {
+        let leader = (!self.no_quorum).then_some(NodeId(1));
         let addresses_elsewhere = self.addresses_elsewhere;
-        LocalFacts { leader, lease_held: !self.no_majority, addresses_elsewhere, ..local_facts() }
+        LocalStatus { leader, lease_held: !self.no_quorum, addresses_elsewhere, ..local_status() }
     }
 
-    async fn cluster(&self) -> Result<ClusterFacts, ClusterApiError> {
+    async fn cluster(&self) -> Result<ClusterStatus, ClusterApiError> {
         tokio::time::sleep(self.delay).await;
-        let mut facts = cluster_facts();
+        let mut status = cluster_status();
         let draining = self.draining.lock();
-        for member in &mut facts.members {
+        for member in &mut status.members {
             member.alive = !self.dead.contains(&member.node);
             member.record.as_mut().unwrap().draining = draining.contains(&member.node);
         }
-        if self.no_majority {
-            facts.leader = None;
+        if self.no_quorum {
+            status.leader = None;
         }
-        Ok(facts)
+        Ok(status)
     }
 
     async fn calls(&self, query: &CallQuery) -> Result<Page<CallRecord, CallId>, ClusterApiError> {
@@ -173,7 +173,7 @@ impl ClusterApi for Fake {
     }
 
     async fn hang_up(&self, call: CallId) -> Result<(), ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         self.hung_up.lock().push(call);
         Ok(())
     }
@@ -200,7 +200,7 @@ impl ClusterApi for Fake {
     }
 
     async fn put_user(&self, record: UserRecord, replace: bool) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let mut users = self.users.lock();
         if users.contains_key(&record.aor) && !replace {
             return Err(ClusterApiError::UserExists);
@@ -210,7 +210,7 @@ impl ClusterApi for Fake {
     }
 
     async fn remove_user(&self, aor: Aor) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let removed = self.users.lock().remove(&aor);
         removed.map(|_| LOG_INDEX).ok_or(ClusterApiError::UnknownUser)
     }
@@ -233,23 +233,23 @@ impl ClusterApi for Fake {
         Ok(u32::from(known && key.is_none_or(|key| key == "sip:alice@192.0.2.9")))
     }
 
-    async fn limits(&self) -> Result<LimitFacts, ClusterApiError> {
+    async fn limits(&self) -> Result<LimitStatus, ClusterApiError> {
         if let Some(old) = self.old_limits.lock().clone() {
             return Ok(old);
         }
         let table = self.limits.lock();
-        Ok(LimitFacts { settings: table.settings().clone(), view: table.view() })
+        Ok(LimitStatus { settings: table.settings().clone(), view: table.view() })
     }
 
     async fn reset_limits(&self, class: Option<Name>) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let mut table = self.limits.lock();
-        table.reset(class.as_ref()).map_err(ClusterApiError::Refused)?;
+        table.reset(class.as_ref()).map_err(ClusterApiError::Rejected)?;
         Ok(LOG_INDEX)
     }
 
     async fn set_draining(&self, node: NodeId, draining: bool) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let mut nodes = self.draining.lock();
         if draining {
             nodes.insert(node)
@@ -263,7 +263,7 @@ impl ClusterApi for Fake {
         &self,
         change: MemberChange,
     ) -> Result<ChangedMembership, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let now = Tolerance { voters: 3, alive: 3, needed: 2 };
         match change {
             MemberChange::Promote { node } if node.0 > 4 => {
@@ -286,7 +286,7 @@ impl ClusterApi for Fake {
         }
     }
 
-    async fn trunks(&self) -> Result<Vec<TrunkFacts>, ClusterApiError> {
+    async fn trunks(&self) -> Result<Vec<TrunkStatus>, ClusterApiError> {
         let disabled = self.disabled.lock();
         let mut trunks: Vec<_> = ["carrier-a", "carrier-b"].into_iter().map(trunk).collect();
         for trunk in &mut trunks {
@@ -295,8 +295,8 @@ impl ClusterApi for Fake {
         Ok(trunks)
     }
 
-    fn listeners(&self) -> Vec<ListenerFacts> {
-        let listener = |transport, home, owner| ListenerFacts {
+    fn listeners(&self) -> Vec<ListenerStatus> {
+        let listener = |transport, home, owner| ListenerStatus {
             listener: Listener { transport, addr: ([127, 0, 0, 1], 5060).into(), advertised: None },
             home: NodeId(home),
             owner: Some(NodeId(owner)),
@@ -311,19 +311,19 @@ impl ClusterApi for Fake {
     }
 
     fn certificates(&self) -> Vec<NodeCertificate> {
-        let facts = CertificateInfo {
+        let contents = CertificateInfo {
             subject: "CN=sip.example.com".to_owned(),
             issuer: "CN=Example CA".to_owned(),
             names: vec!["sip.example.com".to_owned()],
             sip_domains: vec!["example.com".to_owned()],
-            // A hundred days and a half later.
+            // 100.5 days after `START`.
             not_after: Duration::from_millis(START.0) + Duration::from_secs(8_683_200),
         };
-        vec![NodeCertificate { path: "/etc/holdline/sip.pem".into(), trunk: None, facts }]
+        vec![NodeCertificate { path: "/etc/holdline/sip.pem".into(), trunk: None, contents }]
     }
 
     async fn set_trunk(&self, trunk: &Name, enabled: bool) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let mut disabled = self.disabled.lock();
         if enabled {
             disabled.remove(trunk);
@@ -334,11 +334,11 @@ impl ClusterApi for Fake {
     }
 }
 
-/// Carrier a is well, carrier b has failed.
-fn trunk(name: &str) -> TrunkFacts {
+/// Returns a trunk's status: carrier-a is up, and any other is down.
+fn trunk(name: &str) -> TrunkStatus {
     let is_well = name == "carrier-a";
     let shut = TrunkState::Down { until: Some(START.plus_ms(10_000)) };
-    TrunkFacts {
+    TrunkStatus {
         name: Name::from(name),
         tenant: Name::from("default"),
         address: format!("127.0.0.1:{}", if is_well { 5070 } else { 5071 }),
@@ -356,12 +356,12 @@ fn trunk(name: &str) -> TrunkFacts {
     }
 }
 
-/// Where in the log every write of the fake is.
+/// The log index returned for every write.
 pub const LOG_INDEX: u64 = 4711;
 
-/// A cluster of three that is well.
-pub fn cluster_facts() -> ClusterFacts {
-    ClusterFacts {
+/// Returns the status of a healthy three-node cluster.
+pub fn cluster_status() -> ClusterStatus {
+    ClusterStatus {
         cluster: Name::from("test"),
         format: Format::newest(),
         served_by: NodeId(1),
@@ -373,11 +373,11 @@ pub fn cluster_facts() -> ClusterFacts {
         configured: true,
         slots: 6,
         members: (1..=3).map(member).collect(),
-        refused_moves: None,
+        rejected_moves: None,
         roster: Roster::default(),
         round_trips: vec![RoundTrip { from: NodeId(1), to: NodeId(2), micros: 350 }],
-        times: TimesFacts { fit: Duration::from_millis(25), adapt: true },
-        changes: vec![ChangeFacts {
+        times: TimerTuning { fit: Duration::from_millis(25), adapt: true },
+        changes: vec![MemberChangeStatus {
             at: START,
             change: "remove node 4".to_owned(),
             outcome: "done".to_owned(),
@@ -385,7 +385,7 @@ pub fn cluster_facts() -> ClusterFacts {
     }
 }
 
-fn member(id: u8) -> MemberFacts {
+fn member(id: u8) -> MemberStatus {
     let address = |port: u16| ([127, 0, 0, 10 + id], port).into();
     let record = NodeRecord {
         node: NodeId(id.into()),
@@ -406,7 +406,7 @@ fn member(id: u8) -> MemberFacts {
         role: NodeRole::Full,
         removed: None,
     };
-    MemberFacts {
+    MemberStatus {
         node: record.node,
         pop: record.pop.clone(),
         voter: true,
@@ -424,7 +424,6 @@ fn member(id: u8) -> MemberFacts {
     }
 }
 
-/// A user.
 fn user() -> UserRecord {
     UserRecord {
         aor: Aor::new("alice", "example.com").unwrap(),
@@ -435,7 +434,7 @@ fn user() -> UserRecord {
     }
 }
 
-/// Its one binding.
+/// Returns a registration with one binding.
 fn location(aor: &Aor) -> LocationRecord {
     let binding = Binding {
         key: "sip:alice@192.0.2.9".to_owned(),
@@ -459,7 +458,8 @@ fn location(aor: &Aor) -> LocationRecord {
     }
 }
 
-/// Slot n: at home at node n mod 3 + 1; once taken over by the next node and handed back.
+/// Returns slot n, whose preferred owner is node n mod 3 + 1. It was taken over once by the next
+/// node and has failed back.
 fn slot(slot: SlotId) -> SlotRecord {
     let home = NodeId(u64::from(slot.0 % 3) + 1);
     let other = NodeId(u64::from((slot.0 + 1) % 3) + 1);
@@ -477,7 +477,8 @@ fn slot(slot: SlotId) -> SlotRecord {
     SlotRecord { slot, home, owner: home, epoch: Epoch(3), history, origin: home }
 }
 
-/// Call n of slot n: 0 is ringing, 5 is a tombstone, the others talk. Even ones are acme's.
+/// Returns call n, in slot n. Call 0 is ringing, call 5 is a tombstone, and the rest are confirmed.
+/// Even calls belong to acme.
 pub fn call(n: u16) -> CallRecord {
     let call = CallId { slot: SlotId(n), nonce: 0x00c0_ffee_0000_0000 + u64::from(n) };
     let at = START.plus_ms(1000 * u64::from(n));
@@ -547,7 +548,8 @@ fn end(at: Millis) -> EndState {
     }
 }
 
-/// Record n ended n minutes after the start; 1 was not answered.
+/// Returns CDR n, for a call that started n minutes after `START` and ended a minute later. Call 1
+/// was not answered.
 pub fn cdr(n: u64) -> Cdr {
     let ended_at = START.plus_ms(60_000 * n + 60_000);
     let answered = n != 1;

@@ -1,4 +1,4 @@
-//! Bounds on requests: how many at a time, how long, how large.
+//! Limits on the concurrency, duration and body size of requests.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use futures::StreamExt as _;
 use tokio::sync::Semaphore;
 
 use super::handler::deck_import::IMPORT_TIMEOUT;
-use super::problem::kind::{BodyTooLarge, NotAvailable, TookTooLong};
+use super::problem::kind::{BodyTooLarge, Unavailable, Timeout};
 use super::{AdminLimits, Problem};
 
-/// The bounds and what is in use of them.
+/// The limits, and a semaphore for the requests in progress.
 #[derive(Clone, Debug)]
 pub(super) struct AdminGuard {
     limits: AdminLimits,
@@ -27,7 +27,7 @@ impl AdminGuard {
     }
 }
 
-/// Runs a request within the bounds.
+/// Middleware that enforces the limits.
 pub(super) async fn check(
     State(guard): State<AdminGuard>,
     request: Request,
@@ -44,30 +44,29 @@ pub(super) async fn check(
         false => (limit, guard.limits.request_timeout),
     };
     if announced_too_large(&request, limit) {
-        let swallowed = swallow(request.into_body());
-        // Whether it was read to the end makes no difference to the answer.
-        let _outcome = tokio::time::timeout(guard.limits.head_timeout, swallowed).await;
+        let drained = drain_body(request.into_body());
+        // The response is 413 whether or not the body was drained in time.
+        let _outcome = tokio::time::timeout(guard.limits.head_timeout, drained).await;
         return too_large(limit).into_response();
     }
     let Ok(_permit) = guard.requests.try_acquire() else {
         holdline_metrics::admin_requests_rejected_total("busy").increment(1);
-        let detail = format!("{} requests are being answered", guard.limits.requests);
-        return NotAvailable::problem(detail, "ask again in a second").into_response();
+        let detail = format!("the node is at its limit of {} concurrent requests", guard.limits.requests);
+        return Unavailable::problem(detail, "retry in a second").into_response();
     };
-    let answer = tokio::time::timeout(timeout, next.run(request)).await;
-    answer.unwrap_or_else(|_| {
-        TookTooLong::problem(
-            format!("no answer within {} s", timeout.as_secs()),
-            "if it was a change: look whether it took effect, then ask again; GET /v1/members says what became \
-             of one of the members",
+    let response = tokio::time::timeout(timeout, next.run(request)).await;
+    response.unwrap_or_else(|_| {
+        Timeout::problem(
+            format!("the request timed out after {} s", timeout.as_secs()),
+            "a change may still take effect, so check before you retry; GET /v1/members \
+             shows the outcome of membership changes",
         )
         .into_response()
     })
 }
 
-/// A body of unknown length is read only by the few handlers that need one, up to the same bound; for
-/// all others only the server's own buffer holds what came of it, and the connection is closed after
-/// the answer.
+/// Returns whether Content-Length exceeds the limit. A body of unknown length is bounded by the
+/// handler that reads it; if no handler does, the connection is closed after the response.
 fn announced_too_large(request: &Request, limit: usize) -> bool {
     let Some(length) = request.headers().get(header::CONTENT_LENGTH) else { return false };
     let length = length.to_str().ok().and_then(|length| length.parse::<usize>().ok());
@@ -76,15 +75,15 @@ fn announced_too_large(request: &Request, limit: usize) -> bool {
 
 pub(super) fn too_large(limit: usize) -> Problem {
     BodyTooLarge::problem(
-        format!("the body is longer than the {limit} bytes that this request may have"),
-        "send a smaller one: GET /v1/openapi.json says which requests have a body at all",
+        format!("the request body exceeds the limit of {limit} bytes"),
+        "send a smaller body; GET /v1/openapi.json shows which requests take one",
     )
 }
 
-/// Reads on for a while, and keeps nothing: a client that is still sending hears no answer.
-async fn swallow(body: Body) {
+/// Reads and discards the body, because a client that is still sending would not see the response.
+async fn drain_body(body: Body) {
     let mut data = body.into_data_stream();
-    let mut left = SWALLOWED;
+    let mut left = MAX_DRAINED_BYTES;
     while let Some(Ok(chunk)) = data.next().await {
         left = left.saturating_sub(chunk.len());
         if left == 0 {
@@ -93,5 +92,5 @@ async fn swallow(body: Body) {
     }
 }
 
-/// Bytes of a body that is too large that are read all the same.
-const SWALLOWED: usize = 16 << 20;
+/// How much of an oversized body is drained.
+const MAX_DRAINED_BYTES: usize = 16 << 20;

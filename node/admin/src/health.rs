@@ -1,4 +1,4 @@
-//! The verdict on the cluster: green, yellow or red, with reasons and next steps. Pure.
+//! Evaluates the cluster's status as green, yellow or red, with reasons and next steps. No I/O.
 
 use std::collections::BTreeMap;
 
@@ -7,32 +7,32 @@ use utoipa::ToSchema;
 
 use holdline_model::NodeId;
 
-use super::cluster_api::{ClusterFacts, LostMessages, MemberFacts};
+use super::cluster_api::{ClusterStatus, LostMessages, MemberStatus};
 
-/// How the cluster is.
+/// The cluster's overall health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum HealthStatus {
-    /// All is well, and at least one more node may fail.
+    /// Healthy, with a failure tolerance of at least 1.
     Green,
-    /// Calls are served, but somebody should look.
+    /// Calls are served, but the cluster needs attention.
     Yellow,
     /// Some or all calls are not served.
     Red,
 }
 
-/// Why the cluster is not green.
+/// One reason why the cluster is not green.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Reason {
-    /// How bad it is.
+    /// The severity.
     pub status: HealthStatus,
-    /// The kind, for programs.
+    /// A stable, machine-readable code.
     pub code: String,
-    /// The node that it is about; `null`: the cluster.
+    /// The affected node; `null` for the whole cluster.
     pub node: Option<u64>,
-    /// What is the case.
+    /// What is wrong.
     pub detail: String,
-    /// What to do about it.
+    /// How to fix it.
     pub next_step: String,
 }
 
@@ -42,45 +42,45 @@ impl Reason {
     }
 }
 
-/// The verdict.
+/// The result of evaluating the cluster's health.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthVerdict {
-    /// The worst of the reasons' status.
+    /// The worst status among the reasons.
     pub status: HealthStatus,
-    /// The reasons, the worst first; empty if the cluster is green.
+    /// The reasons, worst first; empty if the cluster is green.
     pub reasons: Vec<Reason>,
-    /// Voters that are needed for a majority.
+    /// The number of voters needed for a quorum.
     pub quorum: usize,
-    /// Voters that are alive.
+    /// The number of voters that are alive.
     pub voters_alive: usize,
-    /// How many more nodes may fail before calls are not served any more.
+    /// How many more voters can fail before the quorum is lost.
     pub failure_tolerance: usize,
 }
 
-/// Judges the facts. `certificates`: where those of the node that answers were read, and the days that
-/// they have left.
+/// Evaluates the cluster's health. `certificates` lists the file and the days to expiry of each of
+/// the reporting node's certificates.
 #[must_use]
-pub fn judge(facts: &ClusterFacts, certificates: &[(String, i64)]) -> HealthVerdict {
-    let voters = facts.members.iter().filter(|member| member.voter);
+pub fn evaluate(cluster: &ClusterStatus, certificates: &[(String, i64)]) -> HealthVerdict {
+    let voters = cluster.members.iter().filter(|member| member.voter);
     let voters_alive = voters.clone().filter(|member| member.alive).count();
-    let quorum = majority_of(voters.count());
-    let serving = facts.formed && facts.leader.is_some();
+    let quorum = quorum_of(voters.count());
+    let serving = cluster.formed && cluster.leader.is_some();
     let failure_tolerance = if serving { voters_alive.saturating_sub(quorum) } else { 0 };
     let mut reasons = Vec::new();
-    majority(facts, voters_alive, quorum, &mut reasons);
-    slots(facts, &mut reasons);
-    members(facts, &mut reasons);
-    for detail in super::spread::sites(facts) {
-        let next_step = "see holdline member list, and docs/membership.md";
+    check_quorum(cluster, voters_alive, quorum, &mut reasons);
+    slots(cluster, &mut reasons);
+    members(cluster, &mut reasons);
+    for detail in super::placement::pops(cluster) {
+        let next_step = "see holdline member list and docs/how-to/deploy-a-cluster.md";
         reasons.push(reason(HealthStatus::Yellow, "quorum_in_one_pop", detail, next_step));
     }
-    expiring(facts, certificates, &mut reasons);
+    expiring(cluster, certificates, &mut reasons);
     if serving && failure_tolerance == 0 && voters_alive >= quorum {
         reasons.push(reason(
             HealthStatus::Yellow,
             "quorum_at_risk",
-            "no more node may fail".to_owned(),
-            "bring back the members that are down, or add members",
+            "quorum at risk: failure tolerance is 0".to_owned(),
+            "start the members that are down, or add members",
         ));
     }
     reasons.sort_by_key(|reason| std::cmp::Reverse(reason.status));
@@ -88,96 +88,96 @@ pub fn judge(facts: &ClusterFacts, certificates: &[(String, i64)]) -> HealthVerd
     HealthVerdict { status, reasons, quorum, voters_alive, failure_tolerance }
 }
 
-/// How many of so many make a majority.
-pub(super) const fn majority_of(voters: usize) -> usize {
+/// Returns the size of a quorum among `voters`.
+pub(super) const fn quorum_of(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-fn majority(facts: &ClusterFacts, alive: usize, quorum: usize, reasons: &mut Vec<Reason>) {
-    if facts.leader.is_none() || alive < quorum {
-        let (answers, term) = (facts.served_by, facts.term);
+fn check_quorum(cluster: &ClusterStatus, alive: usize, quorum: usize, reasons: &mut Vec<Reason>) {
+    if cluster.leader.is_none() || alive < quorum {
+        let (node, term) = (cluster.served_by, cluster.term);
         reasons.push(reason(
             HealthStatus::Red,
             "no_quorum",
             format!(
-                "node {answers} sees {alive} of the {quorum} voters needed and {} in term {term}",
-                if facts.leader.is_some() { "a leader" } else { "no leader" }
+                "no quorum: node {node} sees {alive} of the {quorum} voters needed, and {} in term {term}",
+                if cluster.leader.is_some() { "a leader" } else { "no leader" }
             ),
-            REGAIN_MAJORITY,
+            RESTORE_QUORUM,
         ));
-    } else if facts.formed && !facts.configured {
+    } else if cluster.formed && !cluster.configured {
         reasons.push(reason(
             HealthStatus::Red,
             "not_configured",
             "the cluster has no configuration and accepts no calls".to_owned(),
             "run `holdline config apply FILE`",
         ));
-    } else if !facts.formed {
+    } else if !cluster.formed {
         reasons.push(reason(
             HealthStatus::Red,
             "not_formed",
-            "the cluster was not formed yet".to_owned(),
-            "wait some seconds; if it stays so, look into the leader's log",
+            "the cluster has not been formed yet".to_owned(),
+            "wait a few seconds; if this persists, check the leader's log",
         ));
     }
 }
 
-fn slots(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
-    let dead = facts.members.iter().filter(|member| !member.alive);
+fn slots(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
+    let dead = cluster.members.iter().filter(|member| !member.alive);
     let orphans: usize = dead.map(|member| member.slots_owned).sum();
     if orphans > 0 {
         reasons.push(reason(
             HealthStatus::Red,
             "takeover_stalled",
-            format!("{orphans} slots are owned by nodes that are down; their calls wait"),
-            "a leader moves them within a second; if it does not, see no_quorum",
+            format!("{orphans} slots are owned by nodes that are down, and their calls are waiting for takeover"),
+            "the leader normally moves them within a second; if it does not, check the quorum",
         ));
     }
-    if let Some(why) = &facts.refused_moves {
+    if let Some(why) = &cluster.rejected_moves {
         reasons.push(reason(
             HealthStatus::Red,
             "slot_moves_rejected",
             format!("the leader cannot move slots: {why}"),
-            "compare holdline member list with the owners in GET /v1/slots, and look into the leader's log",
+            "compare holdline member list with the owners in GET /v1/slots, and check the leader's log",
         ));
     }
-    let owned: usize = facts.members.iter().map(|member| member.slots_owned).sum();
-    if facts.formed && owned < facts.slots {
+    let owned: usize = cluster.members.iter().map(|member| member.slots_owned).sum();
+    if cluster.formed && owned < cluster.slots {
         reasons.push(reason(
             HealthStatus::Red,
             "slots_orphaned",
             format!(
-                "{} of {} slots belong to nodes that are no members",
-                facts.slots - owned,
-                facts.slots
+                "{} of {} slots are owned by nodes that are not members",
+                cluster.slots - owned,
+                cluster.slots
             ),
-            "look at GET /v1/slots for their owners, and bring those nodes back",
+            "find their owners with GET /v1/slots, and bring those nodes back",
         ));
     }
-    let away = facts.members.iter().filter(|member| member.alive && !is_draining(member));
+    let away = cluster.members.iter().filter(|member| member.alive && !is_draining(member));
     let away: usize = away.map(|member| member.slots_preferred.saturating_sub(member.slots_owned)).sum();
     if away > 0 && orphans == 0 {
         reasons.push(reason(
             HealthStatus::Yellow,
             "failback_pending",
-            format!("{away} slots are not at their home although it is up"),
-            "they are handed back when it has been up for cluster.failback_delay_ms",
+            format!("failback pending for {away} slots"),
+            "they move back once their preferred owner has been up for cluster.failback_delay_ms",
         ));
     }
 }
 
-fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
-    for member in &facts.members {
+fn members(cluster: &ClusterStatus, reasons: &mut Vec<Reason>) {
+    for member in &cluster.members {
         let node = member.node;
         if let Some(lost) = member.lost {
-            reasons.push(unheard(facts.served_by, member, lost));
+            reasons.push(traffic_lost(cluster.served_by, member, lost));
         } else if !member.alive {
             reasons.push(
                 reason(
                     HealthStatus::Yellow,
                     "node_down",
                     format!("node {node} is down"),
-                    "start it, and look into its log for why it ended",
+                    "start it, and check its log for why it stopped",
                 )
                 .about(node),
             );
@@ -188,7 +188,7 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
                     "draining",
                     format!("node {node} is drained"),
                     &format!(
-                        "undrain it when the work on it is done: holdline node undrain {node}"
+                        "when maintenance is finished, run holdline node undrain {node}"
                     ),
                 )
                 .about(node),
@@ -201,15 +201,15 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
                 reason(
                     HealthStatus::Yellow,
                     "replication_lag",
-                    format!("node {node} lags behind by {lag} entries"),
-                    "look at its disk (holdline_log_sync_duration_seconds) and its network",
+                    format!("node {node} has a replication lag of {lag} entries"),
+                    "check its disk (holdline_log_sync_duration_seconds) and its network",
                 )
                 .about(node),
             );
         }
     }
     let mut versions: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for record in facts.members.iter().filter_map(|member| member.record.as_ref()) {
+    for record in cluster.members.iter().filter_map(|member| member.record.as_ref()) {
         versions.entry(&record.version).or_default().push(format!("node {}", record.node));
     }
     if versions.len() > 1 {
@@ -226,8 +226,8 @@ fn members(facts: &ClusterFacts, reasons: &mut Vec<Reason>) {
     }
 }
 
-/// A node that is up, of which something does not arrive.
-fn unheard(here: NodeId, member: &MemberFacts, lost: LostMessages) -> Reason {
+/// Returns the reason for a member that is up but whose gossip or RPC traffic does not arrive.
+fn traffic_lost(here: NodeId, member: &MemberStatus, lost: LostMessages) -> Reason {
     let (node, record) = (member.node, member.record.as_ref());
     let (code, what, way, address) = match lost {
         LostMessages::Gossip => ("gossip_unreachable", "gossip", "UDP", record.map(|it| it.gossip)),
@@ -235,25 +235,25 @@ fn unheard(here: NodeId, member: &MemberFacts, lost: LostMessages) -> Reason {
     };
     let port = address.unwrap_or(member.rpc).port();
     let detail = format!(
-        "node {node} is up, but its {what} ({way} port {port}) does not arrive at node {here}"
+        "node {node} is up, but its {what} ({way} port {port}) does not reach node {here}"
     );
-    let next_step = format!("let {way} port {port} through between all nodes, in both directions");
+    let next_step = format!("allow {way} port {port} between all nodes, in both directions");
     reason(HealthStatus::Yellow, code, detail, &next_step).about(node)
 }
 
-fn expiring(facts: &ClusterFacts, certificates: &[(String, i64)], reasons: &mut Vec<Reason>) {
+fn expiring(cluster: &ClusterStatus, certificates: &[(String, i64)], reasons: &mut Vec<Reason>) {
     for (file, days) in certificates.iter().filter(|(_, days)| *days < DAYS_BEFORE_EXPIRY) {
-        let node = facts.served_by;
+        let node = cluster.served_by;
         let detail = match days {
-            ..0 => format!("the certificate {file} of node {node} is over: no TLS peer accepts it"),
-            _ => format!("the certificate {file} of node {node} is good for {days} more days"),
+            ..0 => format!("the certificate {file} of node {node} has expired, so TLS peers reject it"),
+            _ => format!("the certificate {file} of node {node} expires in {days} days"),
         };
         reasons
             .push(reason(HealthStatus::Yellow, "certificate_expiring", detail, RENEW).about(node));
     }
 }
 
-fn is_draining(member: &MemberFacts) -> bool {
+fn is_draining(member: &MemberStatus) -> bool {
     member.record.as_ref().is_some_and(|record| record.draining)
 }
 
@@ -261,16 +261,16 @@ fn reason(status: HealthStatus, code: &str, detail: String, next_step: &str) -> 
     Reason { status, code: code.to_owned(), node: None, detail, next_step: next_step.to_owned() }
 }
 
-/// Next steps that alarms name, too.
+/// Next steps that are shared with alarms.
 pub(super) const RENEW: &str =
-    "put a new one in its place: it is read within seconds, and connections stay";
-pub(super) const REGAIN_MAJORITY: &str =
-    "start the members that are down, and look at the network between the members";
+    "replace the file; it is reloaded within seconds, without closing connections";
+pub(super) const RESTORE_QUORUM: &str =
+    "start the members that are down, and check the network between the members";
 
-/// With less left it is time to replace a certificate.
+/// A certificate with fewer days left turns the cluster yellow.
 const DAYS_BEFORE_EXPIRY: i64 = 14;
 
-/// More entries than a busy follower has in flight.
+/// Replication lag beyond this is more than a busy follower has in flight.
 pub(super) const MAX_LOG_LAG: u64 = 10_000;
 
 #[cfg(test)]
@@ -278,10 +278,10 @@ mod tests {
     use super::*;
     use crate::fake;
 
-    fn judged(change: fn(&mut ClusterFacts)) -> (HealthStatus, Vec<String>, usize) {
-        let mut facts = fake::cluster_facts();
-        change(&mut facts);
-        let verdict = judge(&facts, &[]);
+    fn evaluated(change: fn(&mut ClusterStatus)) -> (HealthStatus, Vec<String>, usize) {
+        let mut cluster = fake::cluster_status();
+        change(&mut cluster);
+        let verdict = evaluate(&cluster, &[]);
         let codes = verdict.reasons.into_iter().map(|reason| reason.code).collect();
         (verdict.status, codes, verdict.failure_tolerance)
     }
@@ -291,73 +291,73 @@ mod tests {
     }
 
     #[test]
-    fn three_nodes_that_are_well_are_green_and_one_may_fail() {
-        assert_eq!(judged(|_| {}), (HealthStatus::Green, codes(&[]), 1));
+    fn three_healthy_nodes_are_green_with_a_failure_tolerance_of_one() {
+        assert_eq!(evaluated(|_| {}), (HealthStatus::Green, codes(&[]), 1));
     }
 
     #[test]
     fn a_dead_node_is_red_until_its_slots_have_moved_and_then_yellow() {
         assert_eq!(
-            judged(|facts| facts.members[2].alive = false),
+            evaluated(|cluster| cluster.members[2].alive = false),
             (HealthStatus::Red, codes(&["takeover_stalled", "node_down", "quorum_at_risk"]), 0)
         );
         assert_eq!(
-            judged(|facts| {
-                facts.members[2].alive = false;
-                facts.members[0].slots_owned += facts.members[2].slots_owned;
-                facts.members[2].slots_owned = 0;
+            evaluated(|cluster| {
+                cluster.members[2].alive = false;
+                cluster.members[0].slots_owned += cluster.members[2].slots_owned;
+                cluster.members[2].slots_owned = 0;
             }),
             (HealthStatus::Yellow, codes(&["node_down", "quorum_at_risk"]), 0)
         );
     }
 
     #[test]
-    fn it_is_red_while_slots_cannot_be_moved() {
-        let refused = judged(|facts| facts.refused_moves = Some("node 4 is no member".to_owned()));
-        assert_eq!(refused, (HealthStatus::Red, codes(&["slot_moves_rejected"]), 1));
+    fn health_is_red_while_slots_cannot_be_moved() {
+        let rejected = evaluated(|cluster| cluster.rejected_moves = Some("node 4 is not a member".to_owned()));
+        assert_eq!(rejected, (HealthStatus::Red, codes(&["slot_moves_rejected"]), 1));
     }
 
     #[test]
-    fn a_certificate_that_ends_within_two_weeks_is_yellow() {
-        let facts = fake::cluster_facts();
-        let judged = |days| judge(&facts, &[("/etc/sip.pem".to_owned(), days)]);
-        assert_eq!(judged(14).status, HealthStatus::Green);
-        let verdict = judged(13);
+    fn a_certificate_that_expires_within_two_weeks_is_yellow() {
+        let cluster = fake::cluster_status();
+        let evaluated = |days| evaluate(&cluster, &[("/etc/sip.pem".to_owned(), days)]);
+        assert_eq!(evaluated(14).status, HealthStatus::Green);
+        let verdict = evaluated(13);
         assert_eq!(verdict.status, HealthStatus::Yellow);
-        let detail = "the certificate /etc/sip.pem of node 1 is good for 13 more days";
+        let detail = "the certificate /etc/sip.pem of node 1 expires in 13 days";
         assert_eq!(verdict.reasons[0].detail, detail);
-        assert!(judged(-1).reasons[0].detail.contains("is over"));
+        assert!(evaluated(-1).reasons[0].detail.contains("has expired"));
     }
 
     #[test]
-    fn without_a_majority_it_is_red() {
-        let (status, codes, failure_tolerance) = judged(|facts| facts.leader = None);
+    fn health_is_red_without_a_quorum() {
+        let (status, codes, failure_tolerance) = evaluated(|cluster| cluster.leader = None);
         assert_eq!((status, codes[0].as_str(), failure_tolerance), (HealthStatus::Red, "no_quorum", 0));
-        let (status, codes, _) = judged(|facts| facts.formed = false);
+        let (status, codes, _) = evaluated(|cluster| cluster.formed = false);
         assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_formed"));
-        let (status, codes, _) = judged(|facts| facts.configured = false);
+        let (status, codes, _) = evaluated(|cluster| cluster.configured = false);
         assert_eq!((status, codes[0].as_str()), (HealthStatus::Red, "not_configured"));
     }
 
     #[test]
-    fn what_somebody_should_look_at_is_yellow() {
+    fn conditions_that_need_attention_are_yellow() {
         for (change, code) in [
-            ((|facts| facts.members[1].log_lag = Some(10_001)) as fn(&mut ClusterFacts), "replication_lag"),
+            ((|cluster| cluster.members[1].log_lag = Some(10_001)) as fn(&mut ClusterStatus), "replication_lag"),
             (
-                |facts| facts.members[1].record.as_mut().unwrap().version = "9".to_owned(),
+                |cluster| cluster.members[1].record.as_mut().unwrap().version = "9".to_owned(),
                 "version_mismatch",
             ),
             (
-                |facts| {
-                    facts.members[0].slots_owned += 1;
-                    facts.members[1].slots_owned -= 1;
+                |cluster| {
+                    cluster.members[0].slots_owned += 1;
+                    cluster.members[1].slots_owned -= 1;
                 },
                 "failback_pending",
             ),
-            (|facts| facts.members[1].record.as_mut().unwrap().draining = true, "draining"),
-            (|facts| facts.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable"),
+            (|cluster| cluster.members[1].record.as_mut().unwrap().draining = true, "draining"),
+            (|cluster| cluster.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable"),
         ] {
-            let (status, codes, failure_tolerance) = judged(change);
+            let (status, codes, failure_tolerance) = evaluated(change);
             assert_eq!((status, codes, failure_tolerance), (HealthStatus::Yellow, vec![code.to_owned()], 1));
         }
     }

@@ -1,7 +1,8 @@
-//! `Idempotency-Key` on a POST (draft-ietf-httpapi-idempotency-key-header): a repetition, at any node, does nothing
-//! twice and gets the first answer.
+//! `Idempotency-Key` for POST requests (draft-ietf-httpapi-idempotency-key-header): a retry, on any
+//! node, has no further effect and returns the first response.
 //!
-//! Invariant: a request is begun only when its claim of the key is committed. Its answer is committed before it is sent.
+//! Invariants: a request starts only after its claim on the key is committed, and its response is
+//! committed before it is sent.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
@@ -14,17 +15,17 @@ use tokio_util::task::TaskTracker;
 
 use super::cluster_api::ClusterApiError;
 use super::consistency::catch_up;
-use super::problem::kind::{AnswerNotKept, BadRequest, KeyInUse, KeyReused, NotAvailable};
+use super::problem::kind::{ResponseNotStored, BadRequest, RequestInProgress, KeyReused, Unavailable};
 use super::view::time;
 use super::{AdminOptions, Caller, Problem, guard};
 
-/// Runs a request at most once for its key.
+/// Middleware that runs a request at most once per key.
 pub(super) async fn check(
     State(options): State<AdminOptions>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    // A route test changes nothing, and viewers are not to push others' keys out.
+    // A route test changes nothing, so its keys must not evict those of real changes.
     let changes = request.method() == Method::POST && request.uri().path() != "/v1/route-tests";
     let (true, Some(key), Some(caller)) =
         (changes, request.headers().get(KEY), request.extensions().get::<Caller>())
@@ -33,7 +34,7 @@ pub(super) async fn check(
     };
     if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
         let detail =
-            format!("the Idempotency-Key has {} bytes, not 1 to {MAX_KEY_BYTES}", key.len());
+            format!("the Idempotency-Key is {} bytes long; it must be 1 to {MAX_KEY_BYTES}", key.len());
         return Err(BadRequest::problem(detail, "use a UUID"));
     }
     let tenant = caller.tenant.as_deref().unwrap_or_default();
@@ -43,17 +44,18 @@ pub(super) async fn check(
     let body = to_bytes(body, limit).await.map_err(|_| guard::too_large(limit))?;
     let claim = IdempotencyRecord {
         attempt: getrandom::u64()
-            .map_err(|it| NotAvailable::problem(it.to_string(), "ask again"))?,
+            .map_err(|it| Unavailable::problem(it.to_string(), "retry"))?,
         fingerprint: hash(&head.uri.to_string(), &body),
         at: options.api.now(),
         state: AttemptState::Begun,
     };
     let (request, within) =
         (Request::from_parts(head, body.into()), options.limits.request_timeout);
-    // A client whose connection breaks comes back for the answer: the work goes on without it, for a bounded time.
+    // Run in a separate task, so that the request completes even if the client disconnects. Its
+    // retry then finds the response.
     let work = tokio::time::timeout(within, once(options, key, claim, request, next));
     match TaskTracker::new().spawn(work).await {
-        Ok(Ok(answer)) => answer,
+        Ok(Ok(response)) => response,
         Ok(Err(_)) | Err(_) => Err(ClusterApiError::Undecided.into()),
     }
 }
@@ -82,18 +84,18 @@ async fn once(
     };
     let (response, state) = match claimed.await {
         Ok(first) if first.attempt != claim.attempt => return replay(first, &claim),
-        Ok(_) => kept(next.run(request).await).await?,
+        Ok(_) => buffer_response(next.run(request).await).await?,
         Err(problem) => (problem.into_response(), AttemptState::Released),
     };
     if commit(state).await.is_err() {
-        // The answer is true all the same. A repetition hears that the outcome is unknown.
+        // The response is still correct. A retry will be reported as in progress.
         count("not_stored");
     }
     Ok(response)
 }
 
-/// An answer, and what is kept of it.
-async fn kept(response: Response) -> Result<(Response, AttemptState), Problem> {
+/// Buffers a response, and returns it together with the state to store for its key.
+async fn buffer_response(response: Response) -> Result<(Response, AttemptState), Problem> {
     if response.status() == StatusCode::SERVICE_UNAVAILABLE {
         return Ok((response, AttemptState::Released));
     }
@@ -113,24 +115,25 @@ fn replay(first: IdempotencyRecord, again: &IdempotencyRecord) -> Result<Respons
     let at = time::format(first.at);
     if first.fingerprint != again.fingerprint {
         count("reused");
-        let detail = format!("this Idempotency-Key was used at {at} for another path or body");
-        return Err(KeyReused::problem(detail, "give each request a key of its own"));
+        let detail = format!("this Idempotency-Key was used at {at} for a different path or body");
+        return Err(KeyReused::problem(detail, "use a new key for each request"));
     }
     let AttemptState::Answered { status, headers, body } = first.state else {
         count("in_use");
-        return Err(KeyInUse::problem(
-            format!("this request was begun at {at}, and has no answer yet"),
-            "ask again in ten seconds; if it stays so, its node failed: look whether it took effect, and if not, \
-             ask with a new key",
+        return Err(RequestInProgress::problem(
+            format!("this request started at {at} and has no response yet"),
+            "retry in ten seconds; if this persists, its node has failed: check whether the \
+             request took effect, and if not, retry with a new key",
         ));
     };
     count("replayed");
     let body = body.ok_or_else(|| {
-        AnswerNotKept::problem(
+        ResponseNotStored::problem(
             format!(
-                "this request was answered {status} at {at}; that answer held a secret or was long"
+                "this request completed with status {status} at {at}; the response was not \
+                 stored because it contained a secret or was too large"
             ),
-            "look at what it made; a token whose secret was lost is withdrawn, and made anew",
+            "look up the result; if a token's secret was lost, revoke the token and create a new one",
         )
     })?;
     let response =

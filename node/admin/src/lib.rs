@@ -1,12 +1,12 @@
-//! The admin HTTP API of a node: probes, metrics, and the cluster's state for people and programs.
+//! The admin HTTP API: probes, metrics, and endpoints to read and change the cluster.
 //!
-//! What it is: routes (`routes`), one handler a file (`handler`), what the answers look like
-//! ([`view`]), the verdict on health ([`health`]), and a bounded HTTP/1.1 server ([`AdminServer`]).
-//! What it is not: a source of state. Everything comes through the seam [`ClusterApi`].
+//! The crate contains the router (`routes`), the handlers (`handler`), the JSON types ([`view`]),
+//! health evaluation ([`health`]) and an HTTP/1.1 server ([`AdminServer`]). It holds no cluster
+//! state; all of that comes through [`ClusterApi`].
 //!
-//! Invariants: every error is `application/problem+json` (RFC 9457) with the cause and the next
-//! step; nothing but probes is answered without a token (and metrics on a loopback address); requests,
-//! connections, bodies and pages are bounded by the constants of [`AdminLimits`].
+//! Invariants: every error is `application/problem+json` (RFC 9457) with a cause and a next step.
+//! Only the probes, and optionally `/metrics`, are served without a token. Connections, requests
+//! and bodies are bounded by [`AdminLimits`].
 
 pub mod alarm;
 mod auth;
@@ -26,7 +26,7 @@ mod problem;
 mod readiness;
 mod routes;
 mod server;
-mod spread;
+mod placement;
 #[cfg(test)]
 mod tests;
 pub mod token;
@@ -49,20 +49,20 @@ use holdline_config::AdminToken;
 use holdline_transport::Tls;
 use metrics_exporter_prometheus::PrometheusHandle;
 
-/// What the admin API is made of.
+/// The dependencies and settings of the admin API.
 #[derive(Clone)]
 pub struct AdminOptions {
-    /// The cluster.
+    /// Access to the cluster.
     pub api: Arc<dyn ClusterApi>,
-    /// What `/metrics` renders.
+    /// Renders `/metrics`.
     pub metrics: PrometheusHandle,
-    /// The first token, `root`: it may do everything.
+    /// The `root` token, which has all permissions.
     pub token: AdminToken,
-    /// Whether `/metrics` is answered without it, to programs on this host.
+    /// Whether `/metrics` is served without a token.
     pub metrics_are_open: bool,
     /// The certificate for HTTPS.
     pub tls: Tls,
-    /// Bounds.
+    /// Resource limits.
     pub limits: AdminLimits,
 }
 
@@ -75,24 +75,27 @@ impl std::fmt::Debug for AdminOptions {
     }
 }
 
-/// Bounds of the admin API.
+/// Resource limits of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdminLimits {
-    /// Connections at a time; see [`holdline_transport::ConnectionQuota`] for who gets them.
+    /// The maximum number of connections. [`holdline_transport::ConnectionPlaces`] decides which
+    /// are evicted.
     pub connections: usize,
-    /// Requests being answered at a time, probes aside; more get 503 with Retry-After.
+    /// The maximum number of concurrent requests, excluding probes. Further requests get 503 with
+    /// Retry-After.
     pub requests: usize,
-    /// How long one request may take; then 504.
+    /// A request that takes longer gets 504.
     pub request_timeout: Duration,
-    /// How long a client may take to send its request's head.
+    /// How long a client may take to send the request line and headers.
     pub head_timeout: Duration,
-    /// Bytes that a request may have as its body; more get 413.
+    /// The maximum body size. Larger requests get 413.
     pub body_bytes: usize,
-    /// The same for the limits, which are replaced as a whole: more than a thousand classes fit.
+    /// The maximum body size for the configuration and the limits. It fits more than a thousand
+    /// classes.
     pub config_bytes: usize,
-    /// Exports of call detail records at a time; more get 503.
+    /// The maximum number of concurrent CDR exports. Further exports get 503.
     pub exports: usize,
-    /// Bytes per second of one export, at most.
+    /// The rate limit of one export.
     pub export_bytes_per_s: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Query strings and path segments, with problems in place of axum's plain-text rejections.
+//! Extractors and parsers for request parameters. They reject with problems instead of axum's plain
+//! text.
 
 use std::str::FromStr;
 
@@ -15,7 +16,7 @@ use super::problem::kind::BadRequest;
 use super::view::time;
 use super::{AdminOptions, Problem, guard};
 
-/// A query string, read strictly: unknown and repeated keys are refused.
+/// A query string. Unknown and repeated keys are rejected.
 #[derive(Debug)]
 pub(super) struct QueryParams<T>(pub(super) T);
 
@@ -26,8 +27,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for QueryParams<T>
         match Query::try_from_uri(&parts.uri) {
             Ok(Query(params)) => Ok(Self(params)),
             Err(error) => {
-                let detail = format!("the query string cannot be read: {}", innermost(&error));
-                Err(BadRequest::problem(detail, "see GET /v1/openapi.json for its parameters"))
+                let detail = format!("invalid query string: {}", innermost(&error));
+                Err(BadRequest::problem(detail, "see GET /v1/openapi.json for the endpoint's parameters"))
             }
         }
     }
@@ -44,14 +45,14 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathPar
         match Path::from_request_parts(parts, state).await {
             Ok(Path(params)) => Ok(Self(params)),
             Err(error) => {
-                let detail = format!("the path cannot be read: {}", error.body_text());
-                Err(BadRequest::problem(detail, "percent-encode what is not ASCII as UTF-8"))
+                let detail = format!("invalid path: {}", error.body_text());
+                Err(BadRequest::problem(detail, "percent-encode non-ASCII characters as UTF-8"))
             }
         }
     }
 }
 
-/// A body, if it came whole and within the bounds.
+/// A complete request body within the size limit.
 #[derive(Debug)]
 pub(super) struct RequestBody(pub(super) Bytes);
 
@@ -63,7 +64,7 @@ impl FromRequest<AdminOptions> for RequestBody {
             if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {
                 return guard::too_large(state.limits.config_bytes);
             }
-            BadRequest::problem(rejection.body_text(), "send the body whole")
+            BadRequest::problem(rejection.body_text(), "send the complete body")
         })
     }
 }
@@ -71,7 +72,7 @@ impl FromRequest<AdminOptions> for RequestBody {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(super) struct NodePath {
-    /// The node
+    /// The node id
     #[param(value_type = u64, minimum = 1, example = 2)]
     id: String,
 }
@@ -85,7 +86,7 @@ impl NodePath {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(super) struct CallPath {
-    /// The call
+    /// The call's id
     #[param(pattern = "^[0-9a-f]{20}$", example = "000100c0ffee00000001")]
     id: String,
 }
@@ -110,32 +111,32 @@ impl UserPath {
     }
 }
 
-/// Reads a value with a text form; `example` shows the form.
+/// Parses the parameter `name`. `example` is shown in the error.
 pub(super) fn parse<T>(name: &str, text: &str, example: &str) -> Result<T, Problem>
 where
     T: FromStr<Err: std::fmt::Display>,
 {
     text.parse().map_err(|error| {
         BadRequest::problem(
-            format!("{name} \"{}\" cannot be read: {error}", shortened(text)),
-            format!("write it as in {name}={example}"),
+            format!("invalid {name} \"{}\": {error}", shortened(text)),
+            format!("use the form {name}={example}"),
         )
     })
 }
 
-/// Reads a time: RFC 3339, or milliseconds since 1970.
+/// Parses a time: RFC 3339, a date, or Unix milliseconds.
 pub(super) fn time(name: &str, text: &str) -> Result<Millis, Problem> {
     time::parse(text).ok_or_else(|| {
         BadRequest::problem(
             format!("{name} \"{}\" is not a time", shortened(text)),
-            format!("write it as in {name}=2026-11-23T00:00:00Z or {name}=1795392000000"),
+            format!("use the form {name}=2026-11-23T00:00:00Z, {name}=2026-11-23 or {name}=1795392000000"),
         )
     })
 }
 
-/// Reads a number, or what numbers begin with.
+/// Parses a phone number, or a prefix followed by `*`.
 pub(super) fn number(name: &str, text: Option<&str>) -> Result<Option<NumberPattern>, Problem> {
-    text.map(|text| parse(name, text, "%2B4930* (a + is written %2B)")).transpose()
+    text.map(|text| parse(name, text, "%2B4930* (encode + as %2B)")).transpose()
 }
 
 /// Parses a duration such as `30m` into milliseconds.
@@ -171,30 +172,30 @@ pub(super) fn period(
     match (from, to) {
         (Some(from), Some(to)) if from >= to => Err(BadRequest::problem(
             format!("from ({from}) is not before to ({to})"),
-            "exchange them; to itself is not included",
+            "swap them; to is exclusive",
         )),
         period => Ok(period),
     }
 }
 
-/// The size of a page.
+/// Validates the page size, and applies the default.
 pub(super) fn limit(limit: Option<usize>) -> Result<usize, Problem> {
     match limit {
         None => Ok(DEFAULT_PAGE),
         Some(limit) if (1..=MAX_PAGE).contains(&limit) => Ok(limit),
         Some(limit) => Err(BadRequest::problem(
             format!("limit {limit} is out of range"),
-            format!("ask for 1 to {MAX_PAGE}, and go on with cursor"),
+            format!("use 1 to {MAX_PAGE}, and continue with cursor"),
         )),
     }
 }
 
-/// What a client sent, short enough to be sent back.
+/// Truncates client input for use in an error message.
 pub(super) fn shortened(text: &str) -> String {
     text.chars().take(64).collect()
 }
 
-/// The cause at the bottom, which is what the client can do something about.
+/// Returns the root cause of an error, which is the part that the client can act on.
 fn innermost(error: &dyn std::error::Error) -> String {
     let mut error = error;
     while let Some(source) = error.source() {
@@ -205,5 +206,5 @@ fn innermost(error: &dyn std::error::Error) -> String {
 
 const DEFAULT_PAGE: usize = 100;
 
-/// The largest page of calls or call detail records.
+/// The maximum page size.
 pub(super) const MAX_PAGE: usize = 1000;

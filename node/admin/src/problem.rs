@@ -1,4 +1,4 @@
-//! Errors as clients see them: RFC 9457 problem details, with the next step.
+//! API errors: RFC 9457 problem details, extended with a next step.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -13,26 +13,26 @@ use utoipa::ToSchema;
 
 use super::cluster_api::{ClusterApiError, KeyError};
 use kind::{
-    BadRequest, ChangeRefused, ConfigChanged, ExistsAlready, FaultyConfig, KeyNotExchanged,
-    MembersNotChanged, NotAvailable, NotFound, OutcomeUnknown, RecordsGone, StateUnreadable,
-    StillNeeded, TooManyBans, TrustedPeer,
+    BadRequest, ChangeRejected, ConfigChanged, AlreadyExists, InvalidConfig, KeyRotationFailed,
+    MembershipChangeRejected, Unavailable, NotFound, OutcomeUnknown, RecordsGone, StateUnreadable,
+    InUse, TooManyBans, TrustedPeer,
 };
 
 pub(super) mod kind;
 
-/// An error, as `application/problem+json` (RFC 9457), with what to do about it.
+/// An error response, in the format `application/problem+json` (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Problem {
-    /// What kind of problem, as a URI that does not change.
+    /// A stable URI that identifies the problem type.
     #[serde(rename = "type")]
     pub kind: String,
-    /// The kind, in words.
+    /// A short summary of the problem type.
     pub title: String,
     /// The HTTP status.
     pub status: u16,
-    /// What happened this time, and why.
+    /// What failed, and why.
     pub detail: String,
-    /// What to do about it.
+    /// How to fix it.
     pub next_step: String,
 }
 
@@ -47,12 +47,12 @@ impl Problem {
             BanError::Unknown { .. } => NotFound::problem(detail, "GET /v1/bans lists the bans"),
             BanError::Allowed { .. } => TrustedPeer::problem(
                 detail,
-                "ban a smaller block, or take the peer out of the configuration first",
+                "ban a smaller prefix, or remove the peer from the configuration first",
             ),
             BanError::Full { .. } => {
-                TooManyBans::problem(detail, "lift some, or ban larger blocks")
+                TooManyBans::problem(detail, "remove some bans, or ban larger prefixes")
             }
-            BanError::Over { .. } => BadRequest::problem(detail, "give for_s=60 or more"),
+            BanError::Over { .. } => BadRequest::problem(detail, "use duration_s=60 or more"),
         }
     }
 }
@@ -61,25 +61,25 @@ impl From<ClusterApiError> for Problem {
     fn from(error: ClusterApiError) -> Self {
         let detail = error.to_string();
         match error {
-            ClusterApiError::NoMajority => NotAvailable::problem(
+            ClusterApiError::NoQuorum => Unavailable::problem(
                 detail,
-                "look at GET /v1/cluster/health for the members that are down; bring back a majority",
+                "check GET /v1/cluster/health for members that are down, and restore quorum",
             ),
-            ClusterApiError::NotCurrent(_) => NotAvailable::problem(
+            ClusterApiError::NotCurrent(_) => Unavailable::problem(
                 detail,
-                "wait for a majority, or ask with consistency=stale for what this node knows",
+                "wait for a quorum, or use consistency=stale to read this node's local state",
             ),
             ClusterApiError::Undecided => OutcomeUnknown::problem(
                 detail,
-                "look whether it took effect (GET /v1/members says so of its changes), then ask again; asking \
-                 twice does no harm",
+                "check whether the change took effect (GET /v1/members shows membership \
+                 changes), then retry; retrying is safe",
             ),
             ClusterApiError::Overloaded => {
-                NotAvailable::problem(detail, "ask again in a second; see holdline_commit_duration_seconds")
+                Unavailable::problem(detail, "retry in a second; see holdline_commit_duration_seconds")
             }
             ClusterApiError::UnknownCall(_) => NotFound::problem(
                 detail,
-                "GET /v1/calls lists those that are up, GET /v1/cdrs the records of others",
+                "GET /v1/calls lists active calls, and GET /v1/cdrs lists ended ones",
             ),
             ClusterApiError::UnknownNode(_) => {
                 NotFound::problem(detail, "GET /v1/nodes lists the nodes")
@@ -91,40 +91,40 @@ impl From<ClusterApiError> for Problem {
                 NotFound::problem(detail, "GET /v1/registrations/{id} lists the user's bindings")
             }
             ClusterApiError::UserExists => {
-                ExistsAlready::problem(detail, "ask with \"replace\": true to replace it")
+                AlreadyExists::problem(detail, "set \"replace\": true to replace it")
             }
             ClusterApiError::UnknownTrunk(_) => {
                 NotFound::problem(detail, "GET /v1/trunks lists the trunks")
             }
-            ClusterApiError::OwnerUnreachable { .. } => NotAvailable::problem(
+            ClusterApiError::OwnerUnreachable { .. } => Unavailable::problem(
                 detail,
-                "ask again in a second: if the node is dead, another one takes the call over",
+                "retry in a second; if the node is down, another node takes the call over",
             ),
             ClusterApiError::Unreadable(_) => StateUnreadable::problem(
                 detail,
-                "look into this node's log and at its disk; ask another node meanwhile",
+                "check this node's log and disk; use another node meanwhile",
             ),
             ClusterApiError::Records(error) => Self::of_records(&error, detail),
             ClusterApiError::BeyondRecords(..) => RecordsGone::problem(
                 detail,
-                "see whether the id is of this cluster; if this node was asked with consistency=stale, ask without",
+                "check that the id is from this cluster; if you used consistency=stale, retry without it",
             ),
             ClusterApiError::Config(_)
             | ClusterApiError::Lockout(_)
             | ClusterApiError::ConfigChanged { .. }
-            | ClusterApiError::Refused(Rejection::ConfigVersion { .. }) => Self::of_config(&error, detail),
-            ClusterApiError::Refused(Rejection::UnknownRates(_)) => FaultyConfig::problem(
+            | ClusterApiError::Rejected(Rejection::ConfigVersion { .. }) => Self::of_config(&error, detail),
+            ClusterApiError::Rejected(Rejection::UnknownRates(_)) => InvalidConfig::problem(
                 detail,
-                "leave `rates` out of that deck, and apply its file again",
+                "remove `rates` from that deck, and apply its file again",
             ),
-            ClusterApiError::Refused(_) => {
-                ChangeRefused::problem(detail, "remove what is not needed, or correct the request")
+            ClusterApiError::Rejected(_) => {
+                ChangeRejected::problem(detail, "correct the request, or remove resources that are no longer needed")
             }
             ClusterApiError::Ban(error) => Self::of_ban(&error, detail),
             ClusterApiError::Key(error) => Self::of_key(&error, detail),
             ClusterApiError::Members(error) => Self::of_members(&error),
-            ClusterApiError::TookTooLong | ClusterApiError::Stopping => {
-                NotAvailable::problem(detail, "ask another node")
+            ClusterApiError::ExportEvicted | ClusterApiError::Stopping => {
+                Unavailable::problem(detail, "try another node")
             }
         }
     }
@@ -134,28 +134,29 @@ impl Problem {
     fn of_config(error: &ClusterApiError, detail: String) -> Self {
         match error {
             ClusterApiError::Config(PlanError::Edit(EditError::Unknown(..))) => {
-                NotFound::problem(detail, "GET /v1/config has the configuration")
+                NotFound::problem(detail, "GET /v1/config shows the configuration")
             }
             ClusterApiError::Config(PlanError::Edit(EditError::Needed { .. })) => {
-                StillNeeded::problem(detail, "change or remove those first")
+                InUse::problem(detail, "change or remove the resources that refer to it first")
             }
             ClusterApiError::Config(PlanError::Edit(EditError::Exists(..))) => {
-                ExistsAlready::problem(detail, "change it with set (PATCH), or choose another name")
+                AlreadyExists::problem(detail, "change it with set (PATCH), or choose another name")
             }
             ClusterApiError::Lockout(_) => kind::Lockout::problem(
                 detail,
-                "nothing was changed; try it with --confirm 5m (confirm_within_s), or insist with --force (force=true)",
+                "nothing was changed; use --confirm 5m (confirm_within_s) for an automatic \
+                 rollback, or --force (force=true)",
             ),
             ClusterApiError::Config(PlanError::UnknownVersion(_)) => {
-                NotFound::problem(detail, "GET /v1/config/versions lists those that are kept")
+                NotFound::problem(detail, "GET /v1/config/versions lists the retained versions")
             }
-            ClusterApiError::Config(_) => FaultyConfig::problem(
+            ClusterApiError::Config(_) => InvalidConfig::problem(
                 detail,
-                "nothing was changed; mend it (docs/configuration.md) and send it again",
+                "nothing was changed; fix the error (docs/reference/configuration.md) and retry",
             ),
             _ => ConfigChanged::problem(
                 detail,
-                "look at GET /v1/config, and make the change for that version",
+                "read GET /v1/config, and repeat the change for that version",
             ),
         }
     }
@@ -164,16 +165,16 @@ impl Problem {
         match error {
             CdrReadError::Purged { last, .. } => RecordsGone::problem(
                 detail,
-                format!("they are gone: to go on without them, ask for what comes after {last}"),
+                format!("they have been purged; to skip them, continue after {last}"),
             ),
-            CdrReadError::Lacking(_) | CdrReadError::State(_) => NotAvailable::problem(
+            CdrReadError::Lacking(_) | CdrReadError::State(_) => Unavailable::problem(
                 detail,
-                "ask another node, or wait until holdline_cdr_backfill_active is 0 here",
+                "try another node, or wait until holdline_cdr_backfill_active is 0 on this one",
             ),
         }
     }
 
-    /// Whether whoever follows the records has missed some.
+    /// Returns whether the problem means that a CDR consumer has missed records.
     #[must_use]
     pub fn is_of_missed_records(&self) -> bool {
         self.kind.ends_with(RecordsGone::SLUG)
@@ -182,49 +183,49 @@ impl Problem {
     fn of_key(error: &KeyError, detail: String) -> Self {
         let next_step = match error {
             KeyError::Changing => {
-                "GET /v1/key says for whom it waits: start those nodes, or remove them"
+                "GET /v1/key lists the nodes that it is waiting for: start or remove them"
             }
-            KeyError::Io(_) => "look at the node's disk, or ask another node",
+            KeyError::Io(_) => "check the node's disk, or try another node",
         };
-        KeyNotExchanged::problem(detail, next_step)
+        KeyRotationFailed::problem(detail, next_step)
     }
 
     fn of_members(error: &ChangeError) -> Self {
         let detail = error.to_string();
         let next_step = match error {
             ChangeError::NotLeader => {
-                return NotAvailable::problem(
+                return Unavailable::problem(
                     detail,
-                    "look at GET /v1/cluster/health for the members that are down",
+                    "check GET /v1/cluster/health for members that are down",
                 );
             }
             ChangeError::UnknownNode { .. } => {
                 return NotFound::problem(detail, "GET /v1/members lists the members");
             }
             ChangeError::Undecided => return ClusterApiError::Undecided.into(),
-            ChangeError::Busy => "wait until it is done, then ask again",
+            ChangeError::Busy => "wait for it to finish, then retry",
             ChangeError::IsVoter { .. } | ChangeError::NoVoter { .. } => {
-                "GET /v1/members says who votes"
+                "GET /v1/members shows the voters"
             }
-            ChangeError::Witness { .. } => "name a node that owns calls",
-            ChangeError::NotAlive { .. } => "start it, or look at its network",
+            ChangeError::Witness { .. } => "choose a node that is not a witness",
+            ChangeError::NotAlive { .. } => "start the node, or check its network",
             ChangeError::CatchingUp { .. } => {
-                "wait until GET /v1/members shows it without lag, then ask again"
+                "wait until GET /v1/members shows no lag for it, then retry"
             }
             ChangeError::LosesQuorum { .. } => {
-                "bring back members that are down, or promote another one first"
+                "start the members that are down, or promote another member first"
             }
             ChangeError::HasOnlyCopy { .. } => {
-                "wait until another member has fetched them (holdline_cdr_backfill_active is 0 there), then ask again"
+                "wait until another member has copied them (holdline_cdr_backfill_active is 0 there), then retry"
             }
             ChangeError::TooMany { .. } => "remove a member first",
             ChangeError::SlotsStay { .. } => {
-                "bring up or undrain another node that may own them, then ask again"
+                "start or undrain another node that can own them, then retry"
             }
             ChangeError::Rejected(_) => "correct the request",
-            ChangeError::NotTakenOver { .. } => "ask again, or name another node",
+            ChangeError::NotTakenOver { .. } => "retry, or choose another node",
         };
-        MembersNotChanged::problem(detail, next_step)
+        MembershipChangeRejected::problem(detail, next_step)
     }
 }
 
@@ -250,7 +251,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// What the `type` of each kind begins with.
+/// The prefix of every problem's `type`.
 pub(super) const KIND: &str = "urn:holdline:problem:";
 
 /// The media type of RFC 9457.

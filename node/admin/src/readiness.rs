@@ -1,74 +1,74 @@
-//! Whether this node can do its work now, check by check. For probes: from memory alone.
+//! The readiness checks of `/readyz`. They use only in-memory status.
 
-use super::cluster_api::LocalFacts;
+use super::cluster_api::LocalStatus;
 
-/// One check.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ReadinessCheck {
     pub(super) name: &'static str,
-    /// What is wrong, or `None`.
-    pub(super) fault: Option<String>,
+    /// Why the check failed; `None` if it passed.
+    pub(super) failure: Option<String>,
 }
 
-/// All checks, in the order of what to look at first.
-pub(super) fn checks(facts: &LocalFacts) -> Vec<ReadinessCheck> {
-    let check = |name, bad: bool, fault: &dyn Fn() -> String| ReadinessCheck {
+/// Runs all checks, in the order in which an operator should look at them.
+pub(super) fn checks(status: &LocalStatus) -> Vec<ReadinessCheck> {
+    let check = |name, bad: bool, failure: &dyn Fn() -> String| ReadinessCheck {
         name,
-        fault: bad.then(fault),
+        failure: bad.then(failure),
     };
-    let disk_low = facts.disk_free_bytes.is_some_and(|free| free < facts.disk_min_free_bytes);
+    let disk_low = status.disk_free_bytes.is_some_and(|free| free < status.disk_min_free_bytes);
     vec![
-        check("formed", !facts.formed, &|| "the cluster was not formed yet".to_owned()),
-        check("leader", facts.leader.is_none(), &|| {
-            "no leader is known: a majority of the members is not reachable".to_owned()
+        check("formed", !status.formed, &|| "the cluster has not been formed yet".to_owned()),
+        check("leader", status.leader.is_none(), &|| {
+            "no leader is known: a quorum of members is not reachable".to_owned()
         }),
-        check("admitted", !facts.takes_part, &|| {
-            "its log is empty: it waits for a majority of the first members, or to be let in"
+        check("admitted", !status.takes_part, &|| {
+            "the log is empty: the node is waiting for a quorum of the initial members, or to be admitted"
                 .to_owned()
         }),
-        check("configuration", !facts.configured, &|| {
+        check("configuration", !status.configured, &|| {
             "there is no cluster configuration yet: run `holdline config apply FILE`, or set cluster.initial_config"
                 .to_owned()
         }),
-        check("lease", !facts.lease_held, &|| {
+        check("lease", !status.lease_held, &|| {
             "no lease is held: this node must not act for its calls".to_owned()
         }),
-        check("applied", facts.apply_lag > MAX_APPLY_LAG, &|| {
-            format!("{} committed entries are not applied yet", facts.apply_lag)
+        check("applied", status.apply_lag > MAX_APPLY_LAG, &|| {
+            format!("{} committed entries have not been applied yet", status.apply_lag)
         }),
-        check("failover", !facts.safe, &|| match facts.votes {
-            true => "the leader has not said yet that this node has nearly everything".to_owned(),
+        check("failover", !status.safe, &|| match status.votes {
+            true => "the leader has not yet confirmed that this node is caught up".to_owned(),
             false => {
-                "it has no vote: it is catching up, or waits to be promoted (holdline member list)"
+                "the node is not a voter: it is catching up, or waiting to be promoted (holdline member list)"
                     .to_owned()
             }
         }),
         check("disk", disk_low, &|| {
-            let free = facts.disk_free_bytes.unwrap_or_default();
-            format!("{free} bytes are free, fewer than {}", facts.disk_min_free_bytes)
+            let free = status.disk_free_bytes.unwrap_or_default();
+            format!("{free} bytes are free, below the minimum of {}", status.disk_min_free_bytes)
         }),
-        check("disk_full", facts.disk_protected, &|| {
-            "the disk is nearly full: other nodes take this one's calls; make room".to_owned()
+        check("disk_full", status.disk_protected, &|| {
+            "the disk is nearly full, so other nodes take this node's calls: free some space".to_owned()
         }),
-        check("log", !facts.log_writable, &|| "the log could not be written".to_owned()),
-        check("slots", facts.slots_recovering > 0, &|| {
-            format!("the calls of {} slots are being rebuilt", facts.slots_recovering)
+        check("log", !status.log_writable, &|| "the last write to the Raft log failed".to_owned()),
+        check("slots", status.slots_recovering > 0, &|| {
+            format!("the calls of {} slots are being recovered", status.slots_recovering)
         }),
-        check("virtual_ips", facts.addresses_missing > 0, &|| {
-            format!("{} floating addresses could not be bound", facts.addresses_missing)
+        check("virtual_ips", status.addresses_missing > 0, &|| {
+            format!("{} virtual IPs could not be bound", status.addresses_missing)
         }),
-        check("virtual_ip_conflict", facts.addresses_elsewhere > 0, &|| {
+        check("virtual_ip_conflict", status.addresses_elsewhere > 0, &|| {
             format!(
-                "{} floating addresses are on another host, too (its log says which): remove them there",
-                facts.addresses_elsewhere
+                "{} virtual IPs are also in use on another host (see the node's log): remove them there",
+                status.addresses_elsewhere
             )
         }),
-        check("draining", facts.draining, &|| "the node is drained".to_owned()),
-        check("stopping", facts.stopping, &|| "the node is stopping".to_owned()),
+        check("draining", status.draining, &|| "the node is drained".to_owned()),
+        check("stopping", status.stopping, &|| "the node is shutting down".to_owned()),
     ]
 }
 
-/// More entries than a busy node has in flight.
+/// Apply lag beyond this is more than a busy node has in flight.
 const MAX_APPLY_LAG: u64 = 10_000;
 
 #[cfg(test)]
@@ -76,31 +76,31 @@ mod tests {
     use super::*;
     use crate::fake;
 
-    fn faults(change: fn(&mut LocalFacts)) -> Vec<&'static str> {
-        let mut facts = fake::local_facts();
-        change(&mut facts);
-        let checks = checks(&facts);
-        checks.into_iter().filter(|check| check.fault.is_some()).map(|check| check.name).collect()
+    fn failures(change: fn(&mut LocalStatus)) -> Vec<&'static str> {
+        let mut status = fake::local_status();
+        change(&mut status);
+        let checks = checks(&status);
+        checks.into_iter().filter(|check| check.failure.is_some()).map(|check| check.name).collect()
     }
 
     #[test]
-    fn each_fact_has_its_check() {
-        assert_eq!(faults(|_| {}), Vec::<&str>::new());
-        assert_eq!(faults(|facts| facts.formed = false), ["formed"]);
-        assert_eq!(faults(|facts| facts.takes_part = false), ["admitted"]);
-        assert_eq!(faults(|facts| facts.configured = false), ["configuration"]);
-        assert_eq!(faults(|facts| facts.safe = false), ["failover"]);
-        assert_eq!(faults(|facts| facts.leader = None), ["leader"]);
-        assert_eq!(faults(|facts| facts.lease_held = false), ["lease"]);
-        assert_eq!(faults(|facts| facts.apply_lag = 10_001), ["applied"]);
-        assert_eq!(faults(|facts| facts.disk_free_bytes = Some(1)), ["disk"]);
-        assert_eq!(faults(|facts| facts.disk_protected = true), ["disk_full"]);
-        assert_eq!(faults(|facts| facts.log_writable = false), ["log"]);
-        assert_eq!(faults(|facts| facts.slots_recovering = 1), ["slots"]);
-        assert_eq!(faults(|facts| facts.addresses_missing = 1), ["virtual_ips"]);
-        let elsewhere = faults(|facts| facts.addresses_elsewhere = 1);
+    fn each_condition_fails_its_own_check() {
+        assert_eq!(failures(|_| {}), Vec::<&str>::new());
+        assert_eq!(failures(|status| status.formed = false), ["formed"]);
+        assert_eq!(failures(|status| status.takes_part = false), ["admitted"]);
+        assert_eq!(failures(|status| status.configured = false), ["configuration"]);
+        assert_eq!(failures(|status| status.safe = false), ["failover"]);
+        assert_eq!(failures(|status| status.leader = None), ["leader"]);
+        assert_eq!(failures(|status| status.lease_held = false), ["lease"]);
+        assert_eq!(failures(|status| status.apply_lag = 10_001), ["applied"]);
+        assert_eq!(failures(|status| status.disk_free_bytes = Some(1)), ["disk"]);
+        assert_eq!(failures(|status| status.disk_protected = true), ["disk_full"]);
+        assert_eq!(failures(|status| status.log_writable = false), ["log"]);
+        assert_eq!(failures(|status| status.slots_recovering = 1), ["slots"]);
+        assert_eq!(failures(|status| status.addresses_missing = 1), ["virtual_ips"]);
+        let elsewhere = failures(|status| status.addresses_elsewhere = 1);
         assert_eq!(elsewhere, ["virtual_ip_conflict"]);
-        assert_eq!(faults(|facts| facts.draining = true), ["draining"]);
-        assert_eq!(faults(|facts| facts.stopping = true), ["stopping"]);
+        assert_eq!(failures(|status| status.draining = true), ["draining"]);
+        assert_eq!(failures(|status| status.stopping = true), ["stopping"]);
     }
 }

@@ -1,4 +1,4 @@
-//! The endpoints of [`super::handler`] as one service, and the layers around them.
+//! Assembles the endpoints of [`super::handler`] and the middleware into one service.
 
 use std::sync::LazyLock;
 
@@ -14,21 +14,21 @@ use super::{
     AdminOptions, Problem, auth, consistency, guard, handler, idempotency, metered, version,
 };
 
-/// The whole API as a service.
+/// Returns the admin API as a service.
 pub fn router(options: AdminOptions) -> Router {
-    // Each endpoint comes with its part of the document, which takes long to make.
+    // Built once, because generating each endpoint's OpenAPI description is slow.
     static ENDPOINTS: LazyLock<[Router<AdminOptions>; 2]> =
-        LazyLock::new(|| [handler::of_any_node().into(), handler::of_the_cluster().into()]);
-    let [of_any_node, of_the_cluster] = ENDPOINTS.clone();
+        LazyLock::new(|| [handler::local_endpoints().into(), handler::linearizable_endpoints().into()]);
+    let [local_endpoints, linearizable_endpoints] = ENDPOINTS.clone();
     let guard = AdminGuard::new(options.limits);
     let largest = DefaultBodyLimit::max(options.limits.config_bytes);
     let exports = handler::cdr_export::Exports::new(options.limits);
-    let of_the_cluster =
-        of_the_cluster.route_layer(from_fn_with_state(options.clone(), consistency::check));
-    // Probes are answered from memory and must not wait behind a slow listing.
-    of_any_node
+    let linearizable_endpoints =
+        linearizable_endpoints.route_layer(from_fn_with_state(options.clone(), consistency::check));
+    // Probes are merged outside the request limits, so that they never wait behind a slow request.
+    local_endpoints
         .route_layer(from_fn(consistency::ignore))
-        .merge(of_the_cluster)
+        .merge(linearizable_endpoints)
         .route_layer(from_fn_with_state(options.clone(), idempotency::check))
         .route_layer(from_fn_with_state(options.clone(), metered::check))
         .route_layer(from_fn_with_state(guard, guard::check))
@@ -39,7 +39,7 @@ pub fn router(options: AdminOptions) -> Router {
         .layer(Extension(exports))
         .layer(Extension(handler::deck_import::DeckImports::default()))
         .layer(Extension(handler::snapshot::Backups::default()))
-        .layer(from_fn_with_state(version::DEPRECATED, version::tell))
+        .layer(from_fn_with_state(version::DEPRECATED, version::add_headers))
         .layer(from_fn_with_state(options.clone(), auth::check))
         .layer(from_fn(count))
         .with_state(options)
@@ -54,19 +54,19 @@ async fn count(request: Request, next: Next) -> Response {
 
 async fn no_such_path(request: Request) -> Problem {
     NotFound::problem(
-        format!("there is nothing at {}", shortened(request.uri().path())),
-        "GET /v1/openapi.json lists what there is",
+        format!("there is no endpoint at {}", shortened(request.uri().path())),
+        "GET /v1/openapi.json lists the endpoints",
     )
 }
 
 async fn no_such_method(request: Request) -> Problem {
     MethodNotAllowed::problem(
-        format!("{} cannot be done with {}", request.method(), shortened(request.uri().path())),
+        format!("{} is not supported on {}", request.method(), shortened(request.uri().path())),
         "see the Allow header, or GET /v1/openapi.json",
     )
 }
 
-/// What an orchestrator asks, without a token.
+/// The paths of the probes, which need no token.
 pub(super) const PROBES: [&str; 2] = ["/livez", "/readyz"];
 
 pub(super) const METRICS: &str = "/metrics";

@@ -1,8 +1,8 @@
-//! The HTTP/1.1 server of the admin API: bounded connections, bounded time for a request's head,
-//! tasks under the node's tracker, a graceful end.
+//! The admin API's HTTP/1.1 server, with a connection limit, a header timeout and graceful
+//! shutdown.
 //!
-//! One port speaks HTTPS and plain HTTP, told apart by the first byte. [`super::auth`] refuses plain requests
-//! of other hosts, probes aside.
+//! One port serves both HTTPS and plain HTTP, distinguished by the first byte. [`super::auth`]
+//! rejects plain HTTP from other hosts, except for probes.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -29,31 +29,31 @@ use super::auth::ChannelSecurity;
 use super::metered::RequestSource;
 use super::{AdminLimits, AdminOptions, router};
 
-/// The admin API, listening.
+/// A running admin server.
 #[derive(Debug)]
 pub struct AdminServer {
     address: SocketAddr,
 }
 
-/// The admin API cannot listen.
+/// Why the admin server could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum AdminServerError {
-    /// The address is in use, or not this host's.
+    /// The address is in use, or does not belong to this host.
     #[error("admin.listen: cannot listen on {address}: {source}; {}", next_step(.source))]
     Listen {
-        /// Where.
+        /// The configured address.
         address: SocketAddr,
-        /// What the operating system says.
+        /// The operating system's error.
         source: std::io::Error,
     },
 }
 
 impl AdminServer {
-    /// Starts to listen and to answer. Ends when `stop` is cancelled: requests being answered are
-    /// answered, for at most [`AdminLimits::request_timeout`].
+    /// Starts serving until `stop` is cancelled. Requests in progress then get up to
+    /// [`AdminLimits::request_timeout`] to finish.
     ///
     /// # Errors
-    /// The address cannot be listened on.
+    /// Fails if the address cannot be bound.
     pub async fn start(
         listen: SocketAddr,
         options: AdminOptions,
@@ -63,10 +63,10 @@ impl AdminServer {
         Self::start_with(listen, options, |api| api, tasks, stop).await
     }
 
-    /// The same, but serves what `around` makes of the API.
+    /// Like [`AdminServer::start`], but serves the router that `around` builds from the API.
     ///
     /// # Errors
-    /// The address cannot be listened on.
+    /// Fails if the address cannot be bound.
     pub async fn start_with(
         listen: SocketAddr,
         options: AdminOptions,
@@ -80,11 +80,11 @@ impl AdminServer {
         let (limits, tls) = (options.limits, options.tls.clone());
         let router = around(router(options));
         tasks.spawn(accept(listener, router, tls, limits, tasks.clone(), stop));
-        tracing::info!(event = "admin.listening", %address, "the admin API listens");
+        tracing::info!(event = "admin.listening", %address, "admin API listening");
         Ok(Self { address })
     }
 
-    /// Where it listens.
+    /// Returns the bound address.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -126,10 +126,11 @@ async fn serve(
 ) {
     let router = TowerToHyperService::new(router);
     let permit = Arc::clone(stream.permit());
-    // A place that is not kept ends by itself, and so does a handshake that takes too long.
+    // No timeout is needed here: an unauthenticated connection expires, and that ends a slow
+    // handshake too.
     let (stream, channel) = match stop.run_until_cancelled(secure(stream, peer.0, &tls)).await {
         Some(Ok(secured)) => secured,
-        Some(Err(error)) => return tracing::debug!(%error, "a handshake with the admin API failed"),
+        Some(Err(error)) => return tracing::debug!(%error, "TLS handshake with an admin client failed"),
         None => return,
     };
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -155,11 +156,11 @@ async fn serve(
         }
     };
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection to the admin API ended early");
+        tracing::debug!(%error, "admin connection closed with an error");
     }
 }
 
-/// Makes the handshake, if the client begins one.
+/// Performs the TLS handshake if the client starts one.
 async fn secure(
     stream: QuotaStream<TcpStream>,
     peer: IpAddr,
@@ -169,7 +170,7 @@ async fn secure(
     stream.socket().set_nodelay(true)?;
     let mut stream = BufReader::new(stream);
     if stream.fill_buf().await?.first() != Some(&TLS_HANDSHAKE) {
-        return Ok((Either::Left(stream), in_clear(peer, local)));
+        return Ok((Either::Left(stream), plaintext_security(peer, local)));
     }
     let config = tls.server().ok_or(io::ErrorKind::Unsupported)?;
     let stream = TlsAcceptor::from(config).accept(stream).await.inspect_err(|_| {
@@ -183,8 +184,9 @@ async fn secure(
     Ok((Either::Right(Box::new(stream)), certified.unwrap_or(ChannelSecurity::Private)))
 }
 
-/// What a host sends to an address of its own goes over loopback, too.
-pub(crate) fn in_clear(peer: IpAddr, local: IpAddr) -> ChannelSecurity {
+/// Classifies a plain HTTP connection. Traffic from a host to one of its own addresses never leaves
+/// it, so it counts as private.
+pub(crate) fn plaintext_security(peer: IpAddr, local: IpAddr) -> ChannelSecurity {
     match peer.to_canonical().is_loopback() || peer.to_canonical() == local.to_canonical() {
         true => ChannelSecurity::Private,
         false => ChannelSecurity::Exposed,
@@ -194,16 +196,16 @@ pub(crate) fn in_clear(peer: IpAddr, local: IpAddr) -> ChannelSecurity {
 fn next_step(error: &std::io::Error) -> &'static str {
     match error.kind() {
         std::io::ErrorKind::AddrInUse => {
-            "another process listens there (see: ss -ltnp): end it, or give another port"
+            "another process is listening there (see ss -ltnp): stop it, or use another port"
         }
-        std::io::ErrorKind::AddrNotAvailable => "give an address that this host has (see: ip addr)",
-        std::io::ErrorKind::PermissionDenied => "give a port above 1023",
-        _ => "give another address",
+        std::io::ErrorKind::AddrNotAvailable => "use one of this host's addresses (see ip addr)",
+        std::io::ErrorKind::PermissionDenied => "use a port above 1023",
+        _ => "use another address",
     }
 }
 
-/// A request's head, in bytes.
+/// The maximum size of the request line and headers.
 const HEAD_BYTES: usize = 32 << 10;
 
-/// The first byte of TLS (RFC 8446, section 5.1), and of no HTTP request.
+/// The first byte of a TLS handshake (RFC 8446, section 5.1). No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 22;

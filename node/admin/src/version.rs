@@ -1,4 +1,4 @@
-//! Versions in header fields: the API's and the program's on each answer, and deprecation (RFC 9745, RFC 8594).
+//! Response headers for the API version, the Holdline version and deprecation (RFC 9745, RFC 8594).
 
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::HeaderValue;
@@ -7,32 +7,33 @@ use axum::response::Response;
 
 use super::Caller;
 
-/// A path that is going to be removed.
+/// A path that is scheduled for removal.
 #[derive(Debug)]
 pub(super) struct DeprecatedPath {
-    /// As the OpenAPI document has it.
+    /// The template from the OpenAPI document.
     pub(super) path: &'static str,
-    /// Since when, as `@` and seconds since 1970.
+    /// The `Deprecation` value: `@` followed by Unix seconds.
     since: &'static str,
-    /// Until when it is served at least, as an HTTP date.
+    /// The `Sunset` value: the earliest removal, as an HTTP date.
     sunset: &'static str,
-    /// What to use instead, as a `Link`.
+    /// The `Link` value that points to the replacement.
     successor: &'static str,
 }
 
-/// No path is deprecated today. `docs/api.md` promises a year between an entry here and the path's removal.
+/// The deprecated paths. The API reference promises a year between an entry here and the path's
+/// removal.
 pub(super) const DEPRECATED: &[DeprecatedPath] = &[];
 
-/// The number in the paths.
+/// The API version, as in `/v1`.
 pub(super) const API: &str = "1";
 
-pub(super) async fn tell(
+pub(super) async fn add_headers(
     State(deprecated): State<&'static [DeprecatedPath]>,
     request: Request,
     next: Next,
 ) -> Response {
     let mut fields = vec![("holdline-api-version", API)];
-    // Strangers do not learn which program runs here.
+    // The software version is not disclosed to unauthenticated clients.
     if request.extensions().get::<Caller>().is_some() {
         fields.push(("holdline-version", env!("CARGO_PKG_VERSION")));
     }
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_deprecated_path_says_since_when_until_when_and_what_follows() {
+    async fn a_deprecated_path_has_deprecation_sunset_and_link_headers() {
         const OLD: &[DeprecatedPath] = &[DeprecatedPath {
             path: "/old/{id}",
             since: "@1798761600",
@@ -67,14 +68,14 @@ mod tests {
             successor: "</new>; rel=\"successor-version\"",
         }];
         let router = axum::Router::new().route("/old/{id}", get("")).route("/new", get(""));
-        let router = router.layer(axum::middleware::from_fn_with_state(OLD, tell));
+        let router = router.layer(axum::middleware::from_fn_with_state(OLD, add_headers));
         for (path, is_old) in [("/old/7", true), ("/new", false)] {
             let request = Request::get(path).body(String::new()).unwrap();
-            let answer = router.clone().oneshot(request).await.unwrap();
-            let told =
-                ["deprecation", "sunset", "link"].map(|it| answer.headers().contains_key(it));
-            assert_eq!(told, [is_old; 3], "{path}");
-            assert_eq!(answer.headers()["holdline-api-version"], "1");
+            let response = router.clone().oneshot(request).await.unwrap();
+            let output =
+                ["deprecation", "sunset", "link"].map(|it| response.headers().contains_key(it));
+            assert_eq!(output, [is_old; 3], "{path}");
+            assert_eq!(response.headers()["holdline-api-version"], "1");
         }
     }
 }

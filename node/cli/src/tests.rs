@@ -275,15 +275,15 @@ fn failures_name_cause_and_next_step_and_have_their_exit_codes() {
     assert_eq!(code, NOT_FOUND);
     assert_eq!(
         text,
-        "Not found: there is no call 0001000000000000dead; GET /v1/calls lists those that are up, \
-         GET /v1/cdrs the records of others"
+        "Not found: call 0001000000000000dead does not exist; GET /v1/calls lists active \
+         calls, and GET /v1/cdrs lists ended ones"
     );
     let (code, text) = holdline(&[&["call", "list", "--limit", "0"][..], &url].concat()).error();
     assert_eq!(
         (code, text.as_str()),
         (
             FAILED,
-            "Malformed request: limit 0 is out of range; ask for 1 to 1000, and go on with cursor"
+            "Bad request: limit 0 is out of range; use 1 to 1000, and continue with cursor"
         )
     );
     let (code, text) = holdline(&["status", "--url", "http://127.0.0.1:9"]).error();
@@ -329,11 +329,11 @@ fn cdrs_are_exported_from_the_nodes_that_answer() {
 
 #[test]
 fn what_one_node_knows_is_shown_when_there_is_no_majority() {
-    let served = serve(Fake { no_majority: true, ..Fake::populated() });
+    let served = serve(Fake { no_quorum: true, ..Fake::populated() });
     for [noun, verb] in [["call", "list"], ["cdr", "export"]] {
         let (code, text) = holdline(&[noun, verb, "--url", &served.url]).error();
         assert_eq!(code, FAILED);
-        assert!(text.contains("ask with --stale") && !text.contains("addresses"), "{text}");
+        assert!(text.contains("use --stale") && !text.contains("addresses"), "{text}");
     }
     assert!(shown(&served, &["call", "list", "--stale"]).contains("000100c0ffee00000001"));
     assert!(shown(&served, &["status", "--stale"]).contains("red"));
@@ -404,7 +404,7 @@ fn the_token_is_sent_and_taken_from_no_command_line() {
     let wrong = ["--token-file", wrong.path().to_str().unwrap()];
     let (code, text) = holdline(&[&["status", "--url", &served.url], &wrong[..]].concat()).error();
     assert_eq!(code, FAILED);
-    assert!(text.starts_with("Token needed: "), "{text}");
+    assert!(text.starts_with("Unauthorized: "), "{text}");
     assert!(shown(&served, &["status"]).starts_with("cluster test is green"));
     let error = Args::try_parse_from(["holdline", "status", "--token", TOKEN]).unwrap_err();
     assert!(error.to_string().contains("process list: use --token-file"), "{error}");

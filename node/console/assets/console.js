@@ -1,47 +1,47 @@
-// The console's script. Nodes make all HTML; this keeps the token, follows a page's stream from node to node, and
-// patches the document so that focus, selection and typing survive.
+// The console's script. The nodes render all HTML. This script stores the token, follows a page's event stream
+// with failover between nodes, and patches the DOM in a way that preserves focus, selection and typed text.
 
-const SILENCE_MS = 5000; // A node sends something every second.
+const SILENCE_MS = 5000; // A node sends an event or a heartbeat every second.
 const BUSY_MS = 10000;
-const IDLE_MS = 15 * 60000; // Then pages whose reads are audited pause.
+const IDLE_MS = 15 * 60000; // Pages whose reads are audited pause after this much inactivity.
 
 const $ = (id) => document.getElementById(id);
 const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
 const policy = window.trustedTypes?.createPolicy("console", { createHTML: (html) => html });
 const tabs = new BroadcastChannel("holdline");
 const members = document.body.dataset.nodes.split(" ").filter((it) => it.startsWith(location.protocol));
-const nodes = [...new Set([location.origin, ...members])]; // The first one is asked.
+const nodes = [...new Set([location.origin, ...members])]; // Requests go to the first one.
 
 let following = new AbortController();
-let shown = null; // The frame on the screen, with its route and time.
+let shown = null; // The displayed frame, with its route and time.
 let paused = false;
 let touched = Date.now();
 let wantsSearch = false;
 
-// Asking nodes.
+// Requests.
 
 async function request(path, { headers = {}, ...options }) {
   if (sessionStorage.token) headers.authorization = `Bearer ${sessionStorage.token}`;
-  const answer = await fetch(`${nodes[0]}/console/${path}`, { headers, redirect: "error", ...options });
-  if (answer.ok) return answer;
-  const { detail = answer.statusText, next_step = "load the console again" } = await answer.json().catch(() => ({}));
-  // A node's first token may count at that node alone.
-  if (answer.status === 401 && answer.url.startsWith(`${location.origin}/`)) signOut(`Not signed in: ${detail}.`);
-  throw Object.assign(new Error(`${detail}\n→ ${next_step}`), { status: answer.status });
+  const response = await fetch(`${nodes[0]}/console/${path}`, { headers, redirect: "error", ...options });
+  if (response.ok) return response;
+  const { detail = response.statusText, next_step = "reload the console" } = await response.json().catch(() => ({}));
+  // A root token may be valid on one node only, so a 401 from another node does not sign the user out.
+  if (response.status === 401 && response.url.startsWith(`${location.origin}/`)) signOut(`Not signed in: ${detail}.`);
+  throw Object.assign(new Error(`${detail}\n→ ${next_step}`), { status: response.status });
 }
 
-// It is never repeated: a node that died may have done it.
+// A POST is never retried, because a node may have executed it before it failed.
 const post = (path, body) => request(path, { method: "POST", body, signal: AbortSignal.timeout(20000) });
-const explain = (error, lost = "Try again.") => (error.status ? error.message : `The node did not answer. ${lost}`);
+const explain = (error, lost = "Try again.") => (error.status ? error.message : `The node did not respond. ${lost}`);
 
-// EventSource cannot send a token but in its URL.
+// EventSource is not used, because it could send the token only in the URL.
 async function* events(route, isResumed, signal) {
   const silent = new AbortController();
   let watchdog = setTimeout(() => silent.abort(), SILENCE_MS);
   try {
     const headers = isResumed ? { "last-event-id": "0" } : {};
-    const answer = await request(`live/${route}`, { headers, signal: AbortSignal.any([signal, silent.signal]) });
-    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+    const response = await request(`live/${route}`, { headers, signal: AbortSignal.any([signal, silent.signal]) });
+    const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     for (let rest = "", read; !(read = await reader.read()).done; ) {
       clearTimeout(watchdog);
       watchdog = setTimeout(() => silent.abort(), SILENCE_MS);
@@ -61,7 +61,7 @@ async function* events(route, isResumed, signal) {
 async function follow() {
   following.abort();
   const { signal } = (following = new AbortController());
-  $("door").hidden = !($("app").hidden = !sessionStorage.token);
+  $("sign-in").hidden = !($("app").hidden = !sessionStorage.token);
   $("pause").textContent = paused ? "Resume" : "Pause";
   if (!sessionStorage.token) return $("token").focus();
   if (paused || document.hidden) return link("warn", `Paused${asOf()}`);
@@ -70,22 +70,22 @@ async function follow() {
   for (let tried = 1; !signal.aborted; tried++) {
     let busy = null;
     try {
-      const began = Date.now();
+      const started = Date.now();
       for await (const [name, data] of events(route, tried > 1 && shown?.route === route, signal)) {
         if (name === "signed-out") return signOut(`Signed out: ${data}.`);
         if (name === "busy") busy = "Many consoles are open";
         if (name === "page") show(data, route);
         if (busy) break;
         shown.at = new Date();
-        link(shown.stale ? "warn" : "good", `${shown.stale ? "Cut off" : "Live"} · node ${shown.node}`);
+        link(shown.stale ? "warn" : "good", `${shown.stale ? "No quorum" : "Live"} · node ${shown.node}`);
         if (shown.audited && Date.now() - touched > IDLE_MS) return clicks.pause();
-        // Another node may be with the majority.
-        if (shown.stale && nodes.length > 1 && Date.now() - began > BUSY_MS) break;
+        // Another node may still have a quorum.
+        if (shown.stale && nodes.length > 1 && Date.now() - started > BUSY_MS) break;
       }
     } catch (error) {
       if (signal.aborted) return;
       if (error.status) busy = error.message.split("\n")[0];
-      else link("bad", `No answer${asOf()}`);
+      else link("bad", `No response${asOf()}`);
     }
     if (signal.aborted) return;
     if (busy) link("warn", busy + asOf());
@@ -95,7 +95,7 @@ async function follow() {
   }
 }
 
-// Showing.
+// Rendering.
 
 const asOf = () => (shown ? ` · as of ${shown.at.toISOString().slice(11, 19)}` : "");
 
@@ -125,7 +125,8 @@ function fill(element, html) {
   patch(element, template.content);
 }
 
-// Makes the children of one like those of the other. Elements with an id keep their identity; data-keep is the user's.
+// Updates the children of `parent` to match those of `model`. Elements with an id are reused, and elements with
+// data-keep hold user input and are left unchanged.
 function patch(parent, model) {
   const ids = new Set([...model.children].map((it) => it.id));
   for (const old of [...parent.children]) if (old.id && !ids.has(old.id)) old.remove();
@@ -156,23 +157,23 @@ function toast(text) {
   toast.timer = setTimeout(() => $("toast").replaceChildren(), 8000);
 }
 
-// Sessions. The token lives as long as the tab; a new tab asks the others for it.
+// Sessions. The token is stored for the lifetime of the tab; a new tab requests it from the open ones.
 
 function signIn(token) {
   sessionStorage.token = token;
-  $("refusal").textContent = $("token").value = "";
+  $("sign-in-error").textContent = $("token").value = "";
   resume();
 }
 
 function signOut(why) {
   delete sessionStorage.token;
-  // A draft waits, hidden, for the next sign-in.
+  // An unsaved draft stays in the hidden page until the next sign-in.
   if (!why || !isEdited()) {
     shown = null;
     for (const id of ["main", "nav", "who", "toast"]) $(id).replaceChildren();
   }
-  $("ask").close();
-  $("refusal").textContent = why;
+  $("confirmation").close();
+  $("sign-in-error").textContent = why;
   document.title = "Holdline";
   follow();
 }
@@ -181,10 +182,10 @@ async function returnFromProvider(query) {
   const { state, verifier, hash = "" } = JSON.parse(sessionStorage.flow ?? "{}");
   delete sessionStorage.flow;
   history.replaceState(null, "", location.pathname + hash);
-  if (query.get("state") !== state) throw new Error("This sign-in was not begun here. Sign in again.");
-  if (!query.has("code")) throw new Error(`The provider says: ${query.get("error_description") ?? query.get("error")}`);
-  const answer = await post("oidc/finish", new URLSearchParams({ code: query.get("code"), verifier }));
-  sessionStorage.token = (await answer.json()).token;
+  if (query.get("state") !== state) throw new Error("This sign-in was not started in this tab. Sign in again.");
+  if (!query.has("code")) throw new Error(`The identity provider returned an error: ${query.get("error_description") ?? query.get("error")}`);
+  const response = await post("oidc/finish", new URLSearchParams({ code: query.get("code"), verifier }));
+  sessionStorage.token = (await response.json()).token;
 }
 
 tabs.onmessage = ({ data }) => {
@@ -193,7 +194,7 @@ tabs.onmessage = ({ data }) => {
   if (data.left) signOut("");
 };
 
-// What the user does.
+// User actions.
 
 function resume() {
   paused = false;
@@ -202,27 +203,27 @@ function resume() {
 }
 
 const clicks = {
-  ask(button) {
+  prompt(button) {
     $("question").textContent = `${button.getAttribute("aria-label")}?`;
     $("effect").textContent = button.dataset.effect;
     $("command").textContent = button.title;
     $("failure").textContent = "";
     Object.assign($("confirm"), { textContent: button.textContent, value: button.dataset.action, disabled: false });
-    $("ask").showModal();
+    $("confirmation").showModal();
   },
   async confirm(button) {
     const command = $("command").textContent;
     button.disabled = true;
     try {
       const { next } = await (await post("act", button.value)).json();
-      $("ask").close();
+      $("confirmation").close();
       toast(`Done: ${command}`);
       if (next) $("text")?.form.reset();
       if (next) location.hash = next;
       else resume();
     } catch (error) {
-      $("failure").textContent = explain(error, "Look whether it took effect before you try again.");
-      if (!$("ask").open) toast($("failure").textContent);
+      $("failure").textContent = explain(error, "Check whether the action took effect before you retry.");
+      if (!$("confirmation").open) toast($("failure").textContent);
     }
   },
   async provider() {
@@ -231,14 +232,14 @@ const clicks = {
       sessionStorage.flow = JSON.stringify({ ...flow, hash: location.hash });
       location.assign(url);
     } catch (error) {
-      $("refusal").textContent = explain(error);
+      $("sign-in-error").textContent = explain(error);
     }
   },
-  async leave() {
+  async signOut() {
     following.abort();
     const ended = await post("sign-out").catch(() => null);
     tabs.postMessage({ left: true });
-    signOut(ended ? "" : "This browser has forgotten the token, but the cluster could not be told.");
+    signOut(ended ? "" : "The token was removed from this browser, but the session could not be revoked in the cluster.");
   },
   async download({ dataset }) {
     try {
@@ -270,7 +271,7 @@ const submits = {
   token() {
     const token = $("token").value.trim();
     if (/^[!-~]+$/.test(token)) signIn(token);
-    else $("refusal").textContent = "That is no token.";
+    else $("sign-in-error").textContent = "That is not a valid token.";
   },
   filter: (form) => (location.hash = `#/${form.dataset.page}?${fields(form)}`),
   async plan(form) {
@@ -328,11 +329,11 @@ addEventListener("submit", (event) => {
   event.preventDefault();
   submits[event.target.dataset.submit](event.target);
 });
-// What is applied is what was planned.
+// Editing the draft discards its plan, so that only a planned text can be applied.
 addEventListener("input", ({ target }) => target.form?.dataset.submit === "plan" && $("plan").replaceChildren());
 addEventListener("beforeunload", (event) => isEdited() && event.preventDefault());
 addEventListener("hashchange", ({ oldURL }) => {
-  if (isEdited() && !confirm("Leave, and lose what you have written?")) history.pushState(null, "", oldURL);
+  if (isEdited() && !confirm("Leave this page and discard your changes?")) history.pushState(null, "", oldURL);
   else resume();
 });
 for (const name of ["keydown", "pointermove", "pointerdown"]) addEventListener(name, () => (touched = Date.now()));
@@ -345,6 +346,6 @@ setInterval(() => $("link").matches(".good") && Date.now() - shown?.at > BUSY_MS
 document.documentElement.dataset.theme = localStorage.theme ?? "";
 $("keys").checked = localStorage.keys !== "false";
 const query = new URLSearchParams(location.search);
-if (query.has("state")) await returnFromProvider(query).catch((error) => ($("refusal").textContent = error.message));
+if (query.has("state")) await returnFromProvider(query).catch((error) => ($("sign-in-error").textContent = error.message));
 else if (!sessionStorage.token) tabs.postMessage({ wanted: true });
 follow();

@@ -1,4 +1,4 @@
-//! Actions: each is one request of the admin API, with the command that does the same.
+//! Console actions. Each maps to one admin API request and to the equivalent CLI command.
 
 use axum::Json;
 use axum::body::Body;
@@ -8,12 +8,12 @@ use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::malformed;
 use crate::page::editor::ConfigDraft;
 use crate::text::{encoded, quoted, with_options, with_query};
 
-/// A button carries it as JSON, and posts it.
+/// An action. A button carries it as JSON and posts it when confirmed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ConsoleAction {
@@ -32,34 +32,34 @@ pub(crate) enum ConsoleAction {
     RollBack { to: u64, from: u64 },
 }
 
-pub(crate) async fn act(visitor: Visitor, body: Body) -> Result<Json<Value>, Problem> {
-    let (_turn, form) = visitor.form(body).await?;
+pub(crate) async fn act(user: ConsoleUser, body: Body) -> Result<Json<Value>, Problem> {
+    let (_turn, form) = user.form(body).await?;
     let action: ConsoleAction = serde_json::from_slice(&form).map_err(malformed)?;
     let (method, route, subject) = action.route();
     let subject = encoded(&subject);
     let path: Vec<&str> =
         route.split('/').map(|it| if it.starts_with('{') { &subject } else { it }).collect();
     let (query, body) = action.parameters();
-    visitor.client.send(method, &(path.join("/") + &query), body).await?;
-    visitor.client.console.shared.forget().await;
+    user.client.send(method, &(path.join("/") + &query), body).await?;
+    user.client.console.shared.forget().await;
     let next = matches!(action, ConsoleAction::Apply(_)).then_some("#/config");
     Ok(Json(json!({ "next": next })))
 }
 
 impl ConsoleAction {
-    /// Nothing for whoever may not do it.
-    pub(crate) fn button(&self, visitor: &Visitor) -> Markup {
+    /// Renders the action's button, or nothing if the user lacks the permission.
+    pub(crate) fn button(&self, user: &ConsoleUser) -> Markup {
         let ((method, route, _), (verb, object)) = (self.route(), self.title());
         html! {
-            @if visitor.identity.may(&method, route) {
+            @if user.identity.may(&method, route) {
                 button.primary[matches!(self, Self::Apply(_) | Self::Confirm(_))]
-                    data-click="ask" data-action=(json!(self)) aria-label={ (verb) " " (object) }
+                    data-click="prompt" data-action=(json!(self)) aria-label={ (verb) " " (object) }
                     data-effect=(self.effect()) title={ "holdline " (self.command()) } { (verb) }
             }
         }
     }
 
-    /// The method, the path as the OpenAPI document has it, and what stands for its parameter.
+    /// Returns the method, the OpenAPI path template, and the value of its parameter.
     fn route(&self) -> (Method, &'static str, String) {
         match self {
             Self::Drain(id) => (Method::POST, "/v1/nodes/{id}/drain", id.to_string()),
@@ -77,7 +77,7 @@ impl ConsoleAction {
         }
     }
 
-    /// The query and the body.
+    /// Returns the query string and the body.
     fn parameters(&self) -> (String, String) {
         match self {
             Self::Refill(class) => (format!("?class={}", encoded(class)), String::new()),
@@ -123,10 +123,10 @@ impl ConsoleAction {
             Self::DisableTrunk(name) => ("Disable", format!("trunk {name}")),
             Self::EnableTrunk(name) => ("Enable", format!("trunk {name}")),
             Self::Refill(class) => ("Refill", format!("the buckets of {class}")),
-            Self::LiftBan(block) => ("Lift", format!("the ban of {block}")),
+            Self::LiftBan(block) => ("Lift", format!("the ban on {block}")),
             Self::Acknowledge(id) => ("Acknowledge", format!("alarm {id}")),
             Self::Silence { kind, subject, hours } => {
-                ("Silence", format!("{kind} of {subject} for {hours} hours"))
+                ("Silence", format!("{kind} for {subject} for {hours} hours"))
             }
             Self::Unsilence(id) => ("End", format!("silence {id}")),
             Self::Apply(_) => ("Apply", "this plan".to_owned()),
@@ -137,22 +137,22 @@ impl ConsoleAction {
 
     const fn effect(&self) -> &'static str {
         match self {
-            Self::Drain(_) => "Its slots move to the other nodes, with their calls.",
-            Self::Undrain(_) => "Its slots come back to it, with their calls.",
-            Self::HangUp(_) => "Both sides are cut off. This cannot be undone.",
-            Self::DisableTrunk(_) => "No new call is sent to it. Calls that are up go on.",
-            Self::EnableTrunk(_) => "New calls are sent to it again.",
-            Self::Refill(_) => "A whole burst may pass at once.",
-            Self::LiftBan(_) => "All nodes listen to it again.",
+            Self::Drain(_) => "Its slots and calls move to the other nodes.",
+            Self::Undrain(_) => "Its slots and their calls move back to it.",
+            Self::HangUp(_) => "Both legs are disconnected. This cannot be undone.",
+            Self::DisableTrunk(_) => "No new calls are routed to it. Active calls continue.",
+            Self::EnableTrunk(_) => "New calls are routed to it again.",
+            Self::Refill(_) => "A full burst can pass immediately.",
+            Self::LiftBan(_) => "All nodes accept its traffic again.",
             Self::Acknowledge(_) => {
-                "Others see that you look after it. It lasts while its cause does."
+                "Other operators see that you are handling it. It stays active until its cause is resolved."
             }
-            Self::Silence { .. } => "Nobody is notified of it meanwhile. It stays in the list.",
-            Self::Unsilence(_) => "Receivers are notified again.",
-            Self::Apply(_) => "It is in force on all nodes at once. Calls that are up go on.",
-            Self::Confirm(_) => "It stays in force.",
+            Self::Silence { .. } => "No notifications are sent for it during this time. It stays in the list.",
+            Self::Unsilence(_) => "Notifications resume.",
+            Self::Apply(_) => "It becomes active on all nodes immediately. Active calls continue.",
+            Self::Confirm(_) => "It stays active and is not rolled back.",
             Self::RollBack { .. } => {
-                "Its text becomes a new version. All later changes are undone."
+                "Its text becomes a new version, which reverts all later changes."
             }
         }
     }

@@ -1,7 +1,7 @@
-//! Admission control: what all open consoles together may cost one node.
+//! Admission control: limits on the load that all open consoles together can put on one node.
 //!
-//! Each kind of work has a lane of its own, so pages that are left open never delay a click. Together they keep
-//! less than a third of the admin port's connections, and leave room among its requests.
+//! Each kind of work has its own lane, so pages left open never delay a click. Together the lanes
+//! use less than a third of the admin port's connections, and leave capacity for other requests.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -15,21 +15,21 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 pub(crate) struct ConsoleBudget {
     streams: Arc<Semaphore>,
-    /// Who holds something, and by the count of references how much.
+    /// The shares per holder. The reference count is the number of shares held.
     shares: parking_lot::Mutex<BTreeMap<String, Weak<()>>>,
-    /// Pages that somebody has just asked for.
+    /// Pages that a user has just opened.
     pub(crate) opened: Lane,
     /// Updates over streams.
     pub(crate) live: Lane,
-    /// Updates for those who got no stream.
+    /// Updates for clients that did not get a stream.
     pub(crate) polled: Lane,
     pub(crate) actions: Lane,
     pub(crate) sign_ins: Lane,
-    /// All clicks of tokens that are bound to a tenant.
+    /// All interactive requests from tenant tokens.
     pub(crate) tenants: Lane,
 }
 
-/// So many at once, and so many a second; first come, first served.
+/// A FIFO queue that limits both concurrency and rate.
 #[derive(Clone)]
 pub(crate) struct Lane {
     pub(crate) name: &'static str,
@@ -39,7 +39,7 @@ pub(crate) struct Lane {
 }
 
 /// The right to keep a stream open.
-pub(crate) struct StreamPlace {
+pub(crate) struct StreamPermit {
     _permit: OwnedSemaphorePermit,
     _share: Arc<()>,
 }
@@ -60,7 +60,7 @@ impl Default for ConsoleBudget {
 }
 
 impl ConsoleBudget {
-    /// One of the `most` that a holder may have; dropping it gives it back.
+    /// Takes one of at most `most` shares for `holder`. Dropping the result releases it.
     pub(crate) fn share(&self, holder: String, most: usize) -> Option<Arc<()>> {
         let mut shares = self.shares.lock();
         shares.retain(|_, held| held.strong_count() > 0);
@@ -70,17 +70,18 @@ impl ConsoleBudget {
         (held.strong_count() <= most).then_some(share)
     }
 
-    /// A token has a quarter of them at most, and so have all tenants' tokens together.
-    pub(crate) fn stream(&self, who: &IdentityView) -> Option<StreamPlace> {
+    /// Reserves a stream. One token gets at most a quarter of all streams, and so do all tenant
+    /// tokens together.
+    pub(crate) fn stream(&self, who: &IdentityView) -> Option<StreamPermit> {
         let holder = if who.tenant.is_some() { "all tenants" } else { &who.name };
         let share = self.share(holder.to_owned(), STREAMS / 4)?;
         let permit = Arc::clone(&self.streams).try_acquire_owned().ok()?;
         holdline_metrics::console_streams().increment(1);
-        Some(StreamPlace { _permit: permit, _share: share })
+        Some(StreamPermit { _permit: permit, _share: share })
     }
 }
 
-impl Drop for StreamPlace {
+impl Drop for StreamPermit {
     fn drop(&mut self) {
         holdline_metrics::console_streams().decrement(1);
     }
@@ -93,26 +94,26 @@ impl Lane {
         Self { name, running, gap, free_at: Arc::new(Mutex::new(Instant::now())) }
     }
 
-    /// Waits for a turn, which lasts while the permit is held. Cancel-safe.
+    /// Waits for a turn, which lasts until the permit is dropped. Cancel-safe.
     pub(crate) async fn turn(&self) -> OwnedSemaphorePermit {
-        let permit = Arc::clone(&self.running).acquire_owned().await.expect("it is never closed");
+        let permit = Arc::clone(&self.running).acquire_owned().await.expect("the semaphore is never closed");
         let mut free_at = self.free_at.lock().await;
         sleep_until(*free_at).await;
         *free_at = Instant::now() + self.gap;
         permit
     }
 
-    /// The same, or 503 if it does not come soon.
+    /// Like [`Lane::turn`], but fails with 503 after a second.
     pub(crate) async fn turn_soon(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        timeout(PATIENCE, self.turn()).await.map_err(|_| self.refuse())
+        timeout(MAX_WAIT, self.turn()).await.map_err(|_| self.reject())
     }
 
-    pub(crate) fn refuse(&self) -> Problem {
+    pub(crate) fn reject(&self) -> Problem {
         holdline_metrics::console_requests_rejected_total(self.name).increment(1);
-        let detail = "this node is busy with other consoles, and has done nothing";
+        let detail = "this node is busy with other consoles; nothing was changed";
         crate::problem(StatusCode::SERVICE_UNAVAILABLE, detail, "try again")
     }
 }
 
 pub(crate) const STREAMS: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(1);
+const MAX_WAIT: Duration = Duration::from_secs(1);

@@ -1,4 +1,5 @@
-//! The client of the admin API: requests inside the process, with the user's token and address.
+//! The console's client for the admin API. Requests run in-process, with the user's token and
+//! address.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +19,9 @@ use tower::ServiceExt as _;
 
 use crate::{WebConsole, malformed, problem};
 
-/// Somebody whose token the API has taken.
+/// An authenticated console user.
 #[derive(Clone)]
-pub(crate) struct Visitor {
+pub(crate) struct ConsoleUser {
     pub(crate) client: ApiClient,
     pub(crate) identity: IdentityView,
 }
@@ -32,36 +33,38 @@ pub(crate) struct ApiClient {
     pub(crate) authorization: HeaderValue,
 }
 
-/// The last answers from [`SHARED`] routes, by role, tenant and URI. Whoever asks the API holds the inner lock.
+/// Caches responses of the [`CACHED`] routes by role, tenant and URI. The inner lock is held during
+/// a request, so that concurrent misses share it.
 #[derive(Default)]
-pub(crate) struct SharedAnswers(Mutex<BTreeMap<String, SharedAnswer>>);
+pub(crate) struct ResponseCache(Mutex<BTreeMap<String, CachedResponse>>);
 
-type SharedAnswer = Arc<Mutex<Option<(Instant, Bytes)>>>;
+type CachedResponse = Arc<Mutex<Option<(Instant, Bytes)>>>;
 
-impl SharedAnswers {
+impl ResponseCache {
     pub(crate) async fn forget(&self) {
         self.0.lock().await.clear();
     }
 
-    async fn of(&self, key: String) -> SharedAnswer {
+    async fn of(&self, key: String) -> CachedResponse {
         let mut all = self.0.lock().await;
-        if all.len() >= SHARED_ANSWERS {
+        if all.len() >= MAX_CACHED_RESPONSES {
             all.clear();
         }
         Arc::clone(all.entry(key).or_default())
     }
 }
 
-impl FromRequestParts<Arc<WebConsole>> for Visitor {
+impl FromRequestParts<Arc<WebConsole>> for ConsoleUser {
     type Rejection = Problem;
 
     async fn from_request_parts(
         parts: &mut Parts,
         console: &Arc<WebConsole>,
     ) -> Result<Self, Problem> {
-        // A client certificate will not do: a browser shows it for any site's page.
+        // A client certificate is not enough, because a browser presents it for requests from any
+        // site (CSRF).
         let Some(authorization) = parts.headers.get(header::AUTHORIZATION).cloned() else {
-            return Err(problem(StatusCode::UNAUTHORIZED, "no token was shown", "sign in"));
+            return Err(problem(StatusCode::UNAUTHORIZED, "the request has no token", "sign in"));
         };
         let Ok(connection) = ClientConnection::from_request_parts(parts, console).await;
         let client = ApiClient { console: Arc::clone(console), connection, authorization };
@@ -69,8 +72,8 @@ impl FromRequestParts<Arc<WebConsole>> for Visitor {
     }
 }
 
-impl Visitor {
-    /// `path`: as the OpenAPI document has it.
+impl ConsoleUser {
+    /// Returns whether the user may GET `path`, a template from the OpenAPI document.
     pub(crate) fn may_read(&self, path: &str) -> bool {
         self.identity.may(&Method::GET, path)
     }
@@ -79,19 +82,20 @@ impl Visitor {
         self.client.console.options.cluster.now()
     }
 
-    /// Reads this node's copy: [`crate::live`] has caught up once for the whole page, or says that it could not.
+    /// Performs a stale read. [`crate::live`] catches up once per page, and shows a warning if it
+    /// cannot.
     pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Problem> {
         decode(&self.bytes(path).await?)
     }
 
-    /// The same for a part of a page that is left out for those who may not see it.
+    /// Like [`ConsoleUser::read`], but returns `None` if the user may not see this part of the page.
     pub(crate) async fn part<T: DeserializeOwned>(&self, path: &str) -> Option<Result<T, Problem>> {
         if self.may_read(route(path)) { Some(self.read(path).await) } else { None }
     }
 
-    /// Takes a turn for a change, and reads its form.
+    /// Reads a form, then waits for a turn to act on it.
     pub(crate) async fn form(&self, body: Body) -> Result<(OwnedSemaphorePermit, Bytes), Problem> {
-        // Whoever is slow to send holds no turn meanwhile.
+        // Read the body first, so that a slow client does not hold a turn.
         let is_editor = self.identity.may(&Method::PUT, "/v1/config");
         let form = receive(body, if is_editor { CONFIG_FORM_BYTES } else { FORM_BYTES }).await?;
         let budget = &self.client.console.budget;
@@ -103,18 +107,18 @@ impl Visitor {
 
     async fn bytes(&self, path: &str) -> Result<Bytes, Problem> {
         let uri = format!("{path}{}consistency=stale", if path.contains('?') { '&' } else { '?' });
-        let asked = self.client.send(Method::GET, &uri, String::new());
-        let Some(&(_, fresh)) = SHARED.iter().find(|(it, _)| *it == route(path)) else {
-            return asked.await;
+        let request = self.client.send(Method::GET, &uri, String::new());
+        let Some(&(_, fresh)) = CACHED.iter().find(|(it, _)| *it == route(path)) else {
+            return request.await;
         };
         let key = format!("{:?}", (self.identity.role, &self.identity.tenant, path));
         let shared = self.client.console.shared.of(key).await;
         let mut last = shared.lock().await;
-        if let Some((_, answer)) = last.as_ref().filter(|(at, _)| at.elapsed() < fresh) {
-            return Ok(answer.clone());
+        if let Some((_, response)) = last.as_ref().filter(|(at, _)| at.elapsed() < fresh) {
+            return Ok(response.clone());
         }
-        let answer = asked.await?;
-        Ok(last.insert((Instant::now(), answer)).1.clone())
+        let response = request.await?;
+        Ok(last.insert((Instant::now(), response)).1.clone())
     }
 }
 
@@ -135,22 +139,22 @@ impl ApiClient {
         let request = self.connection.carry(request.body(Body::from(body)).map_err(malformed)?);
         let Ok(response) = self.console.api.clone().oneshot(request).await;
         let is_success = response.status().is_success();
-        let answer = to_bytes(response.into_body(), ANSWER_BYTES).await.map_err(unreadable)?;
-        if is_success { Ok(answer) } else { Err(decode(&answer)?) }
+        let response = to_bytes(response.into_body(), RESPONSE_BYTES).await.map_err(unreadable)?;
+        if is_success { Ok(response) } else { Err(decode(&response)?) }
     }
 }
 
-/// A body, within bounds of size and time.
+/// Reads a body, with limits on its size and duration.
 pub(crate) async fn receive(body: Body, bytes: usize) -> Result<Bytes, Problem> {
     timeout(FORM_TIME, to_bytes(body, bytes)).await.map_err(malformed)?.map_err(malformed)
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(answer).map_err(unreadable)
+pub(crate) fn decode<T: DeserializeOwned>(response: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(response).map_err(unreadable)
 }
 
 fn unreadable(cause: impl std::fmt::Display) -> Problem {
-    let detail = format!("the answer of the admin API cannot be read: {cause}");
+    let detail = format!("cannot parse the admin API's response: {cause}");
     problem(StatusCode::INTERNAL_SERVER_ERROR, detail, "use the command line")
 }
 
@@ -158,8 +162,8 @@ fn route(path: &str) -> &str {
     path.split('?').next().unwrap_or(path)
 }
 
-/// What is dear to make and not audited, and for how long an answer will do.
-const SHARED: [(&str, Duration); 7] = [
+/// Routes that are expensive and not audited, with how long their responses are cached.
+const CACHED: [(&str, Duration); 7] = [
     ("/v1/cluster/health", Duration::from_millis(900)),
     ("/v1/slots", Duration::from_millis(900)),
     ("/v1/alarms", Duration::from_millis(900)),
@@ -168,10 +172,10 @@ const SHARED: [(&str, Duration); 7] = [
     ("/v1/pops", Duration::from_secs(5)),
     ("/v1/stats/compare", Duration::from_secs(15)),
 ];
-const SHARED_ANSWERS: usize = 64;
+const MAX_CACHED_RESPONSES: usize = 64;
 
 pub(crate) const FORM_BYTES: usize = 16 << 10;
-/// The largest configuration, with every byte escaped.
+/// Fits the largest configuration with every byte escaped.
 const CONFIG_FORM_BYTES: usize = 6 << 20;
 const FORM_TIME: Duration = Duration::from_secs(10);
-const ANSWER_BYTES: usize = 32 << 20;
+const RESPONSE_BYTES: usize = 32 << 20;

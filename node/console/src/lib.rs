@@ -1,14 +1,15 @@
-//! The console: web pages over the admin API, on the admin port.
+//! The web console: pages built on the admin API, served on the admin port.
 //!
-//! | path under `/console` | what |
+//! | Path under `/console` | Purpose |
 //! |---|---|
-//! | `/`, `/console.css`, `/console.js` | the shell: no state of the cluster is in it |
-//! | `/live/PAGE` | a page as server-sent events |
-//! | `/act`, `/plan`, `/pcap/ID` | what buttons do |
+//! | `/`, `/console.css`, `/console.js` | the shell, which contains no cluster state |
+//! | `/live/PAGE` | a page, as server-sent events |
+//! | `/act`, `/plan`, `/pcap/ID` | button actions |
 //! | `/oidc/begin`, `/oidc/finish`, `/sign-out` | sessions |
 //!
-//! Invariants: all that a page shows or changes goes through the admin API with a user's token. That token comes in
-//! `Authorization` alone, never in a cookie or a URL, so no other site can make a browser show it.
+//! Invariants: everything that a page shows or changes goes through the admin API with the user's
+//! token. The token is sent only in `Authorization`, never in a cookie or a URL, so another site
+//! cannot make a browser send it.
 
 mod action;
 mod budget;
@@ -34,15 +35,15 @@ use holdline_admin::{ClusterApi, Problem};
 use holdline_config::{OidcConfig, SecureUrl};
 use tokio_util::sync::CancellationToken;
 
-/// What the console is made of.
+/// The dependencies and settings of the console.
 pub struct ConsoleOptions {
-    /// For what is no request of a user: the clock, the members' addresses, sessions.
+    /// Direct access to the cluster, for the clock, the members' addresses and sessions.
     pub cluster: Arc<dyn ClusterApi>,
-    /// Where browsers reach the nodes; if empty, at the members' addresses.
+    /// The URLs at which browsers reach the nodes. If empty, the members' admin addresses are used.
     pub urls: Vec<SecureUrl>,
-    /// By whom people sign in, besides tokens.
+    /// The identity provider for single sign-on, if any.
     pub oidc: Option<OidcConfig>,
-    /// Ends the streams, so that their pages go on at another node.
+    /// Ends all streams when cancelled, so that browsers reconnect to another node.
     pub stop: CancellationToken,
 }
 
@@ -52,13 +53,13 @@ impl std::fmt::Debug for ConsoleOptions {
     }
 }
 
-/// The admin API with the console beside it.
+/// Returns a router that serves the console and passes all other requests to `api`.
 pub fn router(api: Router, options: ConsoleOptions) -> Router {
     let console = Arc::new(WebConsole {
         api: api.clone(),
         options,
         budget: budget::ConsoleBudget::default(),
-        shared: client::SharedAnswers::default(),
+        shared: client::ResponseCache::default(),
     });
     let home = get(async || Redirect::temporary("/console/"));
     Router::new()
@@ -78,15 +79,15 @@ pub fn router(api: Router, options: ConsoleOptions) -> Router {
         .fallback_service(api)
 }
 
-/// What all requests share.
+/// The state shared by all console requests.
 struct WebConsole {
     api: Router,
     options: ConsoleOptions,
     budget: budget::ConsoleBudget,
-    shared: client::SharedAnswers,
+    shared: client::ResponseCache,
 }
 
-/// An error of the console's own, in the form of the API's.
+/// Returns a console error in the API's problem format.
 fn problem(status: StatusCode, detail: impl std::fmt::Display, next_step: &str) -> Problem {
     Problem {
         kind: "urn:holdline:problem:console".to_owned(),
@@ -98,5 +99,5 @@ fn problem(status: StatusCode, detail: impl std::fmt::Display, next_step: &str) 
 }
 
 fn malformed(cause: impl std::fmt::Display) -> Problem {
-    problem(StatusCode::BAD_REQUEST, cause, "load the console again")
+    problem(StatusCode::BAD_REQUEST, cause, "reload the console")
 }

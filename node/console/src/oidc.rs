@@ -1,7 +1,9 @@
-//! Signing in by OpenID Connect: the authorization code flow (Core 1.0, section 3.1) with PKCE (RFC 7636).
+//! Sign-in with OpenID Connect: the authorization code flow (Core 1.0, section 3.1) with PKCE (RFC
+//! 7636).
 //!
-//! The node keeps nothing between the two steps. The browser's tab keeps the verifier and checks `state`. The nonce
-//! is a hash of the verifier, so a code is of use only to the tab that asked for it, even if a provider ignores PKCE.
+//! The node keeps no state between the two steps; the browser tab stores the verifier and checks
+//! `state`. The nonce is a hash of the verifier, so only the tab that requested a code can use it,
+//! even if the provider ignores PKCE.
 
 mod id_token;
 mod provider;
@@ -20,19 +22,19 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::client::{FORM_BYTES, Visitor, receive};
+use crate::client::{FORM_BYTES, ConsoleUser, receive};
 use crate::text::with_query;
 use crate::{WebConsole, malformed, problem};
 use provider::{Provider, ProviderError};
 
-/// What the tab brings back from the provider, and what it kept.
+/// The authorization code from the provider, and the verifier that the tab stored.
 #[derive(Deserialize)]
 struct CodeGrant {
     code: String,
     verifier: String,
 }
 
-/// Where the browser is to go, and what it keeps meanwhile.
+/// Returns the provider's authorization URL, and the state and verifier for the tab to store.
 pub(crate) async fn begin(
     State(console): State<Arc<WebConsole>>,
     connection: ClientConnection,
@@ -40,11 +42,11 @@ pub(crate) async fn begin(
 ) -> Result<Json<Value>, Problem> {
     let (config, redirect) = (config(&console)?, redirect_uri(&headers)?);
     let endpoint =
-        ask(&console, &connection, |provider| Ok(provider.endpoints.authorization_endpoint))
+        with_provider(&console, &connection, |provider| Ok(provider.endpoints.authorization_endpoint))
             .await?;
     let mut random = [0; 32];
     getrandom::fill(&mut random)
-        .map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error, "ask another node"))?;
+        .map_err(|error| problem(StatusCode::SERVICE_UNAVAILABLE, error, "try another node"))?;
     let verifier = URL_SAFE_NO_PAD.encode(random);
     let state = hash("state", &verifier);
     let url = with_query(
@@ -75,53 +77,55 @@ pub(crate) async fn finish(
     let grant: CodeGrant = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
     let (api, nonce) = (&*console.options.cluster, hash("nonce", &grant.verifier));
     let redeemed =
-        ask(&console, &connection, move |provider| provider.redeem(&grant, &redirect)).await;
+        with_provider(&console, &connection, move |provider| provider.redeem(&grant, &redirect)).await;
     let person = redeemed.and_then(|(token, keys)| {
         id_token::verify(&token, &keys, config, &nonce, api.now()).map_err(|error| {
-            problem(StatusCode::FORBIDDEN, error, "ask an admin to look at [admin.oidc]")
+            problem(StatusCode::FORBIDDEN, error, "have an admin check [admin.oidc]")
         })
     });
     let sessions = Sessions { api, connection: &connection };
     if let Err(problem) = &person {
-        sessions.refuse(problem).await;
+        sessions.reject(problem).await;
     }
     Ok(Json(json!({ "token": sessions.open(person?, config.session).await? })))
 }
 
-pub(crate) async fn sign_out(Visitor { client, .. }: Visitor) -> Result<StatusCode, Problem> {
-    let shown = client.authorization.to_str().unwrap_or_default();
+pub(crate) async fn sign_out(ConsoleUser { client, .. }: ConsoleUser) -> Result<StatusCode, Problem> {
+    let authorization = client.authorization.to_str().unwrap_or_default();
     let sessions =
         Sessions { api: &*client.console.options.cluster, connection: &client.connection };
-    sessions.close(shown.rsplit(' ').next().unwrap_or_default()).await?;
+    sessions.close(authorization.rsplit(' ').next().unwrap_or_default()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Nothing is cached: sign-ins are rare, and so a provider's new keys count at once.
-async fn ask<T: Send + 'static>(
+/// Discovers the provider and runs a blocking request against it. Nothing is cached: sign-ins are
+/// rare, and rotated keys take effect immediately.
+async fn with_provider<T: Send + 'static>(
     console: &WebConsole,
     connection: &ClientConnection,
-    question: impl FnOnce(Provider) -> Result<T, ProviderError> + Send + 'static,
+    request: impl FnOnce(Provider) -> Result<T, ProviderError> + Send + 'static,
 ) -> Result<T, Problem> {
-    // Strangers get this far: one address cannot fill the lane.
+    // This is reachable without authentication, so one address must not be able to fill the lane.
     let share = console.budget.share(format!("sign-in of {:?}", connection.source()), 2);
-    let share = share.ok_or_else(|| console.budget.sign_ins.refuse())?;
+    let share = share.ok_or_else(|| console.budget.sign_ins.reject())?;
     let (config, turn) = (config(console)?.clone(), console.budget.sign_ins.turn_soon().await?);
-    let answer = tokio::task::spawn_blocking(move || {
+    let response = tokio::task::spawn_blocking(move || {
         let _held = (turn, share);
-        question(Provider::discover(config)?)
+        request(Provider::discover(config)?)
     });
-    let next_step = "try again, or sign in with a token and look at [admin.oidc]";
-    let answer = answer.await.map_err(|it| problem(StatusCode::BAD_GATEWAY, it, next_step))?;
-    answer.map_err(|error| problem(StatusCode::BAD_GATEWAY, error, next_step))
+    let next_step = "try again, or sign in with a token and check [admin.oidc]";
+    let response = response.await.map_err(|it| problem(StatusCode::BAD_GATEWAY, it, next_step))?;
+    response.map_err(|error| problem(StatusCode::BAD_GATEWAY, error, next_step))
 }
 
 fn config(console: &WebConsole) -> Result<&OidcConfig, Problem> {
     console.options.oidc.as_ref().ok_or_else(|| {
-        problem(StatusCode::NOT_FOUND, "this node has no [admin.oidc]", "sign in with a token")
+        problem(StatusCode::NOT_FOUND, "[admin.oidc] is not configured on this node", "sign in with a token")
     })
 }
 
-/// The provider takes only those that are registered with it.
+/// Derives the redirect URI from Origin. This is safe because the provider accepts only registered
+/// URIs.
 fn redirect_uri(headers: &HeaderMap) -> Result<String, Problem> {
     let origin = headers.get(header::ORIGIN).and_then(|origin| origin.to_str().ok());
     Ok(format!("{}/console/", origin.ok_or_else(|| malformed("the request has no Origin"))?))

@@ -1,5 +1,5 @@
-//! Origins (RFC 6454): which pages may ask this node (CORS), and whom its pages may ask (Content-Security-Policy).
-//! Both are the members of the cluster, and nobody else.
+//! Origin policy (RFC 6454): which pages may send requests to this node (CORS), and where its pages
+//! may send requests (Content-Security-Policy). Both are limited to the cluster's members.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,24 +14,26 @@ use holdline_config::SecureUrl;
 use crate::{WebConsole, problem};
 
 impl WebConsole {
-    /// Where a page may go on when this node dies. None if it was reached through a tunnel or a proxy: there the
-    /// members' addresses may be somebody else's.
+    /// Returns the origins that a page may fail over to. The list is empty if this node was reached
+    /// through a tunnel or proxy, because the members' addresses may then belong to other hosts on
+    /// the browser's network.
     pub(crate) fn fallbacks(&self, headers: &HeaderMap) -> Vec<String> {
         let members = self.members();
-        if members.iter().any(|origin| is_asked(origin, headers)) { members } else { Vec::new() }
+        if members.iter().any(|origin| is_same_origin(origin, headers)) { members } else { Vec::new() }
     }
 
     fn members(&self) -> Vec<String> {
         if !self.options.urls.is_empty() {
             return self.options.urls.iter().map(|url| url.origin().to_owned()).collect();
         }
-        let members = self.options.cluster.quick_facts().members;
+        let members = self.options.cluster.quick_status().members;
         let records = members.iter().filter_map(|member| member.record.as_ref());
         records.flat_map(|record| of_member(record.admin, record.rpc)).collect()
     }
 }
 
-/// A policy cannot name an IPv6 address, and another host's loopback is not the browser's.
+/// Returns a member's origins. There are none for an IPv6 address, which a CSP cannot express, or
+/// for the loopback address of a remote host.
 pub(crate) fn of_member(mut admin: SocketAddr, rpc: SocketAddr) -> Vec<String> {
     if admin.ip().is_unspecified() {
         admin.set_ip(rpc.ip());
@@ -43,7 +45,7 @@ pub(crate) fn of_member(mut admin: SocketAddr, rpc: SocketAddr) -> Vec<String> {
     urls.iter().flatten().map(|url| url.origin().to_owned()).collect()
 }
 
-/// Lies around all of the console's routes.
+/// Middleware for all console routes: redirects to HTTPS, enforces CORS and adds security headers.
 pub(crate) async fn guard(
     State(console): State<Arc<WebConsole>>,
     connection: ClientConnection,
@@ -52,7 +54,7 @@ pub(crate) async fn guard(
 ) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let is_allowed = match origin.as_ref().map(|origin| origin.to_str().unwrap_or_default()) {
-        Some(origin) if !is_asked(origin, request.headers()) => {
+        Some(origin) if !is_same_origin(origin, request.headers()) => {
             console.members().iter().any(|member| member == origin)
         }
         Some(_) | None => true,
@@ -61,8 +63,8 @@ pub(crate) async fn guard(
         Redirect::to(&format!("https://{}/console/", host(request.headers()))).into_response()
     } else if !is_allowed {
         let next_step =
-            "open the console at a member's address, or add this one to admin.console_urls";
-        problem(StatusCode::FORBIDDEN, "the page is not of this cluster", next_step).into_response()
+            "open the console at a member's address, or add this URL to admin.console_urls";
+        problem(StatusCode::FORBIDDEN, "the page's origin is not a member of this cluster", next_step).into_response()
     } else if request.method() == Method::OPTIONS {
         (StatusCode::NO_CONTENT, PREFLIGHT).into_response()
     } else {
@@ -80,7 +82,7 @@ pub(crate) async fn guard(
     response
 }
 
-/// That of the shell.
+/// Returns the Content-Security-Policy of the shell.
 pub(crate) fn policy(fallbacks: &[String]) -> String {
     let others: String = fallbacks.iter().flat_map(|origin| [" ", origin, "/console/"]).collect();
     format!(
@@ -90,7 +92,7 @@ pub(crate) fn policy(fallbacks: &[String]) -> String {
     )
 }
 
-fn is_asked(origin: &str, headers: &HeaderMap) -> bool {
+fn is_same_origin(origin: &str, headers: &HeaderMap) -> bool {
     origin.split_once("://").is_some_and(|(_, authority)| authority == host(headers))
 }
 
@@ -104,12 +106,12 @@ const PREFLIGHT: [(&str, &str); 2] = [
 ];
 
 const ALWAYS: [(&str, &str); 6] = [
-    // An idle connection would hold a place of the admin port.
+    // An idle connection would use up the admin port's connection quota.
     ("connection", "close"),
     ("cache-control", "no-store"),
     ("referrer-policy", "strict-origin"),
     ("x-content-type-options", "nosniff"),
     ("cross-origin-opener-policy", "same-origin"),
-    // Else nginx holds events back.
+    // Otherwise nginx buffers the events.
     ("x-accel-buffering", "no"),
 ];

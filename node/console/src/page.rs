@@ -1,4 +1,4 @@
-//! Pages, one a file, and the navigation around them. A page is a function of the admin API's answers.
+//! The pages, one per file, and the navigation. A page is a function of the admin API's responses.
 
 mod alarms;
 mod audit;
@@ -8,7 +8,7 @@ mod chart;
 mod cluster;
 mod config;
 pub(crate) mod editor;
-mod figures;
+mod stats;
 mod ladder;
 mod limits;
 mod overview;
@@ -22,18 +22,18 @@ use holdline_admin::view::{AlarmsView, IdentityView};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::visible;
 use crate::widget::{Tone, notice};
 
-/// What stands behind `#/` in the browser's address.
+/// The part of the browser's URL after `#/`.
 #[derive(Clone)]
 pub(crate) struct PageRequest {
     pub(crate) path: String,
     pub(crate) query: PageQuery,
 }
 
-/// The filters of all pages; empty if not given.
+/// The filters of all pages. An omitted filter is empty.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct PageQuery {
@@ -46,7 +46,7 @@ pub(crate) struct PageQuery {
     trunk: String,
 }
 
-/// All that the script puts on the screen. `nav` and `main` are HTML.
+/// Everything that the script displays. `nav` and `main` are HTML.
 #[derive(Serialize)]
 pub(crate) struct Frame {
     title: String,
@@ -54,19 +54,19 @@ pub(crate) struct Frame {
     nav: String,
     main: String,
     node: u64,
-    /// The node could not catch up.
+    /// Whether the node failed to catch up before rendering.
     stale: bool,
-    /// Each update is a read of personal data.
+    /// Whether each update is an audited read of personal data.
     audited: bool,
 }
 
-/// An entry of the navigation.
+/// An entry in the navigation bar.
 pub(crate) struct NavSection {
     pub(crate) path: &'static str,
     pub(crate) title: &'static str,
-    /// After `g`.
+    /// The keyboard shortcut, typed after `g`.
     pub(crate) key: char,
-    /// It is offered to those who may read this.
+    /// The entry is shown to users who may read this API path.
     needs: &'static str,
 }
 
@@ -75,33 +75,33 @@ pub(crate) const SECTIONS: &[NavSection] = &[
     NavSection { path: "nodes", title: "Nodes", key: 'n', needs: "/v1/cluster/health" },
     NavSection { path: "calls", title: "Calls", key: 'c', needs: "/v1/cdrs" },
     NavSection { path: "trunks", title: "Trunks", key: 't', needs: "/v1/trunks" },
-    NavSection { path: "figures", title: "Figures", key: 'f', needs: "/v1/stats" },
+    NavSection { path: "stats", title: "Statistics", key: 's', needs: "/v1/stats" },
     NavSection { path: "limits", title: "Limits", key: 'l', needs: "/v1/limits" },
-    NavSection { path: "config", title: "Configuration", key: 's', needs: "/v1/config" },
+    NavSection { path: "config", title: "Configuration", key: 'f', needs: "/v1/config" },
     NavSection { path: "alarms", title: "Alarms", key: 'a', needs: "/v1/alarms" },
     NavSection { path: "audit", title: "Audit", key: 'u', needs: "/v1/audit" },
 ];
 
 impl PageRequest {
-    /// The pause between two updates.
+    /// Returns the interval between updates.
     pub(crate) fn every(&self) -> Duration {
         let is_search = !self.query.number.is_empty() || !self.query.cursor.is_empty();
-        let is_slow = ["config", "audit", "figures", "calls/failed"]
+        let is_slow = ["config", "audit", "stats", "calls/failed"]
             .iter()
             .any(|it| self.path.starts_with(it));
         Duration::from_secs(if is_search || is_slow { 5 } else { 1 })
     }
 
-    pub(crate) async fn frame(&self, visitor: &Visitor, stale: bool) -> Frame {
-        let offered: Vec<_> = SECTIONS.iter().filter(|it| visitor.may_read(it.needs)).collect();
+    pub(crate) async fn frame(&self, user: &ConsoleUser, stale: bool) -> Frame {
+        let offered: Vec<_> = SECTIONS.iter().filter(|it| user.may_read(it.needs)).collect();
         let home = offered.first().filter(|_| self.path == "home");
         let path = home.map_or(self.path.as_str(), |first| first.path);
         let (name, rest) = path.split_once('/').unwrap_or((path, ""));
         let (body, alarms) =
-            tokio::join!(self.body(visitor, name, rest), visitor.part::<AlarmsView>("/v1/alarms"));
+            tokio::join!(self.body(user, name, rest), user.part::<AlarmsView>("/v1/alarms"));
         let alarms = alarms.and_then(Result::ok).map(|it| it.items).unwrap_or_default();
         let title = SECTIONS.iter().find(|it| it.path == name).map_or("Not found", |it| it.title);
-        let node = visitor.client.console.options.cluster.local().node.0;
+        let node = user.client.console.options.cluster.local().node.0;
         let nav = html! { @for section in offered {
             a href={ "#/" (section.path) } data-key=(section.key)
                 aria-current=[(section.path == name).then_some("page")] {
@@ -115,12 +115,12 @@ impl PageRequest {
             h1.unseen { (title) }
             @if stale { div #stale { (notice(
                 Tone::Bad,
-                &format!("node {node} reaches no majority. This is what it knew last."),
-                "start the nodes that are down, and look at the network between them",
+                &format!("node {node} cannot reach a quorum. This is its last known state."),
+                "start the nodes that are down, and check the network between them",
             )) } }
             div #page { (body) }
         };
-        let IdentityView { name: who, role, tenant, .. } = &visitor.identity;
+        let IdentityView { name: who, role, tenant, .. } = &user.identity;
         Frame {
             title: if alarms.is_empty() {
                 title.into()
@@ -133,7 +133,7 @@ impl PageRequest {
                 tenant.as_deref().unwrap_or("all tenants")
             ),
             nav: nav.0,
-            // What is edited must come back as it was.
+            // The editor's text must be sent back unchanged, so it is not escaped.
             main: if path == "config/edit" { main.0 } else { visible(&main.0) },
             node,
             stale,
@@ -143,29 +143,29 @@ impl PageRequest {
 
     fn body<'a>(
         &'a self,
-        visitor: &'a Visitor,
+        user: &'a ConsoleUser,
         name: &str,
         rest: &'a str,
     ) -> BoxFuture<'a, Markup> {
         match (name, rest) {
-            ("overview", "") => overview::page(visitor).boxed(),
-            ("nodes", "") => cluster::page(visitor).boxed(),
-            ("calls", "") => calls::page(visitor, &self.query).boxed(),
-            ("calls", "failed") => calls::failed(visitor, &self.query).boxed(),
-            ("calls", id) => call::page(visitor, id).boxed(),
-            ("trunks", "") => trunks::page(visitor).boxed(),
-            ("figures", "") => figures::page(visitor, &self.query).boxed(),
-            ("limits", "") => limits::page(visitor).boxed(),
-            ("config", "") => config::page(visitor).boxed(),
-            ("config", "edit") => editor::page(visitor).boxed(),
-            ("alarms", "") => alarms::page(visitor, &self.query).boxed(),
-            ("audit", "") => audit::page(visitor, &self.query).boxed(),
-            _ => async { notice(Tone::Plain, "there is no such page", "choose one above") }.boxed(),
+            ("overview", "") => overview::page(user).boxed(),
+            ("nodes", "") => cluster::page(user).boxed(),
+            ("calls", "") => calls::page(user, &self.query).boxed(),
+            ("calls", "failed") => calls::failed(user, &self.query).boxed(),
+            ("calls", id) => call::page(user, id).boxed(),
+            ("trunks", "") => trunks::page(user).boxed(),
+            ("stats", "") => stats::page(user, &self.query).boxed(),
+            ("limits", "") => limits::page(user).boxed(),
+            ("config", "") => config::page(user).boxed(),
+            ("config", "edit") => editor::page(user).boxed(),
+            ("alarms", "") => alarms::page(user, &self.query).boxed(),
+            ("audit", "") => audit::page(user, &self.query).boxed(),
+            _ => async { notice(Tone::Plain, "this page does not exist", "choose one from the navigation bar") }.boxed(),
         }
     }
 }
 
-/// The link to a list's next page.
+/// Renders the link to a list's next page.
 fn older(page: &str, next: Option<&str>) -> Markup {
     html! { @if let Some(cursor) = next {
         a.more href=(crate::text::with_query(page, &[("cursor", cursor)])) { "Older" }

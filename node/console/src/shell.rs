@@ -1,4 +1,5 @@
-//! The shell: the one document, which the script fills, and its assets. All is in the binary.
+//! The shell: the single HTML document that the script fills, and its assets. Everything is
+//! embedded in the binary.
 
 use std::sync::Arc;
 
@@ -50,16 +51,16 @@ pub(crate) async fn asset(Path(name): Path<String>) -> Response {
 
 fn sign_in(has_provider: bool) -> Markup {
     html! {
-        main #door hidden {
+        main #sign-in hidden {
             h1.brand { img src="icon.svg" alt=""; "Holdline" }
-            p #refusal .bad role="alert" {}
+            p #sign-in-error .bad role="alert" {}
             @if has_provider { button.primary data-click="provider" { "Sign in with single sign-on" } }
             form data-submit="token" {
                 label { "Token" input #token type="password" autocomplete="current-password" required; }
                 button.primary[!has_provider] { "Sign in" }
             }
             p.muted {
-                "On a node's host, this makes one: "
+                "To create a token, run this on a node's host: "
                 code { "holdline token create ann --role admin" }
             }
         }
@@ -69,7 +70,7 @@ fn sign_in(has_provider: bool) -> Markup {
 fn frame() -> Markup {
     html! {
         div #app hidden {
-            button.skip data-click="skip" { "Skip to the page" }
+            button.skip data-click="skip" { "Skip to content" }
             header {
                 a.brand href="#/" { img src="icon.svg" alt=""; "Holdline" }
                 nav #nav aria-label="Pages" {}
@@ -80,9 +81,9 @@ fn frame() -> Markup {
             footer {
                 span #who {}
                 span { "Times are UTC" }
-                button data-click="theme" { "Light or dark" }
-                button data-click="help" { "Keys" }
-                button data-click="leave" { "Sign out" }
+                button data-click="theme" { "Switch theme" }
+                button data-click="help" { "Shortcuts" }
+                button data-click="signOut" { "Sign out" }
             }
             div #toast role="status" {}
         }
@@ -91,10 +92,10 @@ fn frame() -> Markup {
 
 fn dialogs() -> Markup {
     html! {
-        dialog #ask aria-labelledby="question" aria-describedby="effect" {
+        dialog #confirmation aria-labelledby="question" aria-describedby="effect" {
             h2 #question {}
             p #effect {}
-            p.muted { "The same on the command line:" }
+            p.muted { "Equivalent command:" }
             button #command .command data-click="copy" title="Copy" {}
             p #failure .bad role="alert" {}
             div.buttons {
@@ -102,8 +103,8 @@ fn dialogs() -> Markup {
                 button #confirm .primary data-click="confirm" {}
             }
         }
-        dialog #help aria-label="Keys" {
-            h2 { "Keys" }
+        dialog #help aria-label="Shortcuts" {
+            h2 { "Shortcuts" }
             dl.keys {
                 @for section in SECTIONS {
                     dt { kbd { "g" } " " kbd { (section.key) } } dd { (section.title) }
@@ -114,7 +115,7 @@ fn dialogs() -> Markup {
                 dt { kbd { "?" } } dd { "This list" }
             }
             div.buttons {
-                label.check { input #keys type="checkbox" data-click="keys"; "Use these keys" }
+                label.check { input #keys type="checkbox" data-click="keys"; "Enable keyboard shortcuts" }
                 button data-click="close" autofocus { "Close" }
             }
         }

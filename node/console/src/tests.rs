@@ -1,4 +1,5 @@
-//! The console over the real admin API and a cluster of maps. `cluster-tests` has it in a browser.
+//! Tests of the console over the real admin API and the in-memory cluster. `cluster-tests` runs it
+//! in a browser.
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ fn console(fake: &Arc<Fake>) -> Router {
     router(api, ConsoleOptions { cluster, urls: urls.into(), oidc: None, stop })
 }
 
-/// `line`: the method, the path, and perhaps a body.
+/// Builds a request from `METHOD PATH [BODY]`.
 fn request(token: &str, line: &str) -> Request {
     let mut words = line.splitn(3, ' ');
     let request = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
@@ -63,21 +64,21 @@ async fn html(console: &Router, token: &str, page: &str, part: &str) -> String {
     event(&mut open(console, token, page).await).await.1[part].as_str().unwrap().to_owned()
 }
 
-/// The values of an attribute.
+/// Returns all values of an HTML attribute.
 fn attributes(html: &str, name: &str) -> Vec<String> {
     let value = |rest: &str| rest.split('"').next().unwrap().replace("&quot;", "\"");
     html.split(&format!(" {name}=\"")).skip(1).map(value).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_role_is_offered_what_it_may_and_all_of_that_works() {
+async fn each_role_sees_only_the_pages_and_actions_that_it_may_use() {
     for (role, tenant, keys, may_act) in [
-        (Admin, None, "onctflsau", true),
-        (Operator, None, "onctflsa", true),
-        (Viewer, None, "ontfsa", false),
-        (Billing, None, "cf", false),
-        (Admin, Some("acme"), "ctfu", false),
-        (Viewer, Some("acme"), "tf", false),
+        (Admin, None, "onctslfau", true),
+        (Operator, None, "onctslfa", true),
+        (Viewer, None, "ontsfa", false),
+        (Billing, None, "cs", false),
+        (Admin, Some("acme"), "ctsu", false),
+        (Viewer, Some("acme"), "ts", false),
     ] {
         let fake = Fake::populated().shared();
         let (console, token) = (console(&fake), fake.access.grant("ann", role, tenant));
@@ -87,11 +88,11 @@ async fn each_role_is_offered_what_it_may_and_all_of_that_works() {
         );
         let mut actions = Vec::new();
         for section in page::SECTIONS {
-            // What was shared with an admin a moment ago is not for everybody.
+            // Fill the cache as an admin first: cached responses must not leak to other roles.
             html(&console, ROOT, section.path, "main").await;
             let main = html(&console, &token, section.path, "main").await;
             let is_offered = keys.contains(section.key);
-            assert_eq!(main.contains("This needs the role"), !is_offered, "{role:?}: {main}");
+            assert_eq!(main.contains("This request requires the role"), !is_offered, "{role:?}: {main}");
             assert!(!is_offered || !main.contains("data-status"), "{role:?}: {main}");
             assert!(tenant.is_none() || !main.contains("49691"), "another tenant's call: {main}");
             actions.extend(attributes(&main, "data-action"));
@@ -100,21 +101,21 @@ async fn each_role_is_offered_what_it_may_and_all_of_that_works() {
         actions.retain(|it| !it.contains("drain"));
         actions.push(r#"{"drain": 2}"#.to_owned());
         for action in actions {
-            let answer = send(&console, &token, &format!("POST /console/act {action}")).await;
-            assert_eq!(answer.status(), if may_act { 200 } else { 403 }, "{role:?}: {action}");
+            let response = send(&console, &token, &format!("POST /console/act {action}")).await;
+            assert_eq!(response.status(), if may_act { 200 } else { 403 }, "{role:?}: {action}");
         }
         assert_eq!(fake.draining.lock().len(), usize::from(may_act));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn markup_from_the_network_the_configuration_and_the_address_is_text() {
+async fn markup_from_the_network_the_configuration_and_the_url_is_escaped() {
     const EVIL: &str = "\"><script>\u{202e}\u{1b}";
     let mut fake = Fake::populated();
     fake.cdrs.values_mut().for_each(|cdr| cdr.from = format!("sip:{EVIL}@x"));
     fake.configs.lock()[0].author = EVIL.to_owned();
     let (console, evil) = (console(&fake.shared()), text::encoded(EVIL));
-    for page in ["calls", "config", "calls?number=$", "calls/$", "audit?actor=$", "figures?trunk=$"]
+    for page in ["calls", "config", "calls?number=$", "calls/$", "audit?actor=$", "stats?trunk=$"]
     {
         let main = html(&console, ROOT, &page.replace('$', &evil), "main").await;
         assert!(main.contains(r"&quot;&gt;&lt;script&gt;\u{202e}\u{1b}"), "{page}: {main}");
@@ -124,12 +125,12 @@ async fn markup_from_the_network_the_configuration_and_the_address_is_text() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_search_finds_calls_and_records_by_either_number() {
+async fn a_search_finds_calls_and_cdrs_by_either_number() {
     let console = console(&Fake::populated().shared());
     for (number, found) in [("49%20691", (1, 1)), ("alice", (5, 3)), ("7", (0, 0))] {
         let main = html(&console, ROOT, &format!("calls?number={number}"), "main").await;
         assert_eq!(
-            (main.matches("\"up-").count(), main.matches("\"cdr-").count()),
+            (main.matches("\"active-").count(), main.matches("\"cdr-").count()),
             found,
             "{main}"
         );
@@ -137,7 +138,7 @@ async fn a_search_finds_calls_and_records_by_either_number() {
 }
 
 #[tokio::test]
-async fn records_are_paged_backwards_through_bursts_and_silence() {
+async fn cdrs_are_paged_backwards_through_bursts_and_gaps() {
     let mut fake = Fake::default();
     let burst = (0..300).map(|position| (900, position));
     for (index, position) in (0..400).chain([4_711]).map(|index| (index, 0)).chain(burst) {
@@ -158,7 +159,7 @@ async fn records_are_paged_backwards_through_bursts_and_silence() {
 }
 
 #[tokio::test]
-async fn only_pages_of_members_may_ask_and_they_ask_only_members() {
+async fn cors_and_csp_allow_only_members() {
     let console = console(&Fake::populated().shared());
     let with = async |line, name: &'static str, value: &str| {
         let mut request = request(ROOT, line);
@@ -178,21 +179,21 @@ async fn only_pages_of_members_may_ask_and_they_ask_only_members() {
             ("https://sip2.example.com.evil", false),
             ("null", false),
         ] {
-            let answer = with(line, "origin", origin).await;
-            assert_eq!(answer.status().is_success(), may, "{line} from {origin}");
-            assert_eq!(answer.headers().contains_key("access-control-allow-origin"), may);
+            let response = with(line, "origin", origin).await;
+            assert_eq!(response.status().is_success(), may, "{line} from {origin}");
+            assert_eq!(response.headers().contains_key("access-control-allow-origin"), may);
         }
     }
     let api = with("GET /v1/whoami", "origin", "https://sip2.example.com").await;
     assert!(!api.headers().contains_key("access-control-allow-origin"));
     assert_eq!(send(&console, "wrong", "GET /console/live/nodes").await.status(), 401);
-    let in_clear = ClientConnection::exposed(request(ROOT, "GET /console/"));
-    let moved = console.clone().oneshot(in_clear).await.unwrap();
+    let plaintext = ClientConnection::exposed(request(ROOT, "GET /console/"));
+    let moved = console.clone().oneshot(plaintext).await.unwrap();
     assert_eq!(moved.headers()["location"], format!("https://{HOST}/console/"));
 }
 
 #[test]
-fn no_token_is_sent_in_clear_or_to_the_browser_s_own_host() {
+fn no_token_is_sent_in_plaintext_or_to_the_browsers_own_host() {
     let of =
         |admin: &str| origins::of_member(admin.parse().unwrap(), "10.0.0.2:7060".parse().unwrap());
     assert_eq!(of("0.0.0.0:8060"), ["https://10.0.0.2:8060"]);
@@ -205,7 +206,7 @@ fn no_token_is_sent_in_clear_or_to_the_browser_s_own_host() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_sends_changes_and_ends_with_its_token() {
+async fn a_stream_sends_changes_and_ends_when_its_token_is_revoked() {
     let fake = Fake::populated().shared();
     let console = console(&fake);
     let mut stream = open(&console, "hlt_grafana", "nodes").await;
@@ -218,15 +219,15 @@ async fn a_stream_sends_changes_and_ends_with_its_token() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_a_thousand_consoles_few_get_a_stream_and_pages_come_at_a_pace() {
+async fn streams_and_render_rate_are_limited_under_a_thousand_consoles() {
     let (fake, began) = (Fake::populated().shared(), tokio::time::Instant::now());
     let (console, tenant) = (console(&fake), fake.access.grant("acme", Viewer, Some("acme")));
     let others: Vec<_> =
         (0..9).map(|n| fake.access.grant(&format!("t{n}"), Billing, None)).collect();
     let tokens = std::iter::repeat_n(&tenant, 100).chain(others.iter().cycle().take(900));
     let all = futures::future::join_all(tokens.map(async |token| {
-        let answer = send(&console, token, "GET /console/live/none").await;
-        let mut stream = (answer.status() != 503).then(|| answer.into_body().into_data_stream())?;
+        let response = send(&console, token, "GET /console/live/none").await;
+        let mut stream = (response.status() != 503).then(|| response.into_body().into_data_stream())?;
         let is_live = event(&mut stream).await.0 == "page" && event(&mut stream).await.0 == "same";
         is_live.then_some(stream)
     }));
@@ -236,13 +237,13 @@ async fn of_a_thousand_consoles_few_get_a_stream_and_pages_come_at_a_pace() {
         [16, budget::STREAMS]
     );
     drop(all);
-    assert!(began.elapsed() > Duration::from_secs(4), "64 pages at 20 a second, and a pause");
+    assert!(began.elapsed() > Duration::from_secs(4), "64 pages at 20 per second, plus one update interval");
     let mut stream = open(&console, ROOT, "none").await;
     assert_eq!([event(&mut stream).await.0, event(&mut stream).await.0], ["page", "same"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plan_is_not_applied_over_somebody_else_s_change() {
+async fn a_plan_is_not_applied_over_a_concurrent_change() {
     let console = console(&Fake::populated().shared());
     send(&console, ROOT, r#"POST /console/act {"confirm": 1}"#).await;
     let text = text::encoded("[[tenant]]\nname = 'new'\n");
@@ -258,7 +259,7 @@ async fn a_plan_is_not_applied_over_somebody_else_s_change() {
 }
 
 #[tokio::test]
-async fn sessions_do_not_pile_up_and_signing_out_revokes_no_other_token() {
+async fn sessions_are_bounded_and_signing_out_revokes_no_other_token() {
     let (fake, mut parts) = (Fake::default(), request("", "GET /").into_parts().0);
     let Ok(connection) = ClientConnection::from_request_parts(&mut parts, &()).await;
     let sessions = Sessions { api: &fake, connection: &connection };

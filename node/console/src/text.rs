@@ -1,4 +1,4 @@
-//! Text for people, URLs and shells. Escaping for HTML is maud's.
+//! Text formatting for display, URLs and shell commands. HTML escaping is left to maud.
 
 pub(crate) use holdline_model::duration::format_approx_ms as duration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -10,7 +10,7 @@ pub(crate) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// With those parameters that have a value.
+/// Appends the non-empty parameters to a URL.
 pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
     parameters.iter().filter(|(_, value)| !value.is_empty()).fold(
         path.to_owned(),
@@ -20,7 +20,7 @@ pub(crate) fn with_query(path: &str, parameters: &[(&str, &str)]) -> String {
     )
 }
 
-/// As one word of a POSIX shell: commands are pasted.
+/// Quotes a word for a POSIX shell, because users paste these commands.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = word.bytes().all(|it| it.is_ascii_alphanumeric() || b"+-./:@_".contains(&it));
     match is_plain && !word.is_empty() {
@@ -29,7 +29,7 @@ pub(crate) fn quoted(word: &str) -> String {
     }
 }
 
-/// With those options that have a value.
+/// Appends the non-empty options to a command line.
 pub(crate) fn with_options(command: &str, options: &[(&str, &str)]) -> String {
     options.iter().filter(|(_, value)| !value.is_empty()).fold(
         command.to_owned(),
@@ -43,7 +43,7 @@ pub(crate) fn with_options(command: &str, options: &[(&str, &str)]) -> String {
     )
 }
 
-/// Writes out control characters, and those that are invisible or turn the direction of writing.
+/// Escapes control characters, invisible characters and bidirectional overrides.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for it in text.chars() {
@@ -56,7 +56,7 @@ pub(crate) fn visible(text: &str) -> String {
     shown
 }
 
-/// `12,345`.
+/// Formats a number with thousands separators: `12,345`.
 pub(crate) fn grouped(number: u64) -> String {
     match number {
         ..1_000 => number.to_string(),
@@ -64,7 +64,7 @@ pub(crate) fn grouped(number: u64) -> String {
     }
 }
 
-/// `1 slot`, `2 slots`.
+/// Formats a count with its noun: `1 slot`, `2 slots`.
 pub(crate) fn counted(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", grouped(number as u64), if number == 1 { "" } else { "s" })
 }
@@ -75,7 +75,7 @@ pub(crate) fn sentence(text: &str) -> String {
     rest.next().into_iter().flat_map(char::to_uppercase).chain(rest).collect()
 }
 
-/// The value, or a dash.
+/// Formats a value, or a dash for `None`.
 pub(crate) fn dash(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "–".to_owned(), |value| value.to_string())
 }

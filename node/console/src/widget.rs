@@ -1,4 +1,4 @@
-//! The parts that pages are made of. A state is always said in words, never by colour alone.
+//! The building blocks of pages. A state is always shown in words, never by colour alone.
 
 use holdline_admin::Problem;
 use holdline_admin::view::time::{self, Timestamp};
@@ -7,7 +7,7 @@ use maud::{Markup, Render, html};
 
 use crate::text::sentence;
 
-/// How well something is; it renders as its class.
+/// A severity, which renders as its CSS class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Tone {
     Plain,
@@ -26,7 +26,7 @@ pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
     html! { span.badge.(tone) { (text) } }
 }
 
-/// A part of a page, with the command that shows the same, if there is one.
+/// Renders a titled section, with the equivalent CLI command unless that is empty.
 pub(crate) fn card(title: &str, command: &str, body: &Markup) -> Markup {
     html! {
         section.card {
@@ -41,7 +41,7 @@ pub(crate) fn card(title: &str, command: &str, body: &Markup) -> Markup {
     }
 }
 
-/// Columns are divided by `|`, and one of numbers begins with `>`.
+/// Renders a table. `columns` is separated by `|`, and a numeric column starts with `>`.
 pub(crate) fn table(columns: &str, if_empty: &str, rows: &Markup) -> Markup {
     html! {
         @if rows.0.is_empty() {
@@ -60,7 +60,7 @@ pub(crate) fn table(columns: &str, if_empty: &str, rows: &Markup) -> Markup {
     }
 }
 
-/// What is the case, and what to do.
+/// Renders a message with its next step.
 pub(crate) fn notice(tone: Tone, what: &str, next_step: &str) -> Markup {
     html! {
         div.notice.(tone) {
@@ -70,7 +70,7 @@ pub(crate) fn notice(tone: Tone, what: &str, next_step: &str) -> Markup {
     }
 }
 
-/// What stands between backticks is code.
+/// Renders text, with the parts between backticks as code.
 fn prose(text: &str) -> Markup {
     html! { @for (at, part) in text.split('`').enumerate() {
         @if at % 2 == 1 { code { (part) } } @else { (part) }
@@ -82,30 +82,30 @@ pub(crate) fn failure(problem: &Problem) -> Markup {
     html! { div data-status=(problem.status) { (notice(tone, &problem.detail, &problem.next_step)) } }
 }
 
-/// An answer, or in its place why there is none: the rest of the page stays.
-pub(crate) fn shown<T>(answer: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) -> Markup {
-    answer.as_ref().map_or_else(failure, show)
+/// Renders a response, or its error in place so that the rest of the page still appears.
+pub(crate) fn render<T>(response: &Result<T, Problem>, show: impl FnOnce(&T) -> Markup) -> Markup {
+    response.as_ref().map_or_else(failure, show)
 }
 
-/// The time of day, with the date unless it is today's.
-pub(crate) fn moment(at: &Timestamp, now: Millis) -> Markup {
+/// Renders a time of day, with the date unless it is today.
+pub(crate) fn timestamp(at: &Timestamp, now: Millis) -> Markup {
     let (date, clock) = (at.get(..10).unwrap_or_default(), at.get(11..19).unwrap_or_default());
     html! {
         time datetime=(at) title=(at) { @if !time::format(now).starts_with(date) { (date) " " } (clock) }
     }
 }
 
-/// How many milliseconds ago.
+/// Returns the milliseconds since `at`.
 pub(crate) fn age_ms(at: &Timestamp, now: Millis) -> u64 {
     time::parse(at).map_or(0, |at| now.0.saturating_sub(at.0))
 }
 
-/// One of the large figures, within `dl.tiles`.
+/// Renders a headline number inside `dl.tiles`.
 pub(crate) fn tile(name: &str, value: &str, note: &str) -> Markup {
     html! { div { dt { (name) } dd { b { (value) } span.muted { (note) } } } }
 }
 
-/// A choice among pairs of value and label.
+/// Renders a drop-down list from pairs of value and label.
 pub(crate) fn select(label: &str, name: &str, chosen: &str, options: &[(&str, &str)]) -> Markup {
     html! {
         label { (label) select name=(name) {

@@ -81,7 +81,7 @@ async fn join(system: &mut System) -> Result<Sample> {
     cluster.join(NEW_NODE, &Joiner::by(seed))?;
     loop {
         let members = cluster.admin(1).members().await?;
-        let caught_up = members.members.iter().any(|member| member.id == NEW_NODE && member.safe);
+        let caught_up = members.members.iter().any(|member| member.id == NEW_NODE && member.failover_ready);
         if caught_up && members.standing(NEW_NODE) == "voter" {
             break;
         }

@@ -14,39 +14,39 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-/// One tab.
+/// A browser with one tab.
 pub(super) struct Browser {
     socket: WebSocketStream<TcpStream>,
     session: Option<Value>,
     last: u64,
-    /// Every URL that it has asked for.
-    pub(super) asked: Vec<String>,
-    /// Exceptions, dialogs of scripts, and violations of the Content-Security-Policy.
-    pub(super) faults: Vec<String>,
+    /// Every URL that the tab has requested.
+    pub(super) requests: Vec<String>,
+    /// Exceptions, script dialogs and Content-Security-Policy violations.
+    pub(super) errors: Vec<String>,
     _program: Program,
 }
 
 impl Browser {
-    pub(super) async fn start(folder: &Path) -> Self {
-        let (profile, end) = (folder.join("chromium"), Instant::now() + PATIENCE);
+    pub(super) async fn start(dir: &Path) -> Self {
+        let (profile, end) = (dir.join("chromium"), Instant::now() + TIMEOUT);
         let mut command = Command::new("chromium");
         command.args(FLAGS.split(' ')).arg(format!("--user-data-dir={}", profile.display()));
         command.arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*");
-        let log = folder.join("chromium.log");
+        let log = dir.join("chromium.log");
         let program = Program::start("chromium", "chromium", &mut command, &log).unwrap();
         let socket = loop {
-            let told =
+            let text =
                 std::fs::read_to_string(profile.join("DevToolsActivePort")).unwrap_or_default();
-            if let Some((port, path)) = told.split_once('\n') {
+            if let Some((port, path)) = text.split_once('\n') {
                 let stream = TcpStream::connect(format!("127.0.0.1:{port}")).await.unwrap();
                 let url = format!("ws://127.0.0.1:{port}{path}");
                 break tokio_tungstenite::client_async(url, stream).await.unwrap().0;
             }
             assert!(Instant::now() < end, "{}", program.said());
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         };
-        let (asked, faults) = Default::default();
-        let mut tab = Self { socket, session: None, last: 0, asked, faults, _program: program };
+        let (requests, errors) = Default::default();
+        let mut tab = Self { socket, session: None, last: 0, requests, errors, _program: program };
         let mut target = tab.call("Target.createTarget", json!({"url": "about:blank"})).await;
         target["flatten"] = true.into();
         tab.session = Some(tab.call("Target.attachToTarget", target).await["sessionId"].take());
@@ -61,14 +61,14 @@ impl Browser {
         self.call("Page.navigate", json!({"url": url})).await;
     }
 
-    /// The value of an expression; `null` if it throws, or the page is left meanwhile.
+    /// Evaluates an expression. Returns `null` if it throws or the page navigates away.
     pub(super) async fn eval(&mut self, script: &str) -> Value {
-        let asked = json!({"expression": script, "returnByValue": true, "awaitPromise": true});
-        self.send("Runtime.evaluate", asked).await["result"]["result"]["value"].clone()
+        let requests = json!({"expression": script, "returnByValue": true, "awaitPromise": true});
+        self.send("Runtime.evaluate", requests).await["result"]["result"]["value"].clone()
     }
 
-    /// Waits until an element is shown that has this text.
-    pub(super) async fn sees(&mut self, selector: &str, text: &str) {
+    /// Waits until a visible element matches the selector and contains the text.
+    pub(super) async fn wait_for(&mut self, selector: &str, text: &str) {
         self.with(selector, text, "").await;
     }
 
@@ -97,21 +97,21 @@ impl Browser {
         }
     }
 
-    /// Holds the page against `accessible.js`, wide and narrow, light and dark. With `HOLDLINE_SCREENSHOTS` set to a
-    /// folder, it leaves pictures and the document there.
+    /// Runs the checks in `accessible.js` at two widths and in both themes. If
+    /// `HOLDLINE_SCREENSHOTS` names a directory, saves screenshots and the HTML there.
     pub(super) async fn inspect(&mut self, name: &str) {
         for (width, theme) in [(360, "dark"), (1280, "dark"), (1280, "light")] {
             self.screen(width, theme).await;
             let found = self.eval(include_str!("accessible.js")).await;
             let found = found.as_array().unwrap().iter();
-            self.faults.extend(found.map(|fault| format!("{name}, {width} px, {theme}: {fault}")));
-            if let Ok(folder) = std::env::var("HOLDLINE_SCREENSHOTS") {
+            self.errors.extend(found.map(|fault| format!("{name}, {width} px, {theme}: {fault}")));
+            if let Ok(dir) = std::env::var("HOLDLINE_SCREENSHOTS") {
                 let shot = self.call("Page.captureScreenshot", json!({})).await;
                 let picture = STANDARD.decode(shot["data"].as_str().unwrap()).unwrap();
-                std::fs::write(format!("{folder}/{name}-{width}-{theme}.png"), picture).unwrap();
+                std::fs::write(format!("{dir}/{name}-{width}-{theme}.png"), picture).unwrap();
                 let html =
                     self.eval("'<!DOCTYPE html>' + document.documentElement.outerHTML").await;
-                std::fs::write(format!("{folder}/{name}.html"), html.as_str().unwrap()).unwrap();
+                std::fs::write(format!("{dir}/{name}.html"), html.as_str().unwrap()).unwrap();
             }
         }
     }
@@ -133,20 +133,20 @@ impl Browser {
             json!(selector),
             json!(text),
         );
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while self.eval(&script).await != true {
             if Instant::now() > end {
                 let page = self.eval("document.body.innerText").await;
-                panic!("no {selector} with {text:?} in {page}\n{:#?}", self.faults);
+                panic!("no {selector} with {text:?} in {page}\n{:#?}", self.errors);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     async fn call(&mut self, method: &str, params: Value) -> Value {
-        let mut answer = self.send(method, params).await;
-        assert!(answer["error"].is_null(), "{method}: {answer}");
-        answer["result"].take()
+        let mut response = self.send(method, params).await;
+        assert!(response["error"].is_null(), "{method}: {response}");
+        response["result"].take()
     }
 
     async fn send(&mut self, method: &str, params: Value) -> Value {
@@ -157,20 +157,20 @@ impl Browser {
         }
         self.socket.send(Message::text(request.to_string())).await.unwrap();
         loop {
-            let heard =
-                timeout(PATIENCE, self.socket.next()).await.expect(method).unwrap().unwrap();
-            let heard: Value = heard.to_text().unwrap().parse().unwrap();
-            let told = &heard["params"];
-            match heard["method"].as_str() {
-                None if heard["id"] == self.last => return heard,
+            let message =
+                timeout(TIMEOUT, self.socket.next()).await.expect(method).unwrap().unwrap();
+            let message: Value = message.to_text().unwrap().parse().unwrap();
+            let text = &message["params"];
+            match message["method"].as_str() {
+                None if message["id"] == self.last => return message,
                 Some("Network.requestWillBeSent") => {
-                    self.asked.push(told["request"]["url"].as_str().unwrap().to_owned());
+                    self.requests.push(text["request"]["url"].as_str().unwrap().to_owned());
                 }
-                Some("Log.entryAdded") if told["entry"]["source"] != "security" => {}
+                Some("Log.entryAdded") if text["entry"]["source"] != "security" => {}
                 Some(
                     "Log.entryAdded" | "Runtime.exceptionThrown" | "Page.javascriptDialogOpening",
                 ) => {
-                    self.faults.push(told.to_string());
+                    self.errors.push(text.to_string());
                 }
                 _ => {}
             }
@@ -182,5 +182,5 @@ const FLAGS: &str = "--headless --no-sandbox --disable-gpu --disable-dev-shm-usa
     --no-startup-window --disable-extensions --disable-background-networking --disable-component-update \
     --no-proxy-server --hide-scrollbars --disable-lcd-text --font-render-hinting=none \
     --ignore-certificate-errors --remote-debugging-port=0";
-const PATIENCE: Duration = Duration::from_secs(90);
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! The console in Chromium, as an operator uses it.
+//! Tests of the console in Chromium, following an operator's workflow.
 
 use holdline_cluster_tests::cluster::{Cluster, ClusterOptions, Site};
 use holdline_cluster_tests::stage::Stage;
@@ -7,15 +7,15 @@ use serde_json::json;
 
 use super::browser::Browser;
 use super::provider::Provider;
-use super::{patient, run};
+use super::{slow_timers, run};
 
 const SCRIPT: &str = "<script>alert(1)</script><img src=//foreign.example>";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it needs Chromium: make chaos"]
-async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
+#[ignore = "needs Chromium; run with make chaos"]
+async fn every_page_works_through_a_config_change_a_drain_a_takeover_and_as_a_viewer() {
     let pops = ["fra", "ams", "par"].map(Into::into).into();
-    let options = ClusterOptions { pops, ..patient() };
+    let options = ClusterOptions { pops, ..slow_timers() };
     let mut stage = Stage::open_at(Site::claim(3).unwrap(), &options, 1).unwrap();
     stage.cluster.start_all().await.unwrap();
     let [ann, vic] = ["ann --role admin", "vic --role viewer"]
@@ -23,10 +23,10 @@ async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
     let mut tab = Browser::start(stage.cluster.folder()).await;
     tab.open(stage.cluster.admin(1).url()).await;
     sign_in(&mut tab, "hlt_wrong").await;
-    tab.sees("#refusal", "the token is unknown").await;
+    tab.wait_for("#sign-in-error", "the token is unknown").await;
     tab.inspect("sign-in").await;
     sign_in(&mut tab, &ann).await;
-    tab.sees(".verdict", "3 of 3 nodes up").await;
+    tab.wait_for(".verdict", "3 of 3 nodes up").await;
 
     configure(&mut tab, &stage.cluster).await;
     drain(&mut tab).await;
@@ -36,25 +36,25 @@ async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
 
     tab.click("button", "Sign out").await;
     sign_in(&mut tab, &vic).await;
-    tab.sees("#who", "vic: viewer").await;
+    tab.wait_for("#who", "vic: viewer").await;
     for (page, text) in
-        [("Nodes", "Round trips"), ("Trunks", "backup"), ("Configuration", "History")]
+        [("Nodes", "Round-trip times"), ("Trunks", "backup"), ("Configuration", "History")]
     {
         tab.click("nav a", page).await;
-        tab.sees("#main", text).await;
+        tab.wait_for("#main", text).await;
         let offered = "document.querySelectorAll('[data-action], [href$=edit], [href$=calls], [href$=audit]').length";
         assert_eq!(tab.eval(offered).await, 0, "{page}");
     }
     stage.cluster.admin(2).request("DELETE", "/v1/tokens/vic").await.unwrap();
-    tab.sees("#refusal", "withdrawn").await;
+    tab.wait_for("#sign-in-error", "revoked").await;
 
     let nodes = [1, 2, 3].map(|id| format!("{}/", stage.cluster.admin(id).url()));
-    assert!(tab.asked.len() > 20);
-    for url in &tab.asked {
+    assert!(tab.requests.len() > 20);
+    for url in &tab.requests {
         assert!(nodes.iter().any(|node| url.starts_with(node)) && !url.contains("hlt_"), "{url}");
     }
-    assert!(tab.faults.is_empty(), "{:#?}", tab.faults);
-    // The policy is in force.
+    assert!(tab.errors.is_empty(), "{:#?}", tab.errors);
+    // The Content-Security-Policy is enforced.
     let violation = "new Promise(done => { onsecuritypolicyviolation = it => done(it.violatedDirective); \
                      fetch('http://127.0.0.1:8/') })";
     assert_eq!(tab.eval(violation).await, "connect-src");
@@ -63,41 +63,41 @@ async fn each_page_a_configuration_a_drain_a_takeover_and_a_viewer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it needs Chromium: make chaos"]
-async fn single_sign_on_over_https_outlives_a_node_that_hangs_and_the_majority() {
+#[ignore = "needs Chromium; run with make chaos"]
+async fn single_sign_on_over_https_survives_a_hung_node_and_loss_of_quorum() {
     let provider = Provider::start().await;
-    let options = ClusterOptions { more_per_node: provider.section(), admin_token: None, ..patient() };
+    let options = ClusterOptions { more_per_node: provider.section(), admin_token: None, ..slow_timers() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     cluster.start_all().await.unwrap();
     let mut tab = Browser::start(cluster.folder()).await;
     let url = cluster.admin(1).url().replace("http:", "https:");
     tab.open(&format!("{url}/console/?code=planted&state=planted")).await;
-    tab.sees("#refusal", "was not begun here").await;
+    tab.wait_for("#sign-in-error", "was not started in this tab").await;
     tab.click("button", "single sign-on").await;
-    tab.sees("#who", "ann@example.com~").await;
+    tab.wait_for("#who", "ann@example.com~").await;
     assert_eq!(tab.eval("location.search + document.cookie").await, "");
-    tab.sees("#link", "Live · node 1").await;
+    tab.wait_for("#link", "Live · node 1").await;
     cluster.node(1).unwrap().pause().await.unwrap();
-    tab.sees(".verdict", "2 of 3 nodes up").await;
+    tab.wait_for(".verdict", "2 of 3 nodes up").await;
     cluster.kill(1).unwrap();
     cluster.kill(2).unwrap();
-    tab.sees("#stale", "Node 3 reaches no majority").await;
-    tab.sees(".verdict", "not served").await;
-    tab.inspect("no-majority").await;
+    tab.wait_for("#stale", "Node 3 cannot reach a quorum").await;
+    tab.wait_for(".verdict", "not being served").await;
+    tab.inspect("no-quorum").await;
     cluster.kill(3).unwrap();
-    tab.sees("#link", "No answer · as of").await;
+    tab.wait_for("#link", "No response · as of").await;
     cluster.restart(2).unwrap();
     cluster.restart(3).unwrap();
-    tab.sees("#link", "Live").await;
+    tab.wait_for("#link", "Live").await;
     cluster.restart(1).unwrap();
-    tab.sees(".verdict", "3 of 3 nodes up").await;
+    tab.wait_for(".verdict", "3 of 3 nodes up").await;
 
     cluster.wait_home(std::time::Duration::from_secs(60)).await.unwrap();
-    // The others refuse node 1's own token, which must not sign its holder out.
+    // The other nodes reject node 1's root token, which must not sign the user out.
     tab.click("button", "Sign out").await;
     sign_in(&mut tab, &cluster.admin(1).token().unwrap()).await;
-    tab.sees("#link", "Live · node 1").await;
-    assert!(tab.faults.is_empty(), "{:#?}", tab.faults);
+    tab.wait_for("#link", "Live · node 1").await;
+    assert!(tab.errors.is_empty(), "{:#?}", tab.errors);
     drop(tab);
     cluster.pass().unwrap();
 }
@@ -107,11 +107,11 @@ async fn sign_in(tab: &mut Browser, token: &str) {
     tab.press(&["Enter"]).await;
 }
 
-/// Reads the command, and says yes by the keyboard.
+/// Checks the dialog's command, and confirms with the keyboard.
 async fn confirm(tab: &mut Browser, command: &str) {
-    tab.sees("#command", command).await;
+    tab.wait_for("#command", command).await;
     tab.press(&["Tab", "Enter"]).await;
-    tab.sees("#toast", command).await;
+    tab.wait_for("#toast", command).await;
     tab.eval("document.getElementById('toast').replaceChildren()").await;
 }
 
@@ -124,18 +124,18 @@ async fn configure(tab: &mut Browser, cluster: &Cluster) {
     )
     .await;
     tab.click("button.primary", "Plan").await;
-    tab.sees("#plan .bad", "").await;
+    tab.wait_for("#plan .bad", "").await;
     assert_eq!(tab.eval("getSelection().toString()").await, "trunks = [");
     tab.write("#text", "\"backup\"]\n").await;
     tab.write("[name=comment]", SCRIPT).await;
     tab.eval("document.querySelector('select').value = 1800").await;
     tab.press(&["Enter"]).await;
-    tab.sees("#plan td", "+33").await;
+    tab.wait_for("#plan td", "+33").await;
     tab.inspect("plan").await;
     assert!(!run(cluster, "config show").contains("+33"));
     tab.click("#plan button", "Apply").await;
     confirm(tab, "holdline config apply").await;
-    tab.sees("#version-2", SCRIPT).await;
+    tab.wait_for("#version-2", SCRIPT).await;
     tab.inspect("config").await;
     tab.click("#unconfirmed button", "Confirm").await;
     confirm(tab, "holdline config confirm").await;
@@ -152,14 +152,14 @@ async fn drain(tab: &mut Browser) {
     tab.click("#node-3 button", "Drain").await;
     tab.inspect("question").await;
     confirm(tab, "holdline node drain 3").await;
-    tab.sees("#node-3 label:has(progress)", "can be stopped").await;
+    tab.wait_for("#node-3 label:has(progress)", "can be stopped").await;
     tab.inspect("drain").await;
     tab.click("#node-3 button", "Undrain").await;
     confirm(tab, "holdline node undrain 3").await;
-    tab.sees(".sites:not(:has(.guest, progress))", "").await;
+    tab.wait_for(".pops:not(:has(.taken-over, progress))", "").await;
 }
 
-/// Calls that are answered, refused and up; the numbers of the last.
+/// Places answered, rejected and active calls. Returns the numbers of the active ones.
 async fn traffic(stage: &mut Stage) -> Vec<String> {
     let over = stage.bring_up(12, 2).await.unwrap();
     for status in [486, 502] {
@@ -184,61 +184,61 @@ async fn look_around(tab: &mut Browser) {
         ("Overview", ".tiles", "80.0 %"),
         ("Trunks", "#trunk-callee", "486 × 2"),
         ("Audit", "td", "POST /v1/nodes/3/drain"),
-        ("Figures", "td", "502 × 2"),
+        ("Statistics", "td", "502 × 2"),
         ("Limits", "td", "no tokens"),
         ("Calls", "td", "486 busy"),
     ] {
         tab.click("nav a", page).await;
-        tab.sees(selector, text).await;
+        tab.wait_for(selector, text).await;
         tab.inspect(&page.to_lowercase()).await;
     }
-    tab.click("a", "Failed and refused").await;
+    tab.click("a", "Failed and rejected").await;
     tab.click("[id^=failed] a", "100300001").await;
-    tab.sees("#verdict", "502").await;
+    tab.wait_for("#verdict", "502").await;
     tab.click("summary", "502").await;
-    tab.sees("details pre", "SIP/2.0 502").await;
+    tab.wait_for("details pre", "SIP/2.0 502").await;
     tab.inspect("failed").await;
 }
 
-/// Node 1 owns the call, and serves the page.
+/// Node 1 both owns the call and serves the page.
 async fn watch_a_takeover(tab: &mut Browser, stage: &mut Stage, number: &str) {
     tab.open(stage.cluster.admin(1).url()).await;
-    tab.sees(".verdict", "").await;
+    tab.wait_for(".verdict", "").await;
     tab.press(&["/"]).await;
     tab.write("#search:focus", number).await;
     tab.press(&["Enter"]).await;
-    tab.sees("[id^=up]:only-child", number).await;
+    tab.wait_for("[id^=active]:only-child", number).await;
     tab.press(&["j", "Enter"]).await;
-    tab.sees(".ladder", "ACK").await;
-    tab.sees("#link", "Live · node 1").await;
+    tab.wait_for(".ladder", "ACK").await;
+    tab.wait_for("#link", "Live · node 1").await;
     stage.cluster.kill(1).unwrap();
-    tab.sees("#owners", "(failure)").await;
-    tab.sees(".ladder .takeover", "").await;
-    tab.sees(".ladder .gap", "node 1").await;
+    tab.wait_for("#owners", "(failure)").await;
+    tab.wait_for(".ladder .takeover", "").await;
+    tab.wait_for(".ladder .gap", "node 1").await;
     tab.click("#main button", "Hang up").await;
     confirm(tab, "holdline call hangup").await;
     stage.wait_over(&[number.to_owned()]).await.unwrap();
-    tab.sees(".ladder", "BYE").await;
+    tab.wait_for(".ladder", "BYE").await;
     let ladder = tab.eval("location.hash").await;
 
     tab.click("nav a", "Nodes").await;
-    tab.sees("#node-1.down", "0 slots").await;
+    tab.wait_for("#node-1.down", "0 slots").await;
     tab.inspect("nodes").await;
     tab.click("nav a", "Alarms").await;
     tab.click(".alarm button", "Acknowledge").await;
     confirm(tab, "holdline alarm ack").await;
-    tab.sees(".alarm", "acknowledged by ann").await;
+    tab.wait_for(".alarm", "acknowledged by ann").await;
     tab.click(".alarm button", "Silence").await;
     confirm(tab, "holdline alarm silence").await;
-    tab.sees("[id^=silence]", "ann").await;
+    tab.wait_for("[id^=silence]", "ann").await;
     tab.inspect("alarms").await;
     tab.click("nav a", "Overview").await;
-    tab.sees(".verdict", "none may fail").await;
+    tab.wait_for(".verdict", "failure tolerance 0").await;
     tab.inspect("node-down").await;
 
-    // What the dead node had written is back with it.
+    // The dead node's part of the trace is available again after its restart.
     stage.cluster.restart(1).unwrap();
     tab.eval(&format!("location.hash = {ladder}")).await;
-    tab.sees(".ladder text", "INVITE").await;
+    tab.wait_for(".ladder text", "INVITE").await;
     tab.inspect("ladder").await;
 }

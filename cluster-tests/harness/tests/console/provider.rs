@@ -1,5 +1,5 @@
-//! An OpenID provider over HTTPS that lets everybody in as Ann, checks PKCE and the client's secret, and lies if
-//! it is told to.
+//! An OpenID provider over HTTPS that signs every user in as Ann. It checks PKCE and the client
+//! secret, and can issue invalid tokens on request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,21 +28,21 @@ type Fields = BTreeMap<String, String>;
 
 pub(super) struct Provider {
     pub(super) issuer: String,
-    /// Claims in the place of the usual ones; `forged` says how the token is signed.
-    pub(super) lies: Mutex<Value>,
+    /// Claims that replace the defaults. The claim `forged` selects how the token is signed.
+    pub(super) overrides: Mutex<Value>,
     key: KeyPair,
     codes: Mutex<BTreeMap<String, Fields>>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Provider {
-    /// It ends with the test's runtime.
+    /// Starts the provider. It stops with the test's runtime.
     pub(super) async fn start() -> Arc<Self> {
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         for (name, text) in [("ca.pem", &*own.cert.pem()), ("secret", "s3:cret")] {
-            fs::write(folder.path().join(name), text).unwrap();
-            fs::set_permissions(folder.path().join(name), fs::Permissions::from_mode(0o600))
+            fs::write(dir.path().join(name), text).unwrap();
+            fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(0o600))
                 .unwrap();
         }
         let private = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
@@ -60,8 +60,8 @@ impl Provider {
             {"kty": "unknown"}, {"kty": "oct", "kid": "shared", "k": "b3BlbmVk"},
             {"kty": "EC", "crv": "P-256", "kid": "good", "x": x, "y": y},
         ]});
-        let (lies, codes) = Default::default();
-        let provider = Arc::new(Self { issuer, lies, key, codes, folder });
+        let (overrides, codes) = Default::default();
+        let provider = Arc::new(Self { issuer, overrides, key, codes, dir });
         let router = Router::new()
             .route("/.well-known/openid-configuration", get(Json(metadata)))
             .route("/keys", get(Json(keys)))
@@ -73,28 +73,29 @@ impl Provider {
         provider
     }
 
-    /// What a node's file says of it.
+    /// Returns the `[admin.oidc]` section for this provider.
     pub(super) fn section(&self) -> String {
-        let (issuer, folder) = (&self.issuer, self.folder.path().display());
+        let (issuer, dir) = (&self.issuer, self.dir.path().display());
         format!(
-            "[admin.oidc]\nissuer = '{issuer}'\nclient_id = 'holdline'\nca_file = '{folder}/ca.pem'\n\
-             client_secret_file = '{folder}/secret'\ngrant = [\n\
+            "[admin.oidc]\nissuer = '{issuer}'\nclient_id = 'holdline'\nca_file = '{dir}/ca.pem'\n\
+             client_secret_file = '{dir}/secret'\ngrant = [\n\
              {{ claim = 'groups', value = 'noc', role = 'operator' }},\n\
              {{ claim = 'org.name', value = 'Acme', role = 'billing', tenant = 'acme' }}]\n"
         )
     }
 
-    /// The code for an authorization request, and where the browser is sent with it.
+    /// Returns the code for an authorization request, and the URL that the browser is redirected
+    /// to.
     pub(super) fn grant(&self, uri: &Uri) -> (String, String) {
-        let Query(asked) = Query::<Fields>::try_from_uri(uri).unwrap();
+        let Query(params) = Query::<Fields>::try_from_uri(uri).unwrap();
         let fixed = ["realm", "response_type", "client_id", "scope", "code_challenge_method"];
         assert_eq!(
-            fixed.map(|it| &*asked[it]),
+            fixed.map(|it| &*params[it]),
             ["1", "code", "holdline", "openid email profile", "S256"]
         );
-        let code = format!("code-{}", asked["state"]);
-        let back = format!("{}?code={code}&state={}", asked["redirect_uri"], asked["state"]);
-        self.codes.lock().insert(code.clone(), asked);
+        let code = format!("code-{}", params["state"]);
+        let back = format!("{}?code={code}&state={}", params["redirect_uri"], params["state"]);
+        self.codes.lock().insert(code.clone(), params);
         (code, back)
     }
 
@@ -103,8 +104,8 @@ impl Provider {
             "iss": self.issuer, "aud": "holdline", "sub": "u-1", "exp": jsonwebtoken::get_current_timestamp() + 300,
             "nonce": nonce, "email": "ann@example.com", "email_verified": true, "groups": ["staff", "noc"],
         });
-        for (name, lie) in self.lies.lock().as_object().into_iter().flatten() {
-            claims[name] = lie.clone();
+        for (name, value) in self.overrides.lock().as_object().into_iter().flatten() {
+            claims[name] = value.clone();
         }
         let of = |key: &KeyPair| EncodingKey::from_ec_der(&key.serialize_der());
         let (algorithm, id, key) = match claims["forged"].as_str() {
@@ -142,12 +143,12 @@ async fn token(
         format!("Basic {}", STANDARD.encode("holdline:s3%3Acret"))
     );
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&form["code_verifier"]));
-    let asked = provider.codes.lock().remove(&form["code"]);
-    match asked.filter(|it| {
+    let params = provider.codes.lock().remove(&form["code"]);
+    match params.filter(|it| {
         it["code_challenge"] == challenge && it["redirect_uri"] == form["redirect_uri"]
     }) {
-        Some(asked) => {
-            (StatusCode::OK, Json(json!({"id_token": provider.id_token(&asked["nonce"])})))
+        Some(params) => {
+            (StatusCode::OK, Json(json!({"id_token": provider.id_token(&params["nonce"])})))
         }
         None => (StatusCode::BAD_REQUEST, Json(json!({"error": "invalid_grant"}))),
     }

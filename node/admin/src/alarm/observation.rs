@@ -10,7 +10,7 @@ use holdline_routing::{TrunkState, Reachability};
 use serde::{Deserialize, Serialize};
 
 use super::AlarmKind::{self, Anomaly, ConfigMismatch, GossipUnreachable, RpcUnreachable, TrunkDown};
-use crate::cluster_api::{ClusterFacts, LocalFacts, TrunkFacts};
+use crate::cluster_api::{ClusterStatus, LocalStatus, TrunkStatus};
 use crate::health::{self, Reason};
 use crate::view::time;
 
@@ -23,7 +23,7 @@ pub struct Observation {
     pub unknown: Vec<AlarmMatcher>,
 }
 
-/// What a node measures of itself, besides [`LocalFacts`].
+/// What a node measures of itself, besides [`LocalStatus`].
 #[derive(Clone, Debug, Default)]
 pub struct NodeVitals {
     /// The cluster's time.
@@ -63,7 +63,7 @@ impl Observation {
     /// The whole cluster, by the facts of one node and the reports that it has.
     #[must_use]
     pub fn of_cluster(
-        facts: &ClusterFacts,
+        facts: &ClusterStatus,
         reports: &BTreeMap<NodeId, NodeReport>,
         table: &AlarmTable,
     ) -> Self {
@@ -110,9 +110,9 @@ impl NodeReport {
     /// That of the node whose facts these are.
     #[must_use]
     pub fn new(
-        (facts, local): (&ClusterFacts, &LocalFacts),
+        (facts, local): (&ClusterStatus, &LocalStatus),
         vitals: &NodeVitals,
-        trunks: &[TrunkFacts],
+        trunks: &[TrunkStatus],
         table: &AlarmTable,
     ) -> Self {
         let me = facts.members.iter().find(|member| member.node == local.node);
@@ -151,14 +151,14 @@ impl NodeReport {
 }
 
 /// The reasons of health that are kinds of alarms: a drain, for one, is none.
-fn of_health(facts: &ClusterFacts) -> impl Iterator<Item = Finding> {
-    health::judge(facts, &[]).reasons.into_iter().filter_map(|reason| {
+fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
+    health::evaluate(facts, &[]).reasons.into_iter().filter_map(|reason| {
         let Reason { code, node, detail, next_step, .. } = reason;
         Some(AlarmKind::from_word(&code)?.finding(&subject(node.map(NodeId)), &detail, &next_step))
     })
 }
 
-fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
+fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
     let (node, subject, mut seen) = (local.node, subject(Some(local.node)), Observation::default());
     let mut find = |kind: AlarmKind, what: &str, next_step: &str| {
         seen.found.push(kind.finding(&subject, &format!("node {node} {what}"), next_step));
@@ -215,7 +215,7 @@ fn of_node(local: &LocalFacts, vitals: &NodeVitals) -> Observation {
     seen
 }
 
-fn of_trunk(trunk: &TrunkFacts, pop: &str) -> Option<Finding> {
+fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let (name, health) = (&trunk.name, trunk.health.as_ref()?);
     let why = match (&health.state, &trunk.resolves_to, health.reachability) {
         (TrunkState::Disabled, ..) => return None,

@@ -1,7 +1,7 @@
-//! The audit trail of a request.
+//! Audit logging of requests.
 //!
-//! Invariant: a change is begun only when its intent is in the log, and personal data leaves only when that is
-//! spooled. Neither bodies nor headers are recorded.
+//! Invariants: a change starts only after its intent is in the audit log, and personal data is sent
+//! only after the read has been spooled. Request bodies and headers are never recorded.
 
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
@@ -12,11 +12,11 @@ use holdline_model::access::{AuditEvent, AuditKind};
 use super::Caller;
 use super::rights::AuditRule;
 use crate::metered::RequestSource;
-use crate::problem::kind::{BadRequest, NotAvailable};
+use crate::problem::kind::{BadRequest, Unavailable};
 use crate::token::PREFIX;
 use crate::{ClusterApi, Problem};
 
-/// What is known of a request before it is answered.
+/// Builds the audit event for a request, without its result.
 pub(super) fn event(
     api: &dyn ClusterApi,
     request: &Request,
@@ -37,15 +37,15 @@ pub(super) fn event(
     }
 }
 
-/// Records a refusal, and answers with it.
-pub(super) async fn refuse(api: &dyn ClusterApi, event: AuditEvent, problem: Problem) -> Response {
+/// Audits a rejected request and returns the problem as the response.
+pub(super) async fn reject(api: &dyn ClusterApi, event: AuditEvent, problem: Problem) -> Response {
     let (status, details) = (Some(problem.status), vec![line(&problem.detail)]);
     let _counted =
         api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
     problem.into_response()
 }
 
-/// Answers a request that is allowed.
+/// Runs an authorized request and audits it according to its rule.
 pub(super) async fn run(
     api: &dyn ClusterApi,
     (caller, rule): (Caller, AuditRule),
@@ -56,19 +56,20 @@ pub(super) async fn run(
     request.extensions_mut().insert(caller.clone());
     match rule {
         AuditRule::Never => next.run(request).await,
-        // Else padding would hide what was asked for.
+        // Otherwise a client could pad the query to push its real parameters out of the audit
+        // entry.
         _ if request.uri().query().is_some() && request.uri().to_string().len() > URI_BYTES => {
             let detail =
-                format!("path and query are longer than the {URI_BYTES} bytes that are audited");
-            refuse(api, event, BadRequest::problem(detail, "shorten the query")).await
+                format!("the path and query exceed the {URI_BYTES} bytes that can be audited");
+            reject(api, event, BadRequest::problem(detail, "shorten the query")).await
         }
         AuditRule::Read => {
             let response = next.run(request).await;
-            let is_refused = response.status() == StatusCode::FORBIDDEN;
-            let kind = if is_refused { AuditKind::Rejection } else { AuditKind::Read };
+            let is_rejected = response.status() == StatusCode::FORBIDDEN;
+            let kind = if is_rejected { AuditKind::Rejection } else { AuditKind::Read };
             let status = Some(response.status().as_u16());
             match api.audit(AuditEvent { kind, status, ..event }).await {
-                Err(error) if !is_refused => unrecorded("shown", &error),
+                Err(error) if !is_rejected => unrecorded("shown", &error),
                 Ok(()) | Err(_) => response,
             }
         }
@@ -83,8 +84,9 @@ pub(super) async fn run(
                 Err(error) => unrecorded("changed", &error),
             };
             let status = Some(response.status().as_u16());
-            let details = bounded(&caller.take_difference());
-            // It has happened, and its intent tells of it.
+            let details = bounded(&caller.take_changes());
+            // The change has happened and its intent is logged, so failing to log the result does
+            // not fail the request.
             let _counted = api.audit(AuditEvent { at: api.now(), status, details, ..event }).await;
             response
         }
@@ -92,14 +94,15 @@ pub(super) async fn run(
 }
 
 fn unrecorded(done: &str, cause: &dyn std::fmt::Display) -> Response {
-    NotAvailable::problem(
-        format!("nothing was {done}, because the audit log cannot be written: {cause}"),
-        "look at GET /v1/cluster/health for the members that are down; bring back a majority",
+    Unavailable::problem(
+        format!("nothing was {done} because the audit log cannot be written: {cause}"),
+        "check GET /v1/cluster/health for members that are down, and restore quorum",
     )
     .into_response()
 }
 
-/// No parameter is a secret, but a client may think so.
+/// Returns the path and query with secret-looking values removed. No parameter takes a secret, but
+/// a client may send one by mistake.
 fn redacted(uri: &Uri) -> String {
     let Some(query) = uri.query().filter(|query| !query.is_empty()) else {
         return uri.path().to_owned();
@@ -112,13 +115,13 @@ fn redacted(uri: &Uri) -> String {
     format!("{}?{}", uri.path(), pairs.collect::<Vec<_>>().join("&"))
 }
 
-/// One bounded line, without what steers a terminal and without tokens.
+/// Returns `text` as one line of bounded length, without control characters or token secrets.
 pub(super) fn line(text: &str) -> String {
     let mut parts = text[..text.floor_char_boundary(LINE_BYTES)].split(PREFIX);
     let mut line = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let rest = part.trim_start_matches(|it: char| it.is_ascii_hexdigit());
-        // A few digits are part of a name.
+        // Fewer than 16 hex digits after the prefix are part of a name, not a secret.
         line.extend(if part.len() - rest.len() < 16 {
             [PREFIX, "", part]
         } else {
@@ -128,7 +131,7 @@ pub(super) fn line(text: &str) -> String {
     line.replace(char::is_control, " ")
 }
 
-/// As many lines as an event has room for, and how many more there are.
+/// Returns the lines that fit into one event, followed by a count of those omitted.
 fn bounded(lines: &[String]) -> Vec<String> {
     let mut bytes = 2 * LINE_BYTES;
     let fitting = lines.iter().map(|text| line(text)).take_while(|line| {
@@ -143,7 +146,7 @@ fn bounded(lines: &[String]) -> Vec<String> {
 }
 
 const LINE_BYTES: usize = 1024;
-/// So that it fits into a line behind its method.
+/// The longest audited URI: with the method in front it fits into [`LINE_BYTES`].
 const URI_BYTES: usize = 1000;
 const SECRETS: [&str; 5] = ["token", "password", "secret", "auth", "ha1"];
 
@@ -152,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_event_is_one_that_apply_takes() {
+    fn the_largest_event_is_within_the_limit_that_apply_accepts() {
         let (name, long) = ("n".repeat(64), "€\u{1b}hlt_".repeat(999));
         let event = AuditEvent {
             actor: name.clone(),

@@ -1,4 +1,4 @@
-//! The authenticated caller of a request: which tenants it sees, and what it has changed.
+//! The authenticated caller of a request: the tenants it may see and the changes it has made.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -14,73 +14,76 @@ use serde_json::Value;
 
 use crate::Problem;
 use crate::params::shortened;
-use crate::problem::kind::RoleNeeded;
+use crate::problem::kind::Forbidden;
 
-/// Who asks. It is in the extensions of every request that has shown a token. Clones share the difference.
+/// The identity behind an authenticated request, stored in the request's extensions. Clones share
+/// the list of changes.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The token's name.
     pub name: Name,
-    /// Its role.
+    /// The token's role.
     pub role: AccessRole,
-    /// Its tenant; `None`: all.
+    /// The tenant that the token is restricted to; `None` for all tenants.
     pub tenant: Option<Name>,
-    /// When it expires.
+    /// When the token expires; `None` if it does not.
     pub expires_at: Option<Millis>,
-    difference: Arc<Mutex<Vec<String>>>,
+    changes: Arc<Mutex<Vec<String>>>,
 }
 
 impl Caller {
-    /// Who shows the token of the node's file.
+    /// Returns the caller that presents the root token.
     pub(super) fn root() -> Self {
         let (name, role) = (ApiToken::ROOT.into(), AccessRole::Admin);
-        Self { name, role, tenant: None, expires_at: None, difference: Arc::default() }
+        Self { name, role, tenant: None, expires_at: None, changes: Arc::default() }
     }
 
-    /// Whether what belongs to this tenant exists for it.
-    pub(crate) fn sees(&self, tenant: &str) -> bool {
+    /// Returns whether the caller may see resources of `tenant`.
+    pub(crate) fn can_see(&self, tenant: &str) -> bool {
         self.tenant.as_deref().is_none_or(|own| own == tenant)
     }
 
-    /// The tenant that a request is about: the one that it names, else the caller's own.
-    pub(crate) fn narrow(&self, named: Option<Name>) -> Result<Option<Name>, Problem> {
+    /// Returns the tenant that a request applies to: the one it names, or else the caller's own.
+    /// Naming another tenant is a 403.
+    pub(crate) fn resolve_tenant(&self, named: Option<Name>) -> Result<Option<Name>, Problem> {
         match named {
-            Some(other) if !self.sees(&other) => {
+            Some(other) if !self.can_see(&other) => {
                 let (role, other) = (self.role.as_str(), shortened(&other));
-                Err(RoleNeeded::problem(
-                    format!("this needs the role {role} for tenant \"{other}\"; {self}"),
-                    "name no tenant, or ask an admin for such a token",
+                Err(Forbidden::problem(
+                    format!("this request requires the role {role} for tenant \"{other}\"; {self}"),
+                    "omit the tenant, or have an admin create a token for it",
                 ))
             }
             named => Ok(named.or_else(|| self.tenant.clone())),
         }
     }
 
-    /// Tells the audit log what was changed, a sentence each. No secrets.
-    pub(crate) fn did(&self, changes: impl IntoIterator<Item = String>) {
-        self.difference.lock().extend(changes);
+    /// Adds descriptions of changes to the request's audit entry. They must not contain secrets.
+    pub(crate) fn audit(&self, changes: impl IntoIterator<Item = String>) {
+        self.changes.lock().extend(changes);
     }
 
-    /// The same for the fields in which two views of a thing differ; `None` or `()` is no such thing.
+    /// Adds every field that differs between `before` and `after` to the audit entry. Pass `None`
+    /// or `()` for a resource that does not exist.
     pub(crate) fn changed(&self, what: &str, before: &impl Serialize, after: &impl Serialize) {
         let (mut old, mut new) = (BTreeMap::new(), BTreeMap::new());
         flatten(what, serde_json::to_value(before).unwrap_or_default(), &mut old);
         flatten(what, serde_json::to_value(after).unwrap_or_default(), &mut new);
         let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
-        self.did(keys.into_iter().filter(|key| old.get(*key) != new.get(*key)).map(|key| {
+        self.audit(keys.into_iter().filter(|key| old.get(*key) != new.get(*key)).map(|key| {
             let [old, new] = [&old, &new].map(|side| side.get(key).map_or("none", String::as_str));
             format!("{key}: {old} -> {new}")
         }));
     }
 
-    pub(super) fn take_difference(&self) -> Vec<String> {
-        std::mem::take(&mut self.difference.lock())
+    pub(super) fn take_changes(&self) -> Vec<String> {
+        std::mem::take(&mut self.changes.lock())
     }
 }
 
 impl From<ApiToken> for Caller {
     fn from(ApiToken { name, role, tenant, expires_at, .. }: ApiToken) -> Self {
-        Self { name, role, tenant, expires_at, difference: Arc::default() }
+        Self { name, role, tenant, expires_at, changes: Arc::default() }
     }
 }
 
@@ -98,11 +101,11 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        parts.extensions.get().cloned().ok_or_else(|| super::unauthorized("nobody is known to ask"))
+        parts.extensions.get().cloned().ok_or_else(|| super::unauthorized("the request is not authenticated"))
     }
 }
 
-/// The leaves of a value by their paths. Items that have names go by those.
+/// Collects the leaves of a JSON value by path. Array items that have a `name` are keyed by it.
 fn flatten(path: &str, value: Value, leaves: &mut BTreeMap<String, String>) {
     match value {
         Value::Null => {}

@@ -1,49 +1,50 @@
-//! Role-based access control: the one table that says who may ask what, and which trace it leaves.
+//! Role-based access control: one table of who may call each endpoint and how the call is audited.
 //!
-//! Invariant: an endpoint that is not in it needs an admin of all tenants, and is audited.
+//! Invariant: an endpoint missing from the table requires an admin for all tenants, and is audited.
 
 use axum::http::Method;
 use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Viewer};
 
 use super::Caller;
 use crate::Problem;
-use crate::problem::kind::RoleNeeded;
+use crate::problem::kind::Forbidden;
 use AuditRule::{Change, Never, Read, Urgent};
 use TenantScope::{AllTenants, OwnTenant};
 
-/// What an endpoint asks of its caller.
+/// What an endpoint requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Right {
-    /// One of these.
+    /// The caller needs one of these roles.
     pub(crate) roles: &'static [AccessRole],
     pub(crate) scope: TenantScope,
     pub(crate) audit: AuditRule,
 }
 
-/// Whether a token of one tenant will do.
+/// Whether a token that is restricted to one tenant may call an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TenantScope {
-    /// It will not.
+    /// Only tokens for all tenants are accepted.
     AllTenants,
-    /// It will: the handler keeps it to what [`Caller::sees`].
+    /// Tenant tokens are accepted; the handler filters by [`Caller::can_see`].
     OwnTenant,
 }
 
-/// What the audit log gets.
+/// How a request is audited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuditRule {
-    /// Nothing: it changes nothing and shows no personal data.
+    /// Not audited: the endpoint changes nothing and returns no personal data.
     Never,
-    /// An entry, spooled before the answer leaves.
+    /// One entry, spooled before the response is sent.
     Read,
-    /// The intent, committed before anything is done; then the result.
+    /// The intent is committed before the request runs, and the result is logged afterwards.
     Change,
-    /// The same, but the intent is only spooled: it is needed when nothing can be committed.
+    /// Like `Change`, but the intent is only spooled, because the endpoint must work without a
+    /// quorum.
     Urgent,
 }
 
 impl Right {
-    /// `path`: as the document has it.
+    /// Looks up an endpoint. `path` is the template from the OpenAPI document.
     pub(crate) fn of(method: &Method, path: &str) -> Self {
         let method = if method == Method::HEAD { "GET" } else { method.as_str() };
         let found = RIGHTS.iter().find(|(methods, known, ..)| {
@@ -60,15 +61,15 @@ impl Right {
         (tenant.is_none() || self.scope == OwnTenant) && self.roles.contains(&role)
     }
 
-    /// 403 with the role that is lacking.
+    /// Returns a 403 problem that names the required role if the caller lacks it.
     pub(super) fn check(self, caller: &Caller) -> Result<(), Problem> {
         if self.allows(caller.role, caller.tenant.as_deref()) {
             return Ok(());
         }
         let least = self.roles.first().unwrap_or(&Admin).as_str();
-        Err(RoleNeeded::problem(
-            format!("this needs {self}; {caller}"),
-            format!("ask an admin for such a token: holdline token create NAME --role {least}"),
+        Err(Forbidden::problem(
+            format!("this request requires {self}; {caller}"),
+            format!("have an admin create a suitable token: holdline token create NAME --role {least}"),
         ))
     }
 }
@@ -88,11 +89,11 @@ const RECORDS: &[AccessRole] = &[Billing, Operator, Admin];
 const BILLING: &[AccessRole] = &[Billing, Admin];
 const ADMIN: &[AccessRole] = &[Admin];
 
-/// Methods and path, and their [`Right`].
+/// Methods, path, and the fields of their [`Right`].
 pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] = &[
     ("GET", "/v1/openapi.json", ANY, OwnTenant, Never),
     ("GET", "/v1/whoami", ANY, OwnTenant, Never),
-    // The cluster.
+    // Cluster.
     ("GET", "/metrics", VIEWER, AllTenants, Never),
     ("GET", "/v1/cluster/health", VIEWER, AllTenants, Never),
     ("GET", "/v1/nodes", VIEWER, AllTenants, Never),
@@ -108,7 +109,7 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/certificates", VIEWER, AllTenants, Never),
     ("POST DELETE", "/v1/nodes/{id}/drain", OPERATOR, AllTenants, Change),
     ("POST", "/v1/leader/transfer", OPERATOR, AllTenants, Urgent),
-    // Its configuration.
+    // Configuration.
     ("GET", "/v1/config", VIEWER, AllTenants, Never),
     ("GET", "/v1/config/versions", VIEWER, AllTenants, Never),
     ("GET", "/v1/config/diff", VIEWER, AllTenants, Never),
@@ -129,7 +130,7 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/trunks", VIEWER, OwnTenant, Never),
     ("GET", "/v1/trunks/{name}", VIEWER, OwnTenant, Never),
     ("POST DELETE", "/v1/trunks/{name}/disable", OPERATOR, AllTenants, Change),
-    // It can tell of an old call.
+    // Audited because it can reveal a past call.
     ("POST", "/v1/route-tests", OPERATOR, AllTenants, Read),
     // Alarms.
     ("GET", "/v1/alarms", VIEWER, AllTenants, Never),
@@ -137,12 +138,12 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("POST", "/v1/alarms/{id}/ack", OPERATOR, AllTenants, Change),
     ("POST", "/v1/silences", OPERATOR, AllTenants, Change),
     ("DELETE", "/v1/silences/{id}", OPERATOR, AllTenants, Change),
-    // What carriers charge.
+    // Rate decks.
     ("GET", "/v1/decks", ANY, AllTenants, Never),
     ("GET", "/v1/decks/{name}", ANY, AllTenants, Never),
     ("PUT DELETE", "/v1/decks/{name}", OPERATOR, AllTenants, Change),
     ("GET", "/v1/rates", RECORDS, AllTenants, Never),
-    // Protection: buckets, caps and bans name numbers and addresses.
+    // Protection. Limits and bans reveal phone numbers and addresses.
     ("GET", "/v1/protection", VIEWER, AllTenants, Never),
     ("GET", "/v1/top/{dimension}", OPERATOR, AllTenants, Read),
     ("GET", "/v1/bans", OPERATOR, AllTenants, Read),
@@ -169,13 +170,14 @@ pub(crate) const RIGHTS: &[(&str, &str, &[AccessRole], TenantScope, AuditRule)] 
     ("GET", "/v1/cdrs/export", BILLING, OwnTenant, Read),
     ("GET", "/v1/cdrs/retention", ANY, AllTenants, Never),
     ("GET", "/v1/cdrs/sinks/{name}", ANY, AllTenants, Never),
-    // A consumer says every second how far it has read: as changes these would evict all others.
+    // A consumer commits its cursor every second. Audited as changes, these entries would evict all
+    // others.
     ("PUT", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Read),
     ("DELETE", "/v1/cdrs/sinks/{name}", BILLING, AllTenants, Change),
-    // Figures name nobody.
+    // Statistics contain no personal data.
     ("GET", "/v1/stats", ANY, OwnTenant, Never),
     ("GET", "/v1/stats/compare", ANY, OwnTenant, Never),
-    // Access itself.
+    // Access control.
     ("GET", "/v1/tokens", ADMIN, OwnTenant, Never),
     ("POST", "/v1/tokens", ADMIN, OwnTenant, Change),
     ("DELETE", "/v1/tokens/{name}", ADMIN, OwnTenant, Change),

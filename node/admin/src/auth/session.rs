@@ -1,7 +1,8 @@
-//! Sessions: short-lived tokens for people for whom an identity provider has vouched.
+//! Sessions: short-lived tokens for users authenticated by an identity provider.
 //!
-//! A session is a token like any other, so it counts at every node, is listed, and can be revoked. Its
-//! `created_by` has a colon, which no token's name has: nobody can make one through the API.
+//! A session is an ordinary token, so it is valid on every node, is listed, and can be revoked. Its
+//! `created_by` contains a colon, which no token name may, so a session cannot be forged through
+//! the API.
 
 use std::time::Duration;
 
@@ -12,40 +13,41 @@ use holdline_model::access::{AccessCommand, AccessRole, ApiToken, AuditEvent, Au
 use sha2::{Digest as _, Sha256};
 
 use super::{Caller, audit};
-use crate::problem::kind::{ChangeRefused, NotAvailable};
+use crate::problem::kind::{ChangeRejected, Unavailable};
 use crate::{ClientConnection, ClusterApi, Problem, token};
 
-/// Somebody who has proved who he is.
+/// A user authenticated by the identity provider.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Person {
-    /// What the provider knows him by for good.
+    /// The provider's stable identifier for the user.
     pub subject: String,
-    /// What people know him by.
+    /// The display name.
     pub name: String,
-    /// What he may do.
+    /// The role granted to the user.
     pub role: AccessRole,
-    /// For this tenant only.
+    /// The tenant that the user is restricted to; `None` for all tenants.
     pub tenant: Option<Name>,
 }
 
-/// The cluster's sessions, for one client.
+/// Opens and closes sessions on behalf of one client.
 pub struct Sessions<'a> {
-    /// The cluster.
+    /// The cluster that stores the sessions.
     pub api: &'a dyn ClusterApi,
-    /// Whom the audit log names as the source.
+    /// The client's connection, which the audit log records as the source.
     pub connection: &'a ClientConnection,
 }
 
 impl Sessions<'_> {
-    /// Begins one, and returns its secret. Removes expired ones, and the person's oldest beyond eight.
+    /// Opens a session and returns its secret. Also revokes a few expired sessions, and the user's
+    /// oldest ones beyond eight.
     ///
     /// # Errors
-    /// There is no majority, or no room.
+    /// Fails without a quorum, or if the cluster has reached its session limit.
     pub async fn open(&self, person: Person, lasts: Duration) -> Result<String, Problem> {
         let random = token::fresh().map_err(|error| {
-            NotAvailable::problem(
-                format!("there are no random numbers: {error}"),
-                "ask another node",
+            Unavailable::problem(
+                format!("cannot generate a secret: {error}"),
+                "try another node",
             )
         })?;
         let (secret, now) = (format!("{}{}", token::PREFIX, random.as_str()), self.api.now());
@@ -60,24 +62,24 @@ impl Sessions<'_> {
             digest: digest.into(),
             is_certificate: false,
             created_at: now,
-            created_by: format!("{MAKER}{}", hex::encode(&Sha256::digest(&person.subject)[..8])).into(),
+            created_by: format!("{CREATOR_PREFIX}{}", hex::encode(&Sha256::digest(&person.subject)[..8])).into(),
             expires_at: Some(now.plus_ms(lasts.as_secs() * 1_000)),
         };
         let caller = Caller::from(token.clone());
-        let told = vec![caller.to_string(), audit::line(&format!("subject {}", person.subject))];
+        let details = vec![caller.to_string(), audit::line(&format!("subject {}", person.subject))];
         let change = async {
-            self.make_room(&token).await?;
+            self.evict_old_sessions(&token).await?;
             let command = AccessCommand::PutToken { token: token.clone(), replaces: None };
             Ok(self.api.change_access(command).await?)
         };
-        self.audited(self.event("sign in", Some(&caller)), told, change).await?;
+        self.audited(self.event("sign in", Some(&caller)), details, change).await?;
         Ok(secret)
     }
 
-    /// Ends the one with this secret. Any other token stays.
+    /// Closes the session with this secret. Does nothing if the token is not a session.
     ///
     /// # Errors
-    /// There is no majority.
+    /// Fails without a quorum.
     pub async fn close(&self, secret: &str) -> Result<(), Problem> {
         let digest = Sha256::digest(secret).into();
         let Some(token) = self.api.token(digest).await?.filter(is_session) else { return Ok(()) };
@@ -86,34 +88,34 @@ impl Sessions<'_> {
         self.audited(self.event("sign out", Some(&token.into())), Vec::new(), change).await
     }
 
-    /// Tells the audit log that somebody was not let in.
-    pub async fn refuse(&self, problem: &Problem) {
+    /// Audits a failed sign-in.
+    pub async fn reject(&self, problem: &Problem) {
         let (status, details) = (Some(problem.status), vec![audit::line(&problem.detail)]);
         let event = self.event("sign in", None);
         let _counted =
             self.api.audit(AuditEvent { kind: AuditKind::Rejection, status, details, ..event }).await;
     }
 
-    async fn make_room(&self, new: &ApiToken) -> Result<(), Problem> {
+    async fn evict_old_sessions(&self, new: &ApiToken) -> Result<(), Problem> {
         let sessions = self.api.tokens().await?.into_iter().filter(is_session);
         let (mut gone, mut good): (Vec<_>, Vec<_>) =
             sessions.partition(|it| it.has_expired(new.created_at));
         if good.len() >= MAX {
-            let detail = format!("the cluster has {MAX} sessions");
-            return Err(ChangeRefused::problem(detail, "revoke some: holdline token list"));
+            let detail = format!("the cluster has reached its limit of {MAX} sessions");
+            return Err(ChangeRejected::problem(detail, "revoke some; holdline token list shows them"));
         }
         good.retain(|it| it.created_by == new.created_by);
         good.sort_by_key(|it| std::cmp::Reverse(it.created_at));
         gone.truncate(PURGED_AT_ONCE);
         gone.extend(good.into_iter().skip(MAX_OF_PERSON - 1));
         for token in gone {
-            // Another node may have been quicker.
+            // Another node may have revoked it already.
             let _outcome = self.api.change_access(AccessCommand::RevokeToken(token.digest)).await;
         }
         Ok(())
     }
 
-    /// The intent is committed first, as for every change.
+    /// Runs `change` after committing its intent to the audit log, then logs the result.
     async fn audited(
         &self,
         event: AuditEvent,
@@ -142,11 +144,11 @@ impl std::fmt::Debug for Sessions<'_> {
 }
 
 pub(crate) fn is_session(token: &ApiToken) -> bool {
-    token.created_by.starts_with(MAKER)
+    token.created_by.starts_with(CREATOR_PREFIX)
 }
 
-const MAKER: &str = "oidc:";
-/// The other half is for tokens that admins make.
+const CREATOR_PREFIX: &str = "oidc:";
+/// Sessions may use half of the cluster's tokens; the rest are reserved for admins to create.
 const MAX: usize = ApiToken::MAX_COUNT / 2;
 const MAX_OF_PERSON: usize = 8;
 const PURGED_AT_ONCE: usize = 4;

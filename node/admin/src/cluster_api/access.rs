@@ -1,4 +1,4 @@
-//! Tokens and the audit log, as the API reads and changes them.
+//! The part of [`super::ClusterApi`] for access control.
 
 use async_trait::async_trait;
 use holdline_model::access::{
@@ -9,32 +9,33 @@ use holdline_storage::ScanOrder;
 
 use super::ClusterApiError;
 
-/// Tokens and the audit log.
+/// Tokens, idempotency keys and the audit log.
 #[async_trait]
 pub trait AccessApi: Send + Sync + 'static {
-    /// The token with this digest, as far as this node knows.
+    /// Returns the token with this digest from the local state.
     async fn token(&self, digest: Sha256Hash) -> Result<Option<ApiToken>, ClusterApiError>;
 
-    /// All tokens, in no order.
+    /// Returns all tokens, unordered.
     async fn tokens(&self) -> Result<Vec<ApiToken>, ClusterApiError>;
 
-    /// The last attempt with this idempotency key, as far as this node knows.
+    /// Returns the last attempt with this idempotency key from the local state.
     async fn attempt(&self, key: Sha256Hash) -> Result<Option<IdempotencyRecord>, ClusterApiError>;
 
-    /// Commits a change; returns the index of that entry.
+    /// Commits a command and returns the log index.
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError>;
 
-    /// Takes an event for the audit log. It needs no majority, and outlives the process when this returns.
-    /// Repeated reads and floods of refusals are only counted.
+    /// Spools an audit event to disk, which needs no quorum. Repeated reads and floods of
+    /// rejections are only counted.
     async fn audit(&self, event: AuditEvent) -> Result<(), ClusterApiError>;
 
-    /// Waits until the events that this node has taken are committed.
+    /// Waits until the events spooled by this node are committed.
     async fn commit_audit(&self) -> Result<(), ClusterApiError>;
 
-    /// Its retention and the ends of its chains.
+    /// Returns the audit log's retention settings and both ends of each hash chain.
     async fn audit_log(&self) -> Result<AuditLog, ClusterApiError>;
 
-    /// Up to `limit` entries in the order of their keys: from this one on, or back from before it.
+    /// Returns up to `limit` entries in key order: forwards from `bound` inclusive, or backwards
+    /// from `bound` exclusive.
     async fn audit_entries(
         &self,
         bound: (AuditKind, u64),

@@ -1,30 +1,31 @@
-//! Alarms, as the API reads and changes them.
+//! The part of [`super::ClusterApi`] for alarms.
 
 use async_trait::async_trait;
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 
-use super::{ClusterApiError, ClusterFacts};
+use super::{ClusterApiError, ClusterStatus};
 use crate::alarm::NodeReport;
 
-/// Alarms.
+/// Reads and changes alarms.
 #[async_trait]
 pub trait AlarmApi: Send + Sync + 'static {
-    /// This node's copy of the table.
+    /// Returns this node's copy of the alarm table.
     async fn alarms(&self) -> Result<AlarmTable, ClusterApiError>;
 
-    /// Up to `limit` events before the one of that number, the newest first.
+    /// Returns up to `limit` events with a sequence number below `before`, newest first.
     async fn alarm_events(
         &self,
         before: u64,
         limit: usize,
     ) -> Result<Vec<AlarmEvent>, ClusterApiError>;
 
-    /// The cluster from memory, cheap enough for every second: no calls are counted.
-    fn quick_facts(&self) -> ClusterFacts;
+    /// Returns the cluster's status from memory, without call counts. It is cheap enough to call
+    /// every second.
+    fn quick_status(&self) -> ClusterStatus;
 
-    /// What this node has found last; `None` right after its start.
+    /// Returns this node's latest findings, or `None` just after startup.
     fn alarm_report(&self) -> Option<NodeReport>;
 
-    /// Commits a change; returns the index of that entry.
+    /// Commits a command and returns the log index.
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError>;
 }

@@ -1,4 +1,4 @@
-//! The replicated state as a stream.
+//! The part of [`super::ClusterApi`] for backups.
 
 use async_trait::async_trait;
 use axum::body::Bytes;
@@ -6,13 +6,13 @@ use tokio::sync::mpsc;
 
 use super::ClusterApiError;
 
-/// Pieces of a backup, in order; an error is the last. A stream that ends without an error is whole
-/// if it says so itself, by its footer.
+/// The chunks of a backup, in order. An error ends the stream. A backup is complete only if it ends
+/// with its footer.
 pub type BackupStream = mpsc::Receiver<Result<Bytes, ClusterApiError>>;
 
-/// Taking backups.
+/// Takes backups.
 #[async_trait]
 pub trait BackupApi: Send + Sync + 'static {
-    /// Streams this node's state as of now. Whoever drops the stream ends it.
+    /// Streams a snapshot of this node's state. Dropping the stream cancels the backup.
     async fn back_up(&self) -> Result<BackupStream, ClusterApiError>;
 }

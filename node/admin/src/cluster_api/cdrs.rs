@@ -1,17 +1,17 @@
-//! How call detail records are kept, as the API shows and changes it.
+//! The part of [`super::ClusterApi`] for CDR retention.
 
 use async_trait::async_trait;
 use holdline_model::{CallId, Cdr, CdrId, CdrKeeping, Millis, Name};
 
 use super::ClusterApiError;
 
-/// Retention, cursors and purges of call detail records.
+/// CDR lookup, sink cursors and purging.
 #[async_trait]
 pub trait CdrApi: Send + Sync + 'static {
-    /// The record of a call that has ended, however long ago; `None` if there is none, or none any more.
+    /// Returns the CDR of an ended call, or `None` if there is none or it has been purged.
     async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError>;
 
-    /// How they are kept, and how far each consumer has come.
+    /// Returns the retention period and each sink's cursor.
     async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError>;
 
     /// Commits how far a consumer has come; `None` removes it. The index of the entry.
@@ -21,10 +21,10 @@ pub trait CdrApi: Send + Sync + 'static {
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError>;
 
-    /// How many would go.
+    /// Returns how many CDRs [`CdrApi::purge_cdrs`] would remove.
     async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError>;
 
-    /// Has those purged whose calls ended before a time, in bounded lots; how many went. Forced:
-    /// whatever consumers have not come so far.
+    /// Purges the CDRs of calls that ended before `before`, in bounded batches, and returns their
+    /// number. With `forced`, it also purges CDRs that a sink has not consumed.
     async fn purge_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError>;
 }

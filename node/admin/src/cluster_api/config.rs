@@ -1,4 +1,4 @@
-//! The configuration that all nodes share, as the API reads and changes it.
+//! The part of [`super::ClusterApi`] for the cluster configuration.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,102 +12,104 @@ use holdline_model::{ConfigVersion, Millis, Name, NodeId};
 use super::ClusterApiError;
 use crate::view::ReroutedView;
 
-/// The configuration that all nodes share.
+/// Reads and changes the cluster configuration.
 #[async_trait]
 pub trait ConfigApi: Send + Sync + 'static {
-    /// The versions that are kept, the oldest first, without their secrets.
-    async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError>;
+    /// Returns the retained versions, oldest first, with secrets hidden.
+    async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError>;
 
-    /// The version in force; version 0 with an empty text if the cluster has no configuration yet.
-    async fn config(&self) -> Result<ConfigFacts, ClusterApiError>;
+    /// Returns the active version, with secrets hidden.
+    async fn config(&self) -> Result<ConfigRevision, ClusterApiError>;
 
-    /// What differs between two versions, a sentence each; `None`: that in force.
+    /// Describes the differences between two versions, one per line. `to` defaults to the active
+    /// version.
     async fn config_diff(&self, from: u64, to: Option<u64>)
     -> Result<Vec<String>, ClusterApiError>;
 
-    /// The tenant of a domain's users, if the configuration names one.
+    /// Returns the tenant of a domain's users, if one is configured.
     fn tenant_of_domain(&self, domain: &str) -> Option<Name>;
 
-    /// Checks a change and says what it does; commits it unless it is a trial. When this returns it is in force on all
-    /// nodes but those that it names.
+    /// Validates and plans a change, and commits it unless it is a dry run. On return it is active
+    /// on all nodes except those in `nodes_behind`.
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError>;
 
-    /// Commits that a version is not taken back.
+    /// Confirms a version, so that it is not rolled back.
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError>;
 }
 
-/// A version.
+/// A configuration version and what it changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ConfigFacts {
-    /// As it is stored, without its secrets.
+pub struct ConfigRevision {
+    /// The stored version, with secrets hidden.
     pub config: ConfigVersion,
-    /// What it has changed, a sentence each.
+    /// The changes from the previous version.
     pub changes: Vec<String>,
 }
 
-/// What somebody wants changed.
+/// A requested configuration change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigChange {
-    /// What is to be in force.
+    /// The new configuration.
     pub to: NewConfig,
-    /// Only if this is the version in force.
+    /// Reject the change unless this is the active version.
     pub expected: Option<u64>,
-    /// The name of the token that wants it.
+    /// The name of the requesting token.
     pub author: String,
-    /// Why, as they say.
+    /// The author's comment for the history.
     pub comment: String,
-    /// It is taken back unless it is confirmed within this time.
+    /// Roll the change back unless it is confirmed within this time.
     pub confirm_within: Option<Duration>,
-    /// Nothing is changed.
-    pub is_trial: bool,
-    /// Who must not be cut off by it, unless it takes itself back. `None`: it is forced, and may remove records, too.
+    /// Only plan the change.
+    pub dry_run: bool,
+    /// The client's address, which the change must not lock out unless it rolls back automatically.
+    /// `None` forces the change, even if it purges CDRs.
     pub source: Option<IpAddr>,
 }
 
-/// What became of a change.
+/// The result of a configuration change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigOutcome {
-    /// The version in force.
+    /// The version that is now active.
     pub version: u64,
-    /// What it changes, a sentence each.
+    /// What the change does, one item per line.
     pub changes: Vec<String>,
-    /// What is allowed but probably not meant.
+    /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
-    /// It is taken back unless it is confirmed by then.
+    /// The deadline for confirming the version, if it needs confirmation.
     pub confirm_by: Option<Millis>,
-    /// The entry that holds it, if anything was changed.
+    /// The log index of the change; `None` if nothing was committed.
     pub index: Option<u64>,
-    /// Members that have not said that they act by it.
+    /// Members that have not yet reported the new version as active.
     pub nodes_behind: Vec<NodeId>,
-    /// Of a trial: how many calls of the last hour would have gone elsewhere.
+    /// For a dry run, how the last hour's calls would have been routed differently.
     pub rerouted: Option<ReroutedView>,
 }
 
-impl ConfigFacts {
-    /// Of one version.
+impl ConfigRevision {
+    /// Returns one version of the history.
     ///
     /// # Errors
-    /// It is not kept.
+    /// Fails if the version is no longer retained.
     pub fn of(history: &ConfigHistory, version: u64) -> Result<Self, PlanError> {
         let text = hide_secrets(history.text(version)?);
         let kept = history.versions.iter().find(|config| config.version == version);
         let config = kept.map(|config| (**config).clone()).unwrap_or_default();
-        // What was before the oldest is not known any more.
+        // The oldest retained version has no predecessor to compare with.
         let changes = history.diff(version.saturating_sub(1), version).unwrap_or_default();
         Ok(Self { config: ConfigVersion { text, ..config }, changes })
     }
 
-    /// Of all that are kept.
+    /// Returns all retained versions.
     ///
     /// # Errors
-    /// As [`ConfigFacts::of`].
+    /// See [`ConfigRevision::of`].
     pub fn all(history: &ConfigHistory) -> Result<Vec<Self>, PlanError> {
         history.versions.iter().map(|config| Self::of(history, config.version)).collect()
     }
 }
 
 impl ConfigChange {
-    /// Without conditions.
+    /// Returns an unconditional change.
     #[must_use]
     pub fn new(to: NewConfig) -> Self {
         let (author, comment) = (String::new(), String::new());
@@ -117,15 +119,16 @@ impl ConfigChange {
             author,
             comment,
             confirm_within: None,
-            is_trial: false,
+            dry_run: false,
             source: None,
         }
     }
 
-    /// What will have become of it at a node of `pop`. If that is a new version, the plan's command is to be committed.
+    /// Plans the change on a node in `pop`. If the outcome has a new version, the caller must
+    /// commit the plan's command.
     ///
     /// # Errors
-    /// It was made for another version, is faulty, or cuts its author off.
+    /// Fails if the change was made for another version, is invalid, or would lock its author out.
     pub fn plan(
         self,
         history: &ConfigHistory,
@@ -139,25 +142,25 @@ impl ConfigChange {
         }
         let mut plan = history.plan(&self.to, at)?;
         let lockouts = self.source.map(|source| plan.lockouts(source, pop));
-        let (lockouts, takes_back) = (lockouts.unwrap_or_default(), self.confirm_within.is_some());
-        if !lockouts.is_empty() && !self.is_trial && !takes_back {
+        let (lockouts, rolls_back) = (lockouts.unwrap_or_default(), self.confirm_within.is_some());
+        if !lockouts.is_empty() && !self.dry_run && !rolls_back {
             return Err(ClusterApiError::Lockout(lockouts));
         }
-        let is_guarded = self.source.is_some() && !self.is_trial && !takes_back;
+        let is_guarded = self.source.is_some() && !self.dry_run && !rolls_back;
         if is_guarded && plan.shortens_retention {
             return Err(PlanError::LosesRecords(plan.command.cdr_keep_ms).into());
         }
-        if takes_back && current == 0 {
+        if rolls_back && current == 0 {
             return Err(PlanError::NotConfigured.into());
         }
         let mut warnings: Vec<_> =
-            lockouts.iter().map(|how| format!("this cuts you off: {how}")).collect();
+            lockouts.iter().map(|how| format!("this change would lock you out: {how}")).collect();
         warnings.append(&mut plan.warnings);
         let (newest, new) = (history.versions.last(), &mut plan.command.config);
         let (mut version, mut confirm_by) = (current, newest.and_then(|it| it.confirm_by));
-        // Comments count, too.
-        if !self.is_trial && new.text != newest.map_or("", |it| &it.text) {
-            // What builds on a version that waits for its confirmation waits with it.
+        // The text is compared, so that an edit to a comment also creates a version.
+        if !self.dry_run && new.text != newest.map_or("", |it| &it.text) {
+            // An edit on top of an unconfirmed version inherits its deadline.
             let builds_on = self.to.is_partial();
             let own = self.confirm_within.map(|within| at + within);
             (version, confirm_by) = (new.version, own.or(confirm_by.filter(|_| builds_on)));

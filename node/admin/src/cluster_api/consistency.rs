@@ -1,16 +1,16 @@
-//! How fresh this node's copy of the state is.
+//! The part of [`super::ClusterApi`] for read consistency.
 
 use async_trait::async_trait;
 
 use super::ClusterApiError;
 
-/// Freshness.
+/// Controls and reports the freshness of this node's state.
 #[async_trait]
 pub trait ConsistencyApi: Send + Sync + 'static {
-    /// Waits, for a bounded time, until this node shows everything that was committed before this
-    /// was asked.
+    /// Waits, with a timeout, until this node has applied everything committed before the call.
     async fn linearize(&self) -> Result<(), ClusterApiError>;
 
-    /// How old this node's copy may be, in milliseconds; `None` if that was never known.
+    /// Returns the maximum age of this node's state in milliseconds, or `None` if it has never
+    /// caught up.
     fn state_age_ms(&self) -> Option<u64>;
 }

@@ -1,4 +1,5 @@
-//! Rate decks, as the API reads and stages them. [`super::ConfigApi`] puts them in force.
+//! The part of [`super::ClusterApi`] for rate decks. Staged rates are activated through
+//! [`super::ConfigApi`].
 
 use std::sync::Arc;
 
@@ -11,76 +12,77 @@ use holdline_model::{Millis, Name};
 
 use super::ClusterApiError;
 
-/// Rate decks.
+/// Reads, imports and stages rate decks.
 #[async_trait]
 pub trait DeckApi: Send + Sync + 'static {
-    /// Those in force.
+    /// Returns the active decks.
     async fn decks(&self) -> Result<ActiveDecks, ClusterApiError>;
 
-    /// Runs [`DeckUpload::import`] where it is in nobody's way. A trial of the configuration can name the rates for as
-    /// long as they are held.
+    /// Runs [`DeckUpload::import`] off the async threads. A dry run of the configuration may refer
+    /// to the rates for as long as the result is held.
     async fn import_rates(
         &self,
         upload: DeckUpload,
     ) -> Result<Result<ImportedRates, ImportError>, ClusterApiError>;
 
-    /// Commits rates chunk by chunk, slowly enough for calls. Asked again, it goes on where it broke off.
+    /// Commits rates in chunks, slowly enough not to delay calls. A retry resumes after the last
+    /// committed chunk.
     async fn stage_rates(&self, deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError>;
 }
 
-/// The decks in force.
+/// The active rate decks.
 #[derive(Clone, Debug)]
 pub struct ActiveDecks {
-    /// Of the configuration.
+    /// The configuration version.
     pub version: u64,
-    /// The time.
+    /// The time on this node's clock.
     pub now: Millis,
-    /// As the configuration lists them.
-    pub decks: Vec<DeckFacts>,
+    /// The decks, in configuration order.
+    pub decks: Vec<ActiveDeck>,
 }
 
-/// A deck in force.
+/// An active rate deck.
 #[derive(Clone, Debug)]
-pub struct DeckFacts {
-    /// What the configuration says.
+pub struct ActiveDeck {
+    /// The deck's configuration section.
     pub config: DeckConfig,
-    /// Its rates; empty before the first file.
+    /// The rates; empty until a file has been imported.
     pub table: Arc<RateTable>,
 }
 
-/// A carrier's file.
+/// A carrier's rate file, to be imported.
 #[derive(Debug)]
 pub struct DeckUpload {
-    /// As it came.
+    /// The file as received.
     pub file: Vec<u8>,
-    /// What is known of how it is written.
+    /// The known parts of the file's layout; the rest is detected.
     pub layout: DeckLayout,
-    /// The rates that it is to replace.
+    /// The rates that the file replaces.
     pub before: Arc<RateTable>,
-    /// The time.
+    /// The time of the import.
     pub now: Millis,
 }
 
-/// What a file says.
+/// The result of importing a rate file.
 #[derive(Debug)]
 pub struct ImportedRates {
-    /// Of the bytes.
+    /// The identifier of `bytes`.
     pub id: RatesId,
-    /// Of the table.
+    /// The encoded `table`.
     pub bytes: Bytes,
-    /// The rates.
+    /// The parsed rates.
     pub table: Arc<RateTable>,
-    /// How the file was read.
+    /// How the file was interpreted.
     pub report: ImportReport,
-    /// Against the rates before.
+    /// The differences from the previous rates.
     pub changes: RateChanges,
 }
 
 impl DeckUpload {
-    /// Reads the file: seconds for a million rows.
+    /// Parses the file. This takes seconds for a million rows.
     ///
     /// # Errors
-    /// The file is no deck, or has damaged rows.
+    /// Fails if the file is not a rate deck or has invalid rows.
     pub fn import(self) -> Result<ImportedRates, ImportError> {
         let Self { file, layout, before, now } = self;
         let DeckImport { table, report } =

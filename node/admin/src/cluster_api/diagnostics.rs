@@ -1,4 +1,5 @@
-//! What only each node itself can find out: a check of its host, a report for support, a test call.
+//! The part of [`super::ClusterApi`] for per-node diagnostics: host checks, support reports and
+//! test calls.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +10,17 @@ use serde::{Deserialize, Serialize};
 use crate::Problem;
 use crate::view::{FindingView, NodeReportView, TestCallBody, TestCallView};
 
-/// Asks any member, over the connections between nodes. It needs no majority.
+/// Runs diagnostics on any member over the inter-node connections. No quorum is needed.
 #[async_trait]
 pub trait DiagnosticsApi: Send + Sync + 'static {
-    /// What a node finds wrong.
+    /// Runs the doctor's checks on a node.
     async fn checkup(&self, node: NodeId) -> Result<Checkup, DiagnosticsError>;
 
-    /// Its metrics and its latest events.
+    /// Returns a node's metrics and recent log events.
     async fn report(&self, node: NodeId) -> Result<NodeReportView, DiagnosticsError>;
 
-    /// How its test call of this name stands. With an order it is placed first, unless it was before.
+    /// Returns the status of a node's test call. With `order`, places the call first unless it
+    /// already exists.
     async fn test_call(
         &self,
         node: NodeId,
@@ -27,52 +29,52 @@ pub trait DiagnosticsApi: Send + Sync + 'static {
     ) -> Result<TestCallView, DiagnosticsError>;
 }
 
-/// What one node finds.
+/// The result of one node's checks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Checkup {
-    /// What it can judge alone.
+    /// Problems that the node can detect on its own.
     pub findings: Vec<FindingView>,
     /// The path MTU to each other member, in bytes.
     pub mtu: BTreeMap<u64, u32>,
-    /// The names in the certificate of its SIP listeners; `None` if it takes no calls.
+    /// The names in the certificate of the node's SIP listeners; `None` if it accepts no calls.
     pub certified: Option<Vec<String>>,
 }
 
 /// A test call to place.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct TestCallOrder {
-    /// Where to.
+    /// The call's numbers and trunk group.
     pub call: TestCallBody,
-    /// Of the HTTP request (W3C trace context).
+    /// The W3C trace id of the HTTP request.
     pub trace_id: Option<String>,
 }
 
-/// Why a node does not do it.
+/// Why a diagnostics request failed.
 #[derive(Clone, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum DiagnosticsError {
-    /// It is no member.
-    #[error("there is no node {0}")]
+    /// The node is not a member.
+    #[error("node {0} does not exist")]
     UnknownNode(NodeId),
-    /// It is down, cut off, or of an older version.
+    /// The node is down or unreachable.
     #[error("{0}")]
     Silent(String),
-    /// It is drained, a witness, or without its lease.
-    #[error("node {0} holds no SIP address")]
+    /// The node is drained, is a witness, or has lost its lease.
+    #[error("node {0} has no SIP address")]
     NoAddress(NodeId),
-    /// The group does not exist, or carries no calls.
-    #[error("no route leads to a trunk group \"{0}\"")]
+    /// The trunk group does not exist, or no route uses it.
+    #[error("no route uses a trunk group named \"{0}\"")]
     UnknownGroup(String),
-    /// A test call would reach the emergency services.
-    #[error("that may be an emergency number")]
+    /// The test call could reach the emergency services.
+    #[error("the number may be an emergency number")]
     Emergency,
-    /// The name was used for a call elsewhere.
-    #[error("another test call has that name")]
+    /// The name was already used for a different test call.
+    #[error("another test call already has that name")]
     NameTaken,
-    /// Too many were placed in the last minute.
-    #[error("node {0} takes no more test calls now")]
+    /// The node has placed too many test calls in the last minute.
+    #[error("node {0} has reached its rate limit for test calls")]
     Busy(NodeId),
-    /// It has forgotten the test call, or never had it.
-    #[error("node {0} knows no such test call")]
+    /// The test call never existed on the node, or is no longer retained.
+    #[error("node {0} has no such test call")]
     UnknownTest(NodeId),
 }
 
@@ -80,17 +82,17 @@ impl From<DiagnosticsError> for Problem {
     fn from(error: DiagnosticsError) -> Self {
         use DiagnosticsError as E;
 
-        use crate::problem::kind::{ChangeRefused, NotAvailable, NotFound};
+        use crate::problem::kind::{ChangeRejected, Unavailable, NotFound};
         let detail = error.to_string();
         match error {
             E::UnknownNode(_) => NotFound::problem(detail, "see holdline member list"),
             E::UnknownGroup(_) => NotFound::problem(detail, "see holdline route list"),
             E::UnknownTest(_) => NotFound::problem(detail, "see holdline cdr list"),
-            E::Emergency => ChangeRefused::problem(detail, "call a number of seven digits or more"),
-            E::NameTaken => ChangeRefused::problem(detail, "choose another name"),
-            E::NoAddress(_) => NotAvailable::problem(detail, "see holdline listener list"),
-            E::Silent(..) => NotAvailable::problem(detail, "see holdline status"),
-            E::Busy(_) => NotAvailable::problem(detail, "ask again in a minute"),
+            E::Emergency => ChangeRejected::problem(detail, "use a number with at least seven digits"),
+            E::NameTaken => ChangeRejected::problem(detail, "choose another name"),
+            E::NoAddress(_) => Unavailable::problem(detail, "see holdline listener list"),
+            E::Silent(..) => Unavailable::problem(detail, "see holdline status"),
+            E::Busy(_) => Unavailable::problem(detail, "retry in a minute"),
         }
     }
 }

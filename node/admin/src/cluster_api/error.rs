@@ -1,4 +1,4 @@
-//! Why the cluster could not answer a request.
+//! Errors of [`super::ClusterApi`].
 
 use holdline_config::PlanError;
 use holdline_model::{CallId, CdrId, Name, NodeId, Rejection};
@@ -7,96 +7,96 @@ use holdline_storage::{CdrReadError, StateError};
 
 use super::KeyError;
 
-/// The cluster could not answer.
+/// Why a cluster operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterApiError {
-    /// There is no leader, or this node has no majority behind it.
-    #[error("there is no leader that a majority follows")]
-    NoMajority,
-    /// This node cannot tell whether it knows everything that is committed.
+    /// There is no leader, or this node cannot reach a quorum.
+    #[error("the cluster has no leader with a quorum")]
+    NoQuorum,
+    /// This node cannot confirm that it has applied everything committed.
     #[error("{0}")]
     NotCurrent(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The outcome of a change is unknown: it may or may not take effect.
+    /// The change may or may not take effect.
     #[error("the outcome is unknown: the change was proposed but not confirmed in time")]
     Undecided,
-    /// A queue is full.
-    #[error("too much is waiting to be committed")]
+    /// The proposal queue is full.
+    #[error("too many changes are waiting to be committed")]
     Overloaded,
     /// The call does not exist.
-    #[error("there is no call {0}")]
+    #[error("call {0} does not exist")]
     UnknownCall(CallId),
     /// The node does not exist.
-    #[error("there is no node {0}")]
+    #[error("node {0} does not exist")]
     UnknownNode(NodeId),
     /// The user does not exist.
-    #[error("there is no such user")]
+    #[error("the user does not exist")]
     UnknownUser,
-    /// The user exists and was not to be replaced.
-    #[error("there is a user of that name")]
+    /// The user exists, and the request did not allow replacing it.
+    #[error("the user already exists")]
     UserExists,
     /// The user has no such binding.
-    #[error("there is no such binding")]
+    #[error("the binding does not exist")]
     NoSuchBinding,
-    /// The replicated state refused the change.
+    /// The state machine rejected the change.
     #[error("{0}")]
-    Refused(Rejection),
-    /// The trunk is not in the configuration of the node that was asked.
-    #[error("there is no trunk \"{0}\" in this node's configuration")]
+    Rejected(Rejection),
+    /// The trunk is not in the active configuration.
+    #[error("trunk \"{0}\" does not exist")]
     UnknownTrunk(Name),
     /// The call's owner cannot be reached.
-    #[error("node {owner}, which owns call {call}, cannot be reached")]
+    #[error("node {owner}, which owns call {call}, is unreachable")]
     OwnerUnreachable {
-        /// Which call.
+        /// The call's id.
         call: CallId,
-        /// Its owner.
+        /// The unreachable node.
         owner: NodeId,
     },
     /// The replicated state could not be read.
-    #[error("the state cannot be read: {0}")]
+    #[error("cannot read the replicated state: {0}")]
     Unreadable(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// Call detail records that were asked for are not here, or not any more.
+    /// The requested CDRs have been purged, or have not reached this node yet.
     #[error("{0}")]
     Records(#[source] CdrReadError),
-    /// A record was named that is later than all there are.
-    #[error("there is no call detail record {0}, nor any after it, up to entry {1} of the log")]
+    /// The cursor is beyond the newest CDR.
+    #[error("CDR {0} is beyond the end of the log (entry {1})")]
     BeyondRecords(CdrId, u64),
-    /// A change of the configuration cannot be made.
+    /// The configuration change is invalid.
     #[error("{0}")]
     Config(#[from] PlanError),
-    /// It would cut off whoever asks for it; how.
+    /// The change would lock the client out, for these reasons.
     #[error("{}", .0.join("; "))]
     Lockout(Vec<String>),
-    /// Somebody else has changed the configuration.
+    /// The configuration has changed since the client read it.
     #[error("{}", config_changed(*.expected, *.current, .since))]
     ConfigChanged {
         /// The version that the change was made for.
         expected: u64,
-        /// The present one.
+        /// The active version.
         current: u64,
-        /// What was changed since, a sentence each.
+        /// The changes made since `expected`.
         since: Vec<String>,
     },
     /// A ban cannot be made or lifted.
     #[error("{0}")]
     Ban(#[from] holdline_guard::BanError),
-    /// The cluster's key is not exchanged.
+    /// The key rotation cannot start.
     #[error("{0}")]
     Key(#[from] KeyError),
-    /// The members were not changed.
+    /// The membership change failed.
     #[error("{0}")]
     Members(#[from] ChangeError),
-    /// A client took nothing for so long that another has its place.
-    #[error("the client took nothing for a minute, and another one has its place")]
-    TookTooLong,
-    /// The node is stopping.
-    #[error("this node is stopping")]
+    /// A stalled export was evicted in favour of a new one.
+    #[error("the export was aborted because the client read nothing for a minute")]
+    ExportEvicted,
+    /// The node is shutting down.
+    #[error("this node is shutting down")]
     Stopping,
 }
 
 fn config_changed(expected: u64, current: u64, since: &[String]) -> String {
     let since = since.iter().map(|change| format!("\n  {change}")).collect::<String>();
     format!(
-        "the configuration is at version {current}, and this change was made for version {expected}{}{since}",
+        "the configuration is at version {current}, but this change was made for version {expected}{}{since}",
         if since.is_empty() { "" } else { "; since then:" }
     )
 }

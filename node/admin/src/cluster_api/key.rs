@@ -1,4 +1,4 @@
-//! The cluster's key, and its exchange.
+//! The part of [`super::ClusterApi`] for the cluster key.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -8,34 +8,35 @@ use holdline_model::NodeId;
 
 use super::ClusterApiError;
 
-/// Which of the cluster's keys are good. Names of keys, never keys.
+/// The cluster keys known to a node, by key id. It never contains key material.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyFacts {
-    /// The one by which the node proves who it is.
-    pub spoken: String,
-    /// All that are good at the node: more than one while a key is exchanged.
-    pub taken: BTreeSet<String>,
-    /// Members for which an exchange waits.
+pub struct KeyStatus {
+    /// The key that the node authenticates with.
+    pub active: String,
+    /// The keys that the node accepts; more than one during a rotation.
+    pub accepted: BTreeSet<String>,
+    /// Members that a rotation is waiting for.
     pub pending_nodes: BTreeSet<NodeId>,
 }
 
-/// The exchange of the key was not begun.
+/// Why a key rotation could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// One is under way.
-    #[error("the cluster's key is being exchanged already")]
+    /// A rotation is already in progress.
+    #[error("a key rotation is already in progress")]
     Changing,
     /// The new key could not be made or kept.
-    #[error("the new key cannot be kept: {0}")]
+    #[error("cannot store the new key: {0}")]
     Io(io::Error),
 }
 
-/// Exchanging the cluster's key.
+/// Reads and rotates the cluster key.
 #[async_trait]
 pub trait KeyApi: Send + Sync + 'static {
-    /// The keys, as this node has them.
-    fn cluster_key(&self) -> KeyFacts;
+    /// Returns this node's keys.
+    fn cluster_key(&self) -> KeyStatus;
 
-    /// Begins an exchange; returns when the new key is kept here, from where it goes to all members.
-    async fn exchange_key(&self) -> Result<(), ClusterApiError>;
+    /// Starts a rotation. Returns once the new key is stored on this node, which then distributes
+    /// it.
+    async fn rotate_key(&self) -> Result<(), ClusterApiError>;
 }

@@ -1,14 +1,14 @@
-//! The limits, as the API reads them.
+//! The status of the limits.
 
 use std::sync::Arc;
 
 use holdline_limit::{LimitSettings, LimitView};
 
-/// The configuration in force, and how everything stands.
+/// The active limits and their current usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LimitFacts {
-    /// The configuration.
+pub struct LimitStatus {
+    /// The configured limits.
     pub settings: Arc<LimitSettings>,
-    /// How it stands.
+    /// The current token levels and call counts.
     pub view: LimitView,
 }

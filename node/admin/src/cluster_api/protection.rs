@@ -1,4 +1,4 @@
-//! What a node does by itself against noisy neighbours and overload, as the API shows it.
+//! The part of [`super::ClusterApi`] for flood and overload protection.
 
 use std::net::IpAddr;
 
@@ -11,59 +11,60 @@ use holdline_model::{Cidr, Millis, NodeId};
 
 use super::ClusterApiError;
 
-/// Bans, heavy hitters and overload.
+/// Bans, heavy hitters and overload control.
 #[async_trait]
 pub trait ProtectionApi: Send + Sync + 'static {
-    /// What the node that answers does.
-    fn protection(&self) -> ProtectionFacts;
+    /// Returns this node's protection status.
+    fn protection(&self) -> ProtectionStatus;
 
-    /// Whether a request of this API from `source` is let in by the cluster's limits; spends what it
-    /// costs. `again`: it was told to wait before.
+    /// Charges an API request from `source` against the cluster's rate limits. `again` marks a
+    /// retry after [`Allowed::Wait`].
     fn allow(&self, source: IpAddr, again: bool) -> Allowed;
 
-    /// The heaviest of one dimension: of all nodes that are heard, or here alone.
+    /// Returns the heavy hitters of one dimension, across all reachable nodes or, with `here`, on
+    /// this node only.
     fn top(&self, dimension: TopDimension, limit: usize, here: bool) -> TopList;
 
-    /// All bans in force, by block.
+    /// Returns all active bans, ordered by prefix.
     fn bans(&self) -> Vec<Ban>;
 
-    /// Bans a block; the other nodes know within about a second.
+    /// Bans a CIDR prefix. Other nodes learn of the ban within about a second.
     async fn ban(&self, request: BanRequest) -> Result<Ban, ClusterApiError>;
 
-    /// Lifts a ban, everywhere.
+    /// Removes a ban from all nodes.
     async fn lift_ban(&self, block: Cidr) -> Result<(), ClusterApiError>;
 }
 
-/// A ban that an operator asks for.
+/// A ban requested by an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BanRequest {
-    /// Whom.
+    /// The prefix to ban.
     pub block: Cidr,
-    /// For how long, in milliseconds.
+    /// The duration, in milliseconds.
     pub for_ms: u64,
-    /// From what.
+    /// The traffic to drop.
     pub scope: BanScope,
 }
 
-/// What one node does by itself.
+/// One node's protection status.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ProtectionFacts {
-    /// Which node.
+pub struct ProtectionStatus {
+    /// The node's id.
     pub node: NodeId,
-    /// The time.
+    /// The time on the node's clock.
     pub now: Millis,
-    /// What its gate does.
+    /// The state of overload control.
     pub overload: OverloadState,
-    /// The delays by which that was decided.
+    /// The measured delays that drive overload control.
     pub load: MinDelays,
-    /// New calls so far.
+    /// New calls since startup, by outcome.
     pub calls: GateCounts,
-    /// Sources that the shield remembers.
+    /// The number of sources that the per-source rate limiter tracks.
     pub sources: usize,
-    /// Sources that it could remember; 0: it is off.
+    /// The most sources that it can track; 0 if it is disabled.
     pub max_sources: usize,
-    /// Bans in force.
+    /// The number of active bans.
     pub bans: usize,
-    /// Tokens that it has leased, by class.
+    /// Rate-limit tokens leased by the node, per class.
     pub leases: Vec<LeaseStatus>,
 }

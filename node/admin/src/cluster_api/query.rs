@@ -1,50 +1,49 @@
-//! What is asked for, in types: which calls, which page. For call detail records it is
-//! [`holdline_storage::CdrQuery`].
+//! Queries for calls, and pages of results. CDRs are queried with [`holdline_storage::CdrQuery`].
 
 use holdline_model::{CallId, CallRecord, Name, NumberPattern, Phase};
 
 use crate::view::number_of;
 
-/// A page of a list, and where the next one starts.
+/// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T, C> {
-    /// The page.
+    /// The items on this page.
     pub items: Vec<T>,
-    /// What to ask for as `after` to go on; `None` at the end of the list.
+    /// The cursor for the next page; `None` at the end of the list.
     pub next: Option<C>,
 }
 
-/// Which calls, by state.
+/// Selects calls by state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CallFilter {
-    /// All but tombstones.
+    /// All calls except tombstones.
     #[default]
     Active,
-    /// Those in one phase.
+    /// Calls in one phase.
     In(Phase),
-    /// All, tombstones included.
+    /// All calls, including tombstones.
     Any,
 }
 
-/// Which calls, and which page of them.
+/// Filters and paging for a list of calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallQuery {
-    /// By state.
+    /// Only calls in this state.
     pub state: CallFilter,
-    /// By the trunk that the call came from or goes to.
+    /// Only calls from or to this trunk.
     pub trunk: Option<Name>,
-    /// By whose call it is.
+    /// Only this tenant's calls.
     pub tenant: Option<Name>,
-    /// By the caller's number or the dialled one.
+    /// Only calls whose calling or called number matches.
     pub number: Option<NumberPattern>,
-    /// Only calls after this one.
+    /// Only calls with a higher id.
     pub after: Option<CallId>,
-    /// Calls on the page, at most.
+    /// The maximum page size.
     pub limit: usize,
 }
 
 impl CallQuery {
-    /// Whether a call is asked for; paging aside.
+    /// Returns whether a call passes the filters. Paging is not considered.
     #[must_use]
     pub fn matches(&self, call: &CallRecord) -> bool {
         let state = match self.state {
@@ -55,7 +54,7 @@ impl CallQuery {
         let target = call.targets.get(usize::from(call.attempt)).map(|target| &target.trunk);
         let numbers = [number_of(&call.admission.from), number_of(&call.admission.to)];
         state
-            && self.number.as_ref().is_none_or(|asked| numbers.iter().any(|it| asked.matches(it)))
+            && self.number.as_ref().is_none_or(|pattern| numbers.iter().any(|it| pattern.matches(it)))
             && self.tenant.as_ref().is_none_or(|tenant| call.admission.tenant == *tenant)
             && self
                 .trunk

@@ -1,4 +1,4 @@
-//! Figures of calls, as the API asks for them.
+//! The part of [`super::ClusterApi`] for call statistics.
 
 use async_trait::async_trait;
 use holdline_model::Name;
@@ -6,22 +6,24 @@ use holdline_stats::{Breakaway, Comparison, StatsQuery, StatsQueryError, StatsRe
 
 use super::ClusterApiError;
 
-/// Figures of all calls of the cluster, as this node has counted them.
+/// Cluster-wide call statistics, as aggregated by this node.
 #[async_trait]
 pub trait StatsApi: Send + Sync + 'static {
-    /// The answer to a query, or what is wrong with it.
+    /// Runs a statistics query. The inner error means that the query is invalid.
     async fn stats(
         &self,
         query: StatsQuery,
     ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError>;
 
-    /// What has broken away in the last `before_ms`; for a tenant, of its destinations.
+    /// Returns the anomalies of the last `before_ms`. For a tenant, only its destinations are
+    /// considered.
     async fn compare_stats(
         &self,
         before_ms: u64,
         tenant: Option<Name>,
     ) -> Result<Comparison, ClusterApiError>;
 
-    /// What was broken away when this node last looked, 30 s ago at most; from memory. `None` if it cannot tell.
+    /// Returns the anomalies found by this node's last periodic check (at most 30 s ago), or `None`
+    /// if unknown.
     fn breakaways(&self) -> Option<Vec<Breakaway>>;
 }

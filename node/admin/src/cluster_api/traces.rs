@@ -1,12 +1,13 @@
-//! Traces of calls.
+//! The part of [`super::ClusterApi`] for call traces.
 
 use async_trait::async_trait;
 use holdline_model::NodeId;
 use holdline_trace::{GatheredTraces, TraceQuestion};
 
-/// Traces lie with the nodes that saw them, so reading them needs no majority.
+/// Reads call traces. Each node stores the messages it handled, so no quorum is needed.
 #[async_trait]
 pub trait TraceApi: Send + Sync + 'static {
-    /// Asks all nodes at once, for 3 s at most; not those that were `silent` a moment ago.
+    /// Queries all nodes in parallel for up to 3 s, except the `silent` ones that have just failed
+    /// to respond.
     async fn traces(&self, question: &TraceQuestion, silent: &[NodeId]) -> GatheredTraces;
 }

@@ -1,4 +1,4 @@
-//! Tokens and the audit log: the real apply, over maps.
+//! Tokens and the audit log, using the real state machine over in-memory maps.
 
 
 use async_trait::async_trait;
@@ -16,12 +16,12 @@ use sha2::{Digest as _, Sha256};
 use super::{Fake, START};
 use crate::cluster_api::{AccessApi, ClusterApiError};
 
-/// It begins with a token `grafana`.
+/// The access state. It starts with a viewer token named `grafana`.
 #[derive(Debug)]
 pub struct FakeAccess(pub Mutex<MapState>);
 
 impl FakeAccess {
-    /// Makes a token; its secret.
+    /// Creates a token and returns its secret.
     pub fn grant(&self, name: &str, role: AccessRole, tenant: Option<&str>) -> String {
         let secret = format!("hlt_{name}");
         let token = ApiToken {
@@ -42,7 +42,7 @@ impl FakeAccess {
         let (at, command) =
             (LogPosition { index: 1, position: 0 }, Command::Access(command.into()));
         let reply = apply(&mut *self.0.lock(), at, &command, &mut Vec::new()).unwrap();
-        reply.entry().unwrap().map_err(ClusterApiError::Refused)
+        reply.entry().unwrap().map_err(ClusterApiError::Rejected)
     }
 }
 
@@ -70,7 +70,7 @@ impl AccessApi for Fake {
     }
 
     async fn change_access(&self, command: AccessCommand) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         self.access.apply(command)
     }
 
@@ -81,7 +81,7 @@ impl AccessApi for Fake {
     }
 
     async fn commit_audit(&self) -> Result<(), ClusterApiError> {
-        self.majority()
+        self.check_quorum()
     }
 
     async fn audit_log(&self) -> Result<AuditLog, ClusterApiError> {

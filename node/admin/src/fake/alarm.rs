@@ -1,4 +1,4 @@
-//! Alarms: the real apply, over maps.
+//! Alarms, using the real state machine over in-memory maps.
 
 
 use async_trait::async_trait;
@@ -10,17 +10,17 @@ use parking_lot::Mutex;
 
 use super::{Fake, START};
 use crate::alarm::{AlarmKind, NodeReport};
-use crate::cluster_api::{AlarmApi, ClusterApiError, ClusterFacts};
+use crate::cluster_api::{AlarmApi, ClusterApiError, ClusterStatus};
 
 /// The replicated state of alarms.
 #[derive(Debug, Default)]
 pub struct FakeAlarms(Mutex<MapState>);
 
 impl FakeAlarms {
-    /// Alarm 1 lasts, alarm 2 has ended; a receiver, and silence 1.
+    /// Adds active alarm 1, ended alarm 2, a receiver, and silence 1.
     pub(super) fn populate(&self) {
         let begin = vec![
-            AlarmKind::TrunkDown.finding("backup", "trunk backup gets no calls", "ask the carrier"),
+            AlarmKind::TrunkDown.finding("backup", "trunk backup gets no calls", "contact the carrier"),
             AlarmKind::NodeDown.finding("node-3", "node 3 is down", "start it"),
         ];
         let (end, receivers) = (vec![begin[1].key.clone()], ["pager".into()].into());
@@ -40,7 +40,7 @@ impl FakeAlarms {
         self.0.lock().keyed(&[]).unwrap().unwrap_or_default()
     }
 
-    /// Those after this one.
+    /// Returns the events after sequence number `after`.
     pub fn events(&self, after: u64) -> Vec<AlarmEvent> {
         let all = self.0.lock().scan_keyed(&(after + 1).to_be_bytes(), usize::MAX);
         all.unwrap().into_iter().map(|(_, event)| event).collect()
@@ -62,8 +62,8 @@ impl AlarmApi for Fake {
         Ok(newest_first.filter(|event| event.seq < before).take(limit).collect())
     }
 
-    fn quick_facts(&self) -> ClusterFacts {
-        super::cluster_facts()
+    fn quick_status(&self) -> ClusterStatus {
+        super::cluster_status()
     }
 
     fn alarm_report(&self) -> Option<NodeReport> {
@@ -71,7 +71,7 @@ impl AlarmApi for Fake {
     }
 
     async fn change_alarms(&self, command: AlarmCommand) -> Result<u64, ClusterApiError> {
-        self.majority()?;
-        self.alarms.apply(command).entry().unwrap().map_err(ClusterApiError::Refused)
+        self.check_quorum()?;
+        self.alarms.apply(command).entry().unwrap().map_err(ClusterApiError::Rejected)
     }
 }

@@ -1,4 +1,4 @@
-//! How the fake cluster keeps its call detail records.
+//! CDR retention, keys, backups and consistency of the fake cluster.
 
 use std::sync::atomic::Ordering;
 
@@ -7,7 +7,7 @@ use holdline_model::{CallId, Cdr, CdrId, CdrKeeping, CdrSink, Millis, Name, Reje
 
 use super::{Fake, LOG_INDEX, START};
 use crate::cluster_api::{
-    BackupApi, BackupStream, CdrApi, ClusterApiError, ConsistencyApi, KeyApi, KeyFacts,
+    BackupApi, BackupStream, CdrApi, ClusterApiError, ConsistencyApi, KeyApi, KeyStatus,
 };
 
 #[async_trait]
@@ -25,14 +25,14 @@ impl CdrApi for Fake {
         sink: Name,
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let mut keeping = self.keeping.lock();
         if let (Some(known), Some(named)) = (keeping.sink(&sink), cursor)
             && named < known.cursor
         {
             let committed = known.cursor;
             let rejection = Rejection::CursorGoesBack { sink, committed, named };
-            return Err(ClusterApiError::Refused(rejection));
+            return Err(ClusterApiError::Rejected(rejection));
         }
         keeping.sinks.retain(|known| known.name != sink);
         if let Some(cursor) = cursor {
@@ -50,7 +50,7 @@ impl CdrApi for Fake {
     }
 
     async fn purge_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         self.purges.fetch_add(1, Ordering::Relaxed);
         self.purgeable_cdrs(before, forced).await
     }
@@ -58,37 +58,37 @@ impl CdrApi for Fake {
 
 #[async_trait]
 impl KeyApi for Fake {
-    fn cluster_key(&self) -> KeyFacts {
-        let taken = ["0123456789abcdef", "fedcba9876543210"].map(str::to_owned);
-        KeyFacts { spoken: taken[0].clone(), taken: taken.into(), pending_nodes: self.dead.clone() }
+    fn cluster_key(&self) -> KeyStatus {
+        let accepted = ["0123456789abcdef", "fedcba9876543210"].map(str::to_owned);
+        KeyStatus { active: accepted[0].clone(), accepted: accepted.into(), pending_nodes: self.dead.clone() }
     }
 
-    async fn exchange_key(&self) -> Result<(), ClusterApiError> {
-        self.majority()
+    async fn rotate_key(&self) -> Result<(), ClusterApiError> {
+        self.check_quorum()
     }
 }
 
 #[async_trait]
 impl BackupApi for Fake {
     async fn back_up(&self) -> Result<BackupStream, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let backup = self.backup.lock();
         let (send, chunks) = tokio::sync::mpsc::channel(backup.len() / CHUNK + 1);
         for chunk in backup.chunks(CHUNK) {
-            // A stream that nobody reads to its end is cut off there.
+            // The channel has capacity for every chunk, so this cannot fail.
             let _ = send.try_send(Ok(axum::body::Bytes::copy_from_slice(chunk)));
         }
         Ok(chunks)
     }
 }
 
-/// Bytes of a piece of a backup: few, so that pieces end within frames.
+/// The backup chunk size. It is small, so that chunks end in the middle of frames.
 const CHUNK: usize = 1_000;
 
 #[async_trait]
 impl ConsistencyApi for Fake {
     async fn linearize(&self) -> Result<(), ClusterApiError> {
-        self.majority().map_err(|error| ClusterApiError::NotCurrent(Box::new(error)))?;
+        self.check_quorum().map_err(|error| ClusterApiError::NotCurrent(Box::new(error)))?;
         *self.old_limits.lock() = None;
         Ok(())
     }

@@ -5,7 +5,7 @@ use holdline_config::{ClusterKey, ConfigHistory, ConfigSeal};
 use holdline_model::{Name, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
-use crate::cluster_api::{ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome};
+use crate::cluster_api::{ClusterApiError, ConfigApi, ConfigChange, ConfigRevision, ConfigOutcome};
 
 impl Fake {
     fn history(&self) -> ConfigHistory {
@@ -16,7 +16,7 @@ impl Fake {
     }
 }
 
-/// One of each thing that nothing leads to.
+/// A configuration with one unreferenced resource of each kind.
 pub(super) const TEXT: &str = "[[trunk]]\nname = \"a\"\naddress = \"192.0.2.7:5060\"\n\
     [[trunk]]\nname = \"carrier-a\"\naddress = \"192.0.2.9:5060\"\n\
     [[deck]]\nname = \"carrier-a\"\n\
@@ -26,12 +26,12 @@ pub(super) const TEXT: &str = "[[trunk]]\nname = \"a\"\naddress = \"192.0.2.7:50
 
 #[async_trait]
 impl ConfigApi for Fake {
-    async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError> {
-        Ok(ConfigFacts::all(&self.history())?)
+    async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError> {
+        Ok(ConfigRevision::all(&self.history())?)
     }
 
-    async fn config(&self) -> Result<ConfigFacts, ClusterApiError> {
-        Ok(ConfigFacts::of(&self.history(), self.history().current())?)
+    async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
+        Ok(ConfigRevision::of(&self.history(), self.history().current())?)
     }
 
     async fn config_diff(
@@ -47,13 +47,13 @@ impl ConfigApi for Fake {
     }
 
     async fn change_config(&self, change: ConfigChange) -> Result<ConfigOutcome, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let history = self.history();
         let (outcome, plan) = change.plan(&history, "fra", START)?;
         if outcome.version > history.current() {
             let mut limits = self.limits.lock();
             if limits.settings().config != plan.command.limits {
-                limits.set(&plan.command.limits, START).map_err(ClusterApiError::Refused)?;
+                limits.set(&plan.command.limits, START).map_err(ClusterApiError::Rejected)?;
             }
             self.keeping.lock().keep_ms = plan.command.cdr_keep_ms;
             self.configs.lock().push(plan.command.config);
@@ -62,7 +62,7 @@ impl ConfigApi for Fake {
     }
 
     async fn confirm_config(&self, version: u64) -> Result<u64, ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         let mut configs = self.configs.lock();
         let current = configs.last().map_or(0, |config| config.version);
         match configs.last_mut().filter(|config| config.version == version) {
@@ -72,7 +72,7 @@ impl ConfigApi for Fake {
             }
             None => {
                 let named = version;
-                Err(ClusterApiError::Refused(Rejection::ConfigVersion { named, current }))
+                Err(ClusterApiError::Rejected(Rejection::ConfigVersion { named, current }))
             }
         }
     }

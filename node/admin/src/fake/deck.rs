@@ -10,7 +10,7 @@ use holdline_model::Name;
 
 use super::{Fake, START};
 use crate::cluster_api::{
-    ActiveDecks, ClusterApiError, ConfigApi as _, DeckApi, DeckFacts, DeckUpload, ImportedRates,
+    ActiveDecks, ClusterApiError, ConfigApi as _, DeckApi, ActiveDeck, DeckUpload, ImportedRates,
 };
 
 #[async_trait]
@@ -20,7 +20,7 @@ impl DeckApi for Fake {
         let (shared, _) = SharedConfig::from_toml(&newest.text, Path::new("")).unwrap();
         let decks = shared.decks.into_iter().map(|config| {
             let table = config.rates.map(|id| Arc::clone(&self.rates.lock()[&id]));
-            DeckFacts { config, table: table.unwrap_or_default() }
+            ActiveDeck { config, table: table.unwrap_or_default() }
         });
         Ok(ActiveDecks { version: newest.version, now: START, decks: decks.collect() })
     }
@@ -33,12 +33,12 @@ impl DeckApi for Fake {
     }
 
     async fn stage_rates(&self, _deck: Name, rates: &ImportedRates) -> Result<(), ClusterApiError> {
-        self.majority()?;
+        self.check_quorum()?;
         self.rates.lock().insert(rates.id, Arc::clone(&rates.table));
         Ok(())
     }
 }
 
-/// What was staged.
+/// The staged rates, by id.
 pub(super) type StagedRates =
     std::collections::BTreeMap<holdline_model::deck::RatesId, Arc<holdline_deck::RateTable>>;

@@ -1,4 +1,4 @@
-//! Diagnostics of the fake cluster: its hosts are well, and its test calls pass.
+//! Diagnostics of the fake cluster: its hosts are healthy, and its test calls pass.
 
 use async_trait::async_trait;
 use holdline_model::NodeId;

@@ -1,12 +1,12 @@
-//! What the node that answers knows of itself.
+//! The local status of the fake node.
 
 use holdline_model::NodeId;
 
-use crate::cluster_api::LocalFacts;
+use crate::cluster_api::LocalStatus;
 
-/// A node that is well.
-pub fn local_facts() -> LocalFacts {
-    LocalFacts {
+/// Returns the status of a healthy node.
+pub fn local_status() -> LocalStatus {
+    LocalStatus {
         node: NodeId(1),
         leader: Some(NodeId(1)),
         term: 3,

@@ -13,13 +13,13 @@ use holdline_guard::{TopDimension, TopList};
 use holdline_model::{Cidr, NodeId};
 
 use super::{Fake, START};
-use crate::cluster_api::{BanRequest, ClusterApiError, ProtectionApi, ProtectionFacts};
+use crate::cluster_api::{BanRequest, ClusterApiError, ProtectionApi, ProtectionStatus};
 
-/// Whether there is a token for a request.
+/// A scripted rate-limit decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FakeTokens {
     Here,
-    Asked,
+    Pending,
     Spent,
 }
 
@@ -29,13 +29,13 @@ fn counts() -> LeasedTokenCounts {
     LeasedTokenCounts { granted, taken, returned, rejected: whole(1), left }
 }
 
-/// Never banned in the fake cluster.
+/// A trusted prefix, which cannot be banned.
 pub const TRUSTED: &str = "192.0.2.0/24";
 
 #[async_trait]
 impl ProtectionApi for Fake {
-    fn protection(&self) -> ProtectionFacts {
-        ProtectionFacts {
+    fn protection(&self) -> ProtectionStatus {
+        ProtectionStatus {
             node: NodeId(1),
             now: START,
             overload: OverloadState::Limited { per_second: 450 },
@@ -62,7 +62,7 @@ impl ProtectionApi for Fake {
         let mut tokens = self.tokens.lock();
         match tokens.pop_front() {
             None | Some(FakeTokens::Here) => Allowed::Pass,
-            Some(FakeTokens::Asked) => Allowed::Wait(throttled(1_000)),
+            Some(FakeTokens::Pending) => Allowed::Wait(throttled(1_000)),
             Some(FakeTokens::Spent) => Allowed::Refused(throttled(2_400)),
         }
     }

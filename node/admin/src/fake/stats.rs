@@ -1,4 +1,5 @@
-//! Figures of the fake cluster: its records and calls, as of the end of the last record.
+//! Statistics of the fake cluster, computed from its CDRs and calls at the time when the last CDR
+//! ended.
 
 use async_trait::async_trait;
 use holdline_limit::ActiveCall;

@@ -20,7 +20,7 @@ impl TraceApi for Fake {
             let (trace, at) = (summary.trace, summary.started);
             if match question {
                 TraceQuestion::SearchTraces(search) => search.matches(&summary),
-                TraceQuestion::ReadTrace(asked, _) => *asked == trace,
+                TraceQuestion::ReadTrace(wanted, _) => *wanted == trace,
             } {
                 found.summaries.push(summary);
                 found.entries.extend(events(record).map(|event| TraceEntry { trace, at, event }));

@@ -1,4 +1,4 @@
-//! `/v1/alarms` and `/v1/silences`: what is wrong, what was, who sees to it, and what nobody is to be told.
+//! `/v1/alarms` and `/v1/silences`: active and ended alarms, acknowledgements and silences.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -15,14 +15,14 @@ use utoipa::IntoParams;
 use crate::alarm::{AlarmKind, Observation};
 use crate::cluster_api::ClusterApiError;
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, ChangeRefused, NotFound};
+use crate::problem::kind::{BadRequest, ChangeRejected, NotFound};
 use crate::view::{AlarmReceiverView, AlarmView, AlarmsView, PageView, SilenceView};
 use crate::{AdminOptions, Caller, Problem, health};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct AlarmPath {
-    /// Its number
+    /// The id
     #[param(value_type = u64, minimum = 1, example = 1)]
     id: String,
 }
@@ -31,10 +31,10 @@ pub(crate) struct AlarmPath {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AlarmHistoryQuery {
-    /// How many at most
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// The `next` of the page before
+    /// `next` from the previous page
     cursor: Option<u64>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct AlarmHistoryQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AcknowledgeQuery {
-    /// For colleagues: one line of up to 500 bytes
+    /// A note for other operators: one line of up to 500 bytes
     comment: Option<String>,
 }
 
@@ -52,35 +52,35 @@ pub(crate) struct AcknowledgeQuery {
 pub(crate) struct SilenceQuery {
     /// Only alarms of this kind
     kind: Option<String>,
-    /// Only alarms about this; with neither, all alarms
+    /// Only alarms with this subject; without `kind` and `subject`, all alarms are silenced
     subject: Option<String>,
-    /// For how long, in seconds
+    /// Duration of the silence, in seconds
     #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
     duration_s: Option<u64>,
-    /// For colleagues: one line of up to 500 bytes
+    /// A note for other operators: one line of up to 500 bytes
     comment: Option<String>,
 }
 
-/// The alarms that last, with silences and receivers; also without a majority
+/// List active alarms, silences and receivers; works without a quorum
 #[utoipa::path(
     get, path = "/v1/alarms", operation_id = "listAlarms", tag = "alarms",
-    responses((status = 200, description = "All of them; mind `warning`", body = AlarmsView)),
+    responses((status = 200, description = "The alarms; check `warning`", body = AlarmsView)),
 )]
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<AlarmsView>, Problem> {
     let api = &options.api;
     let is_current = api.linearize().await.is_ok();
-    let (table, facts) = (api.alarms().await?, api.quick_facts());
-    let (node, mut items, mut found) = (facts.served_by, Vec::new(), Vec::new());
+    let (table, cluster) = (api.alarms().await?, api.quick_status());
+    let (node, mut items, mut found) = (cluster.served_by, Vec::new(), Vec::new());
     let why = if is_current {
         None
     } else {
-        let cause = format!("node {node} reaches no leader that a majority follows");
-        found.push(AlarmKind::NoQuorum.finding("cluster", &cause, health::REGAIN_MAJORITY));
+        let cause = format!("node {node} cannot reach a leader with a quorum");
+        found.push(AlarmKind::NoQuorum.finding("cluster", &cause, health::RESTORE_QUORUM));
         Some(cause)
     };
     if why.is_some() {
         let own = api.alarm_report().map(|report| (node, report)).into_iter().collect();
-        found.extend(Observation::of_cluster(&facts, &own, &table).found);
+        found.extend(Observation::of_cluster(&cluster, &own, &table).found);
         let mut keys: BTreeSet<_> = table.active.iter().map(|it| &it.finding.key).collect();
         items.extend(found.iter().filter(|it| keys.insert(&it.key)).map(AlarmView::from));
     }
@@ -96,14 +96,14 @@ pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<Ala
         items,
         next: None,
         warning: why.map(|why| {
-            format!("{why}: alarms with a number may be out of date, and nobody was notified of the others")
+            format!("{why}: alarms with an id may be out of date, and no notifications were sent for the others")
         }),
         silences: table.silences.iter().map(|(id, it)| SilenceView::new(*id, it)).collect(),
         receivers: receivers.collect(),
     }))
 }
 
-/// The alarms that have ended, the last one first
+/// List ended alarms, newest first
 #[utoipa::path(
     get, path = "/v1/alarms/history", operation_id = "listEndedAlarms", tag = "alarms",
     params(AlarmHistoryQuery),
@@ -114,7 +114,8 @@ pub(crate) async fn history(
     QueryParams(query): QueryParams<AlarmHistoryQuery>,
 ) -> Result<Json<PageView<AlarmView>>, Problem> {
     let limit = params::limit(query.limit)?;
-    // An alarm has up to three events, and one that lasts up to two.
+    // An ended alarm has up to three events and an active one up to two, so this many events fill a
+    // page.
     let enough = 3 * (limit + 1) + 2 * AlarmTable::MAX_ACTIVE;
     let mut events = options.api.alarm_events(query.cursor.unwrap_or(u64::MAX), enough).await?;
     events.retain(|event| event.step == AlarmStep::Ended);
@@ -123,13 +124,13 @@ pub(crate) async fn history(
     Ok(Json(PageView { items: items.collect(), next }))
 }
 
-/// Say that you see to an alarm; it lasts until its cause is gone
+/// Acknowledge an alarm; it stays active until its cause is resolved
 #[utoipa::path(
     post, path = "/v1/alarms/{id}/ack", operation_id = "acknowledgeAlarm", tag = "alarms",
     params(AlarmPath, AcknowledgeQuery),
     responses(
         (status = 204, description = "Acknowledged"),
-        BadRequest, NotFound, ChangeRefused,
+        BadRequest, NotFound, ChangeRejected,
     ),
 )]
 pub(crate) async fn acknowledge(
@@ -142,28 +143,28 @@ pub(crate) async fn acknowledge(
     options.api.change_alarms(AlarmCommand::Acknowledge { id, note }).await?;
     let table = options.api.alarms().await?;
     let Some(alarm) = table.active.iter().find(|alarm| alarm.id == id) else {
-        return Err(NotFound::problem(format!("alarm {id} has ended, or never began"), SEE_LIST));
+        return Err(NotFound::problem(format!("alarm {id} is not active"), SEE_LIST));
     };
     match &alarm.acknowledged {
-        Some(first) if first.by != caller.name => Err(ChangeRefused::problem(
-            format!("{} has acknowledged alarm {id} already", first.by),
+        Some(first) if first.by != caller.name => Err(ChangeRejected::problem(
+            format!("{} has already acknowledged alarm {id}", first.by),
             SEE_LIST,
         )),
         Some(_) => {
-            caller.did([format!("acknowledged alarm {id}: {}", alarm.finding.cause)]);
+            caller.audit([format!("acknowledged alarm {id}: {}", alarm.finding.cause)]);
             Ok(StatusCode::NO_CONTENT)
         }
         None => Err(ClusterApiError::Undecided.into()),
     }
 }
 
-/// Notify nobody of some alarms for a time; replaces a silence of the same kind and subject
+/// Suppress notifications for matching alarms; replaces a silence with the same kind and subject
 #[utoipa::path(
     post, path = "/v1/silences", operation_id = "addSilence", tag = "alarms",
     params(SilenceQuery),
     responses(
-        (status = 201, description = "In force", body = SilenceView),
-        BadRequest, ChangeRefused,
+        (status = 201, description = "The silence", body = SilenceView),
+        BadRequest, ChangeRejected,
     ),
 )]
 pub(crate) async fn silence(
@@ -174,12 +175,12 @@ pub(crate) async fn silence(
     let duration_s = query.duration_s.unwrap_or(3_600);
     if !(1..=MAX_S).contains(&duration_s) {
         let detail = format!("for_s {duration_s} is out of range");
-        return Err(BadRequest::problem(detail, format!("give 1 to {MAX_S} seconds")));
+        return Err(BadRequest::problem(detail, format!("use 1 to {MAX_S} seconds")));
     }
     if let Some(word) = query.kind.as_deref().filter(|it| AlarmKind::from_word(it).is_none()) {
         let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
-        let detail = format!("there is no kind of alarm {:?}", params::shortened(word));
-        return Err(BadRequest::problem(detail, format!("name one of {}", known.join(", "))));
+        let detail = format!("unknown alarm kind {:?}", params::shortened(word));
+        return Err(BadRequest::problem(detail, format!("use one of {}", known.join(", "))));
     }
     let matcher = AlarmMatcher { kind: query.kind, subject: line("subject", query.subject)? };
     let note = note(&options, &caller, query.comment)?;
@@ -192,7 +193,7 @@ pub(crate) async fn silence(
     Ok((StatusCode::CREATED, Json(view)))
 }
 
-/// End a silence; alarms that began in it and still last are notified
+/// Remove a silence; notifications are sent for alarms that started during it and are still active
 #[utoipa::path(
     delete, path = "/v1/silences/{id}", operation_id = "removeSilence", tag = "alarms",
     params(AlarmPath),
@@ -205,7 +206,7 @@ pub(crate) async fn unsilence(
 ) -> Result<StatusCode, Problem> {
     let id: u64 = params::parse("id", &path.id, "7")?;
     let Some(silence) = options.api.alarms().await?.silences.remove(&id) else {
-        return Err(NotFound::problem(format!("there is no silence {id}"), SEE_LIST));
+        return Err(NotFound::problem(format!("silence {id} does not exist"), SEE_LIST));
     };
     options.api.change_alarms(AlarmCommand::Unsilence { id, at: options.api.now() }).await?;
     caller.changed("silence", &SilenceView::new(id, &silence), &());
@@ -221,13 +222,13 @@ fn note(
     Ok(OperatorNote { by: caller.name.clone(), at: options.api.now(), comment })
 }
 
-/// A text that other people's terminals will show.
+/// Validates text that will be shown in other operators' terminals.
 fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
     let max = AlarmTable::MAX_TEXT_BYTES;
     match text {
         Some(text) if text.len() > max || text.contains(char::is_control) => {
-            let detail = format!("{name} is too long, or has control characters");
-            Err(BadRequest::problem(detail, format!("write one line of up to {max} bytes")))
+            let detail = format!("{name} is too long or contains control characters");
+            Err(BadRequest::problem(detail, format!("use one line of up to {max} bytes")))
         }
         text => Ok(text),
     }
@@ -235,5 +236,5 @@ fn line(name: &str, text: Option<String>) -> Result<Option<String>, Problem> {
 
 const SEE_LIST: &str = "see holdline alarm list";
 
-/// A year.
+/// The longest silence: one year.
 const MAX_S: u64 = 366 * 86_400;

@@ -1,4 +1,4 @@
-//! `GET /v1/audit`, `GET` and `PUT /v1/audit/retention`: the audit log in pages, and what is kept of it.
+//! `/v1/audit` and `/v1/audit/retention`: the audit log and its retention.
 
 use axum::Json;
 use axum::extract::State;
@@ -9,39 +9,39 @@ use utoipa::IntoParams;
 
 use crate::params::{self, QueryParams};
 use crate::problem::kind::BadRequest;
-use crate::view::{AuditEntryView, AuditLogView, PageView, words};
+use crate::view::{AuditEntryView, AuditLogView, PageView, enums};
 use crate::{AdminOptions, Caller, ClusterApi, Problem, auth};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AuditQuery {
-    /// Only this kind
-    #[param(value_type = Option<words::AuditEntryKind>, inline)]
+    /// Only entries of this kind
+    #[param(value_type = Option<enums::AuditEntryKind>, inline)]
     kind: Option<AuditKind>,
-    /// Only what the token of this name did
+    /// Only entries of the token with this name
     actor: Option<String>,
     /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
     since: Option<String>,
-    /// Only what happened then or later: RFC 3339, or milliseconds since 1970
+    /// Only entries at or after this time: RFC 3339, a date, or Unix milliseconds
     from: Option<String>,
-    /// Only what happened before
+    /// Only entries before this time
     to: Option<String>,
-    /// Begin with the newest
+    /// Return the newest entries first
     #[serde(default)]
     reverse: bool,
-    /// Items on the page, at most
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// The last page's `next`, or the `seq` of the last entry that you have
+    /// `next` from the previous page, or the `seq` of the last entry received
     cursor: Option<String>,
 }
 
-/// The audit log, in its order; for a tenant's admin what that tenant's tokens did
+/// List audit log entries; a tenant's admin sees only the entries of that tenant's tokens
 #[utoipa::path(
     get, path = "/v1/audit", operation_id = "listAudit", tag = "access", params(AuditQuery),
     responses(
-        (status = 200, description = "A page; it may be short although `next` is set",
+        (status = 200, description = "A page, which may be short although `next` is set",
             body = PageView<AuditEntryView>),
         BadRequest,
     ),
@@ -56,12 +56,13 @@ pub(crate) async fn list(
     let cursor = query.cursor.as_deref().map(|text| params::parse("cursor", text, "4711"));
     let mut cursor: Option<u64> = cursor.transpose()?;
     let is_wanted = |event: &AuditEvent| {
-        caller.sees(&event.tenant)
+        caller.can_see(&event.tenant)
             && query.actor.as_ref().is_none_or(|actor| *actor == event.actor)
             && from.is_none_or(|from| from <= event.at)
             && to.is_none_or(|to| event.at < to)
     };
-    // Whoever has just changed something here sees its result; a stale answer does without.
+    // Lets a client see the result of a change that it has just made. Without a quorum the request
+    // proceeds anyway.
     let caught_up = async { options.api.commit_audit().await.and(options.api.linearize().await) };
     let _best_effort = tokio::time::timeout(auth::CATCH_UP, caught_up).await;
     let mut items = Vec::new();
@@ -82,7 +83,7 @@ pub(crate) async fn list(
     Ok(Json(PageView { items, next: cursor.map(|seq| seq.to_string()) }))
 }
 
-/// The entries that follow the cursor, of the chains together.
+/// Returns the next entries after the cursor, merged from all requested chains.
 async fn chunk(
     api: &dyn ClusterApi,
     query: &AuditQuery,
@@ -92,7 +93,8 @@ async fn chunk(
         true => (ScanOrder::Backward, cursor.unwrap_or(u64::MAX)),
         false => (ScanOrder::Forward, cursor.unwrap_or(0).saturating_add(1)),
     };
-    // What is appended meanwhile would be seen in one chain, and missed in that before.
+    // Fix the upper bound first. Otherwise an entry appended meanwhile could be seen in one chain
+    // while an earlier one is missed in another.
     let last = api.audit_log().await?.last;
     let bound = bound.min(last + 1);
     let mut entries = Vec::new();
@@ -105,10 +107,10 @@ async fn chunk(
     Ok(entries)
 }
 
-/// How long the audit log is kept, and both ends of its hash chains
+/// Show the audit log's retention and both ends of each hash chain
 #[utoipa::path(
     get, path = "/v1/audit/retention", operation_id = "getAuditRetention", tag = "access",
-    responses((status = 200, description = "As it stands", body = AuditLogView)),
+    responses((status = 200, description = "The retention", body = AuditLogView)),
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
@@ -120,19 +122,19 @@ pub(crate) async fn show(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AuditRetentionQuery {
-    /// For how many seconds entries are kept; as before if not given
+    /// How long entries are retained, in seconds; unchanged if omitted
     #[param(minimum = 86_400, maximum = 3153600000u64)]
     retention_s: Option<u64>,
-    /// How many MiB of each kind, at most; as before if not given
+    /// Maximum size per kind of entry, in MiB; unchanged if omitted
     #[param(minimum = 1, maximum = 1024)]
     max_mib: Option<u64>,
 }
 
-/// Set how long the audit log is kept, and how large it gets
+/// Set the audit log's retention period and maximum size
 #[utoipa::path(
     put, path = "/v1/audit/retention", operation_id = "setAuditRetention", tag = "access",
     params(AuditRetentionQuery),
-    responses((status = 200, description = "As it stands now", body = AuditLogView), BadRequest),
+    responses((status = 200, description = "The new retention", body = AuditLogView), BadRequest),
 )]
 pub(crate) async fn retain(
     State(options): State<AdminOptions>,
@@ -145,7 +147,7 @@ pub(crate) async fn retain(
         max_bytes: query.max_mib.map_or(old.max_bytes, |mib| mib.saturating_mul(1 << 20)),
     };
     if !new.is_within_bounds() {
-        let next_step = "keep it for 1 to 36500 days, and 1 to 1024 MiB of each kind";
+        let next_step = "use 1 to 36500 days, and 1 to 1024 MiB";
         return Err(BadRequest::problem("the retention is out of range", next_step));
     }
     options.api.change_access(AccessCommand::RetainAudit(new)).await?;
@@ -153,6 +155,6 @@ pub(crate) async fn retain(
     show(State(options)).await
 }
 
-/// Entries that are read at once, and how often for one page.
+/// Entries per read, and the maximum number of reads per page.
 const CHUNK: usize = 256;
 const CHUNKS: usize = 128;

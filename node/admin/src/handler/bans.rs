@@ -1,4 +1,4 @@
-//! `GET /v1/bans`, `POST` and `DELETE /v1/bans/{cidr}`: blocks of addresses that are turned away.
+//! `/v1/bans`: banned IP addresses and CIDR prefixes.
 
 use axum::Json;
 use axum::extract::State;
@@ -17,7 +17,7 @@ use crate::{AdminOptions, Caller, Problem};
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct BanPath {
-    /// An address, or a block such as 192.0.2.0/24 with the slash written as %2F
+    /// An IP address, or a CIDR prefix such as 192.0.2.0/24 with the slash encoded as %2F
     #[param(example = "198.51.100.7")]
     cidr: String,
 }
@@ -32,10 +32,10 @@ impl BanPath {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct BanQuery {
-    /// For how long, in seconds
+    /// Duration of the ban, in seconds
     #[param(minimum = 1, maximum = 31_622_400, default = 3600)]
     duration_s: Option<u64>,
-    /// `new`: everything but calls that are up and emergency calls; `all`: everything
+    /// `new` drops everything except in-dialog messages and emergency calls; `all` drops everything
     #[serde(default)]
     #[param(inline)]
     scope: BanExtent,
@@ -50,22 +50,22 @@ enum BanExtent {
     All,
 }
 
-/// Who is turned away: all bans in force, by block
+/// List active bans
 #[utoipa::path(
     get, path = "/v1/bans", operation_id = "listBans", tag = "protection",
-    responses((status = 200, description = "All in force", body = PageView<BanView>)),
+    responses((status = 200, description = "All active bans", body = PageView<BanView>)),
 )]
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Json<PageView<BanView>> {
     let items = options.api.bans().iter().map(BanView::from).collect();
     Json(PageView { items, next: None })
 }
 
-/// Turn a block of addresses away, at all nodes
+/// Ban an IP address or CIDR prefix on all nodes
 #[utoipa::path(
     post, path = "/v1/bans/{cidr}", operation_id = "addBan", tag = "protection",
     params(BanPath, BanQuery),
     responses(
-        (status = 201, description = "Banned here; the other nodes know within about a second",
+        (status = 201, description = "The ban; other nodes apply it within about a second",
             body = BanView),
         BadRequest, TrustedPeer, TooManyBans,
     ),
@@ -80,7 +80,7 @@ pub(crate) async fn add(
     let duration_s = query.duration_s.unwrap_or(DEFAULT_S);
     if !(1..=MAX_S).contains(&duration_s) {
         let detail = format!("for_s {duration_s} is out of range");
-        return Err(BadRequest::problem(detail, format!("give 1 to {MAX_S} seconds")));
+        return Err(BadRequest::problem(detail, format!("use 1 to {MAX_S} seconds")));
     }
     let scope = match query.scope {
         BanExtent::New => BanScope::New,
@@ -91,7 +91,7 @@ pub(crate) async fn add(
     Ok((StatusCode::CREATED, Json(BanView::from(&ban))))
 }
 
-/// Lift a ban, at all nodes
+/// Remove a ban from all nodes
 #[utoipa::path(
     delete, path = "/v1/bans/{cidr}", operation_id = "removeBan", tag = "protection",
     params(BanPath),
@@ -110,5 +110,5 @@ pub(crate) async fn remove(
 
 const DEFAULT_S: u64 = 3_600;
 
-/// A year.
+/// The longest ban: one year.
 const MAX_S: u64 = 366 * 86_400;

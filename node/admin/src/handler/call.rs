@@ -1,4 +1,5 @@
-//! `GET` and `DELETE /v1/calls/{id}`: one call. An id is good for ever: of a call that has ended its record is shown.
+//! `/v1/calls/{id}`: one call. The id stays valid after the call has ended, because the CDR is then
+//! used.
 
 use axum::Json;
 use axum::extract::State;
@@ -11,7 +12,7 @@ use crate::problem::kind::{BadRequest, NotFound};
 use crate::view::CallDetailView;
 use crate::{AdminOptions, Caller, Problem};
 
-/// One call, up or over: both legs, owners and deadlines; 32 s after its end what its record says
+/// Show a call's legs, owners and deadlines; 32 s after it ends, only the data in its CDR remains
 #[utoipa::path(
     get, path = "/v1/calls/{id}", operation_id = "showCall", tag = "calls", params(CallPath),
     responses((status = 200, description = "The call", body = CallDetailView), BadRequest, NotFound),
@@ -23,21 +24,21 @@ pub(crate) async fn show(
 ) -> Result<Json<CallDetailView>, Problem> {
     let call = path.call()?;
     if let Some((record, slot)) = options.api.call(call).await?
-        && caller.sees(&record.admission.tenant)
+        && caller.can_see(&record.admission.tenant)
     {
         return Ok(Json(CallDetailView::new(&record, slot.as_ref())));
     }
-    let cdr = options.api.cdr_of(call).await?.filter(|cdr| caller.sees(&cdr.tenant));
+    let cdr = options.api.cdr_of(call).await?.filter(|cdr| caller.can_see(&cdr.tenant));
     let cdr = cdr.ok_or(ClusterApiError::UnknownCall(call))?;
     Ok(Json(CallDetailView::from(&cdr)))
 }
 
-/// Hang up both sides; the CDR says that an administrator did it
+/// Hang up both legs of a call; its CDR records `admin` in `hangup_by`
 #[utoipa::path(
     delete, path = "/v1/calls/{id}", operation_id = "hangUpCall", tag = "calls", params(CallPath),
     responses(
-        (status = 202, description = "Its owner has been told"),
-        (status = 204, description = "It was over already"),
+        (status = 202, description = "The call's owner has accepted the request"),
+        (status = 204, description = "The call had already ended"),
         BadRequest, NotFound,
     ),
 )]
@@ -47,16 +48,16 @@ pub(crate) async fn hang_up(
     PathParams(path): PathParams<CallPath>,
 ) -> Result<StatusCode, Problem> {
     let call = path.call()?;
-    match options.api.call(call).await?.filter(|(it, _)| caller.sees(&it.admission.tenant)) {
+    match options.api.call(call).await?.filter(|(it, _)| caller.can_see(&it.admission.tenant)) {
         Some((record, _)) if record.phase != Phase::Finished => {}
         Some(_) => return Ok(StatusCode::NO_CONTENT),
-        None if options.api.cdr_of(call).await?.is_some_and(|cdr| caller.sees(&cdr.tenant)) => {
+        None if options.api.cdr_of(call).await?.is_some_and(|cdr| caller.can_see(&cdr.tenant)) => {
             return Ok(StatusCode::NO_CONTENT);
         }
         None => return Err(ClusterApiError::UnknownCall(call).into()),
     }
     options.api.hang_up(call).await?;
-    caller.did([format!("call {call} is hung up")]);
-    tracing::info!(event = "call.hung_up", %call, "an administrator hangs up a call");
+    caller.audit([format!("hung up call {call}")]);
+    tracing::info!(event = "call.hung_up", %call, "call hung up by an administrator");
     Ok(StatusCode::ACCEPTED)
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/calls`: calls by state, trunk and tenant, in pages.
+//! `GET /v1/calls`: the paged list of calls.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use crate::{AdminOptions, Caller, Problem};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct CallsQuery {
-    /// Which calls: `up` are all but `finished` ones, which are shown for 32 s
+    /// Only calls in this state; `active` is all except `finished`, which are listed for 32 s
     #[serde(default)]
     #[param(inline)]
     state: CallState,
@@ -26,12 +26,12 @@ pub(crate) struct CallsQuery {
     trunk: Option<String>,
     /// Only this tenant's calls
     tenant: Option<String>,
-    /// Only calls from or to this number, or with a * at the end all that begin so
+    /// Only calls from or to this number; a trailing * matches a prefix
     number: Option<String>,
-    /// Items on the page, at most
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// The last page's `next`
+    /// `next` from the previous page
     cursor: Option<String>,
 }
 
@@ -48,11 +48,11 @@ enum CallState {
     Any,
 }
 
-/// Calls, by id
+/// List calls, ordered by id
 #[utoipa::path(
     get, path = "/v1/calls", operation_id = "listCalls", tag = "calls", params(CallsQuery),
     responses(
-        (status = 200, description = "A page; it may be short although `next` is set",
+        (status = 200, description = "A page, which may be short although `next` is set",
             body = PageView<CallView>),
         BadRequest,
     ),
@@ -63,7 +63,7 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<CallsQuery>,
 ) -> Result<Json<PageView<CallView>>, Problem> {
     let mut query = query.read()?;
-    query.tenant = caller.narrow(query.tenant)?;
+    query.tenant = caller.resolve_tenant(query.tenant)?;
     let page = options.api.calls(&query).await?;
     let slots: BTreeMap<_, _> =
         options.api.slots().await?.into_iter().map(|slot| (slot.slot, slot)).collect();

@@ -1,13 +1,11 @@
-//! `GET /v1/cdrs/export`: all call detail records that are asked for, as one stream of lines: JSON or
-//! CSV, in the order of the log.
+//! `GET /v1/cdrs/export`: streams the matching CDRs in log order, as JSON Lines or CSV.
 //!
-//! It is read a page at a time, and no page before the client has taken the one before: memory is
-//! bounded whatever is exported, and however slowly it is taken. An export is resumed after the last
-//! complete line that the client has, with its id as `after`, at any node. A stream that breaks off
-//! ends without the last chunk of HTTP, so it is not mistaken for a complete one.
+//! The next page is read only after the client has consumed the previous one, so memory use is
+//! bounded. A client resumes on any node by passing the id of its last complete line as `after`. An
+//! aborted stream lacks HTTP's final chunk, so it cannot be mistaken for a complete one.
 //!
-//! Exports must not disturb calls: there are few at a time, each is paced, and what reads the disk
-//! runs beside the threads that serve calls.
+//! Exports must not disturb calls: their number and rate are limited, and disk reads run off the
+//! threads that serve calls.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,27 +27,28 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::cluster_api::{ClusterApi, ClusterApiError, Page};
 use crate::params::{self, QueryParams};
-use crate::problem::kind::{BadRequest, NotAvailable, RecordsGone};
+use crate::problem::kind::{BadRequest, Unavailable, RecordsGone};
 use crate::view::{CSV_HEADER, CdrView, RESTORED_HEADER};
 use crate::{AdminLimits, AdminOptions, Caller, Problem};
 
-/// The exports that may run at a time. Clones share them.
+/// Limits the number of concurrent exports. Clones share the state.
 #[derive(Clone, Debug)]
 pub(crate) struct Exports {
     running: Arc<Mutex<RunningExports>>,
     limits: AdminLimits,
 }
 
-/// By number: when their client last took something.
+/// When the client of each running export last read data, by export number.
 #[derive(Debug, Default)]
 struct RunningExports {
     last: u64,
     taken_at: BTreeMap<u64, Instant>,
 }
 
-/// An export's place among those. It loses it to another one when its client takes nothing for [`IDLE`].
+/// The right to run one export. A new export may take it over once the client has read nothing for
+/// [`IDLE`].
 #[derive(Debug)]
-struct ExportPlace {
+struct ExportPermit {
     exports: Exports,
     number: u64,
 }
@@ -59,7 +58,7 @@ impl Exports {
         Self { running: Arc::default(), limits }
     }
 
-    fn begin(&self) -> Result<ExportPlace, Problem> {
+    fn begin(&self) -> Result<ExportPermit, Problem> {
         let mut running = self.running.lock();
         if running.taken_at.len() >= self.limits.exports {
             let idle = running.taken_at.iter().min_by_key(|(_, at)| **at);
@@ -70,28 +69,28 @@ impl Exports {
         running.last += 1;
         let number = running.last;
         running.taken_at.insert(number, Instant::now());
-        Ok(ExportPlace { exports: self.clone(), number })
+        Ok(ExportPermit { exports: self.clone(), number })
     }
 
     fn busy(&self) -> Problem {
         holdline_metrics::admin_requests_rejected_total("exports").increment(1);
-        let detail = format!("{} exports are running at this node", self.limits.exports);
-        NotAvailable::problem(detail, "wait for one to end, or ask another node")
+        let detail = format!("this node is at its limit of {} concurrent exports", self.limits.exports);
+        Unavailable::problem(detail, "wait for one to finish, or try another node")
     }
 }
 
-impl ExportPlace {
-    /// The client has taken what there was.
+impl ExportPermit {
+    /// Records that the client has read the previous page. Fails if the export has been evicted.
     fn take(&self) -> Result<(), ClusterApiError> {
         let mut running = self.exports.running.lock();
         let taken_at =
-            running.taken_at.get_mut(&self.number).ok_or(ClusterApiError::TookTooLong)?;
+            running.taken_at.get_mut(&self.number).ok_or(ClusterApiError::ExportEvicted)?;
         *taken_at = Instant::now();
         Ok(())
     }
 }
 
-impl Drop for ExportPlace {
+impl Drop for ExportPermit {
     fn drop(&mut self) {
         self.exports.running.lock().taken_at.remove(&self.number);
     }
@@ -101,25 +100,25 @@ impl Drop for ExportPlace {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ExportQuery {
-    /// A JSON object a line, or CSV; CSV begins with a line of column names unless `after` is given
+    /// JSON Lines or CSV; CSV starts with a header line unless `after` is set
     #[serde(default)]
     #[param(inline)]
     format: ExportFormat,
-    /// Only records after this one: an id
+    /// Only CDRs after the one with this id
     after: Option<String>,
     /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
     since: Option<String>,
-    /// Only calls that ended then or later: RFC 3339, or milliseconds since 1970
+    /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds
     from: Option<String>,
-    /// Only calls that ended before
+    /// Only calls that ended before this time
     to: Option<String>,
     /// Only this tenant's calls
     tenant: Option<String>,
-    /// Only calls from this number, or with a * at the end from all that begin so
+    /// Only calls from this number; a trailing * matches a prefix
     caller: Option<String>,
-    /// Only calls to this number, or with a * at the end to all that begin so
+    /// Only calls to this number; a trailing * matches a prefix
     callee: Option<String>,
-    /// Records at most; all if not given
+    /// Maximum number of CDRs; unlimited if omitted
     limit: Option<u64>,
 }
 
@@ -132,18 +131,18 @@ enum ExportFormat {
     Csv,
 }
 
-/// All call detail records that are asked for, as a stream of lines
+/// Stream CDRs as JSON Lines or CSV
 ///
-/// In the order of the log. Resume with the id of the last complete line as `after`, at any node; a
-/// stream that breaks off ends without HTTP's last chunk.
+/// CDRs are in log order. To resume, on any node, pass the id of the last complete line as `after`.
+/// An aborted stream lacks HTTP's final chunk.
 #[utoipa::path(
     get, path = "/v1/cdrs/export", operation_id = "exportCdrs", tag = "cdrs", params(ExportQuery),
     responses(
-        (status = 200, description = "The records",
+        (status = 200, description = "The CDRs",
             content((String = "application/x-ndjson"), (String = "text/csv")),
-            headers(("holdline-restored" = String, description = "Only if the cluster was restored from a backup since \
-                `after`: the generation of its ids now. Records that were not in the backup are lost, and calls \
-                that were up in it have a record anew"))),
+            headers(("holdline-restored" = String, description = "Set only if the cluster has been restored from a backup since `after`: the \
+             current generation of CDR ids. CDRs that were not in the backup are lost, and \
+             calls that were active in it get a new CDR"))),
         BadRequest, RecordsGone,
     ),
 )]
@@ -153,14 +152,14 @@ pub(crate) async fn export(
     Extension(exports): Extension<Exports>,
     QueryParams(query): QueryParams<ExportQuery>,
 ) -> Result<Response, Problem> {
-    let place = exports.begin()?;
+    let permit = exports.begin()?;
     let after = query.after.as_deref();
     let after = after.map(|text| params::parse::<CdrId>("after", text, "4711.0")).transpose()?;
     let (from, to) = params::time_range(options.api.now(), query.since.as_deref(), query.from.as_deref(), query.to.as_deref())?;
     let pages = CdrQuery {
         ended_from: from,
         ended_before: to,
-        tenant: caller.narrow(query.tenant.map(Into::into))?,
+        tenant: caller.resolve_tenant(query.tenant.map(Into::into))?,
         caller: params::number("caller", query.caller.as_deref())?,
         callee: params::number("callee", query.callee.as_deref())?,
         after,
@@ -178,9 +177,10 @@ pub(crate) async fn export(
         bytes_per_s: exports.limits.export_bytes_per_s,
         free_at: Instant::now(),
         ended: false,
-        place,
+        permit,
     };
-    // The first page comes before the status, so that what goes wrong at once is a problem.
+    // Read the first page before sending the status, so that an immediate failure is reported as a
+    // problem.
     let head = if after.is_none() && query.format == ExportFormat::Csv { CSV_HEADER } else { "" };
     let first = export.page().await?;
     let first = Bytes::from([head.as_bytes(), &first].concat());
@@ -196,35 +196,36 @@ pub(crate) async fn export(
     Ok(([(header::CONTENT_TYPE, kind)], restored, Body::from_stream(body)).into_response())
 }
 
-/// An export on its way.
+/// The state of a running export.
 struct CdrExport {
     api: Arc<dyn ClusterApi>,
-    /// The next page.
+    /// The query for the next page.
     pages: CdrQuery,
     format: ExportFormat,
-    /// Records that may still be sent.
+    /// How many more CDRs may be sent.
     left: u64,
     bytes_per_s: u64,
     /// When the next page may be sent.
     free_at: Instant,
     ended: bool,
-    place: ExportPlace,
+    permit: ExportPermit,
 }
 
 impl CdrExport {
-    /// The next chunk, in its time; nothing at the end.
+    /// Waits for the rate limit and returns the next chunk, or `None` at the end.
     async fn next(&mut self) -> Option<Result<Bytes, ClusterApiError>> {
         while !self.ended {
             tokio::time::sleep_until(self.free_at).await;
             match self.page().await {
-                // A page of a narrow selection may be empty, and there is more all the same.
+                // With a selective filter a page can be empty although more CDRs follow.
                 Ok(page) if page.is_empty() => {}
                 Ok(page) => return Some(Ok(page.into())),
                 Err(error) => {
-                    // The body breaks off: all that can be said after a status of 200.
+                    // The 200 has been sent, so aborting the body is the only way to signal the
+                    // error.
                     tracing::warn!(
                         event = "cdr.export_interrupted", %error,
-                        "an export of call detail records broke off"
+                        "CDR export aborted"
                     );
                     self.ended = true;
                     return Some(Err(error));
@@ -240,7 +241,7 @@ impl CdrExport {
         if self.ended {
             return Ok(Vec::new());
         }
-        self.place.take()?;
+        self.permit.take()?;
         let began = Instant::now();
         let Page { items, next } = self.api.cdrs(&CdrQuery { limit, ..self.pages.clone() }).await?;
         self.left -= items.len() as u64;
@@ -249,7 +250,7 @@ impl CdrExport {
         let lines = self.format.lines(&items)?;
         holdline_metrics::cdrs_exported_total().increment(items.len() as u64);
         let pause = (lines.len() as u64).saturating_mul(1_000_000) / self.bytes_per_s.max(1);
-        // At least as long as the page took to read, so that an export never has a core for itself.
+        // Pause at least as long as the read took, so that an export uses at most half a core.
         let took = began.elapsed();
         self.free_at = Instant::now() + Duration::from_micros(pause).saturating_sub(took).max(took);
         Ok(lines)
@@ -271,11 +272,11 @@ impl ExportFormat {
     }
 }
 
-/// How long a client may take nothing before another may have its place.
+/// How long a client may stall before its export can be evicted.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// Records read at a time: some 100 KiB, and a fraction of a millisecond to be written as text.
+/// CDRs per read: about 100 KiB, which takes under a millisecond to format.
 const PAGE: usize = 128;
 
-/// What a line takes about, in bytes.
+/// The approximate length of a line, in bytes.
 const LINE: usize = 768;

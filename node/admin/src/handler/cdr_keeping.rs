@@ -13,20 +13,20 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, se
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{self, PathParams, QueryParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, CdrsHeld, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
+    BadRequest, CdrsHeld, ConfigChanged, InvalidConfig, Lockout, NotFound, PreconditionFailed,
 };
 use crate::view::time::{self, Timestamp};
 use crate::{AdminOptions, Caller, Problem};
 
-/// How long CDRs are kept, and how far each consumer has come
+/// Show the CDR retention period and each sink's cursor
 #[utoipa::path(
     get, path = "/v1/cdrs/retention", operation_id = "getCdrRetention", tag = "cdrs",
-    responses((status = 200, description = "As it stands", body = CdrKeepingView)),
+    responses((status = 200, description = "The retention", body = CdrRetentionView)),
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
-) -> Result<Json<CdrKeepingView>, Problem> {
-    Ok(Json(CdrKeepingView::from(&options.api.cdr_keeping().await?)))
+) -> Result<Json<CdrRetentionView>, Problem> {
+    Ok(Json(CdrRetentionView::from(&options.api.cdr_keeping().await?)))
 }
 
 /// Replace the `[retention]` section of the configuration
@@ -38,7 +38,7 @@ pub(crate) async fn show(
     request_body(content = Object, description = "The keys of the `[retention]` section", example = json!({"cdrs": "365d"})),
     responses(
         (status = 200, description = "The changes and the new version", body = ConfigChangedView),
-        BadRequest, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+        BadRequest, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
     ),
 )]
 pub(crate) async fn retain(
@@ -54,23 +54,23 @@ pub(crate) async fn retain(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct PurgeQuery {
-    /// Those of calls that ended before: RFC 3339, or milliseconds since 1970
+    /// Purge the CDRs of calls that ended before this time: RFC 3339, a date, or Unix milliseconds
     #[param(example = "2026-11-23T00:02:00Z")]
     before: String,
-    /// Whatever consumers have not come so far
+    /// Also purge CDRs that a sink has not consumed
     #[param(default = false)]
     #[serde(default)]
     force: bool,
-    /// Only say how many would go
+    /// Only count the CDRs that would be purged
     #[param(default = false)]
     #[serde(default)]
     dry_run: bool,
 }
 
-/// Purge the oldest CDRs now, as far as every consumer has come, or in any case
+/// Purge old CDRs now, up to the slowest sink's cursor unless forced
 #[utoipa::path(
     post, path = "/v1/cdrs/purge", operation_id = "purgeCdrs", tag = "cdrs", params(PurgeQuery),
-    responses((status = 200, description = "How many went", body = PurgedView), BadRequest, CdrsHeld),
+    responses((status = 200, description = "The number of purged CDRs", body = PurgedView), BadRequest, CdrsHeld),
 )]
 pub(crate) async fn purge(
     State(options): State<AdminOptions>,
@@ -82,13 +82,13 @@ pub(crate) async fn purge(
         let purged = options.api.purgeable_cdrs(before, query.force).await?;
         return Ok(Json(PurgedView { purged }));
     }
-    let purged = options.api.purge_cdrs(before, query.force).await.map_err(refused)?;
-    caller.did([format!("call detail records purged: {purged}")]);
+    let purged = options.api.purge_cdrs(before, query.force).await.map_err(to_problem)?;
+    caller.audit([format!("purged {purged} CDRs")]);
     tracing::info!(
         event = "cdr.purge_requested",
         purged,
         forced = query.force,
-        "an administrator purges CDRs"
+        "CDRs purged by an administrator"
     );
     Ok(Json(PurgedView { purged }))
 }
@@ -96,15 +96,15 @@ pub(crate) async fn purge(
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct SinkPath {
-    /// The consumer's name
+    /// The sink's name
     #[param(max_length = 64, example = "billing")]
     name: String,
 }
 
-/// How far one consumer has come
+/// Show a CDR sink's cursor
 #[utoipa::path(
     get, path = "/v1/cdrs/sinks/{name}", operation_id = "getCdrSink", tag = "cdrs", params(SinkPath),
-    responses((status = 200, description = "The consumer", body = CdrSinkView), NotFound),
+    responses((status = 200, description = "The sink", body = CdrSinkView), NotFound),
 )]
 pub(crate) async fn sink(
     State(options): State<AdminOptions>,
@@ -118,16 +118,16 @@ pub(crate) async fn sink(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct CursorQuery {
-    /// The id of that CDR
+    /// The id of the last CDR that the sink has processed
     #[param(example = "4701.0")]
     cursor: String,
 }
 
-/// A consumer has dealt with a CDR and all before it; the first time makes it known
+/// Commit a sink's cursor, creating the sink if necessary
 #[utoipa::path(
     put, path = "/v1/cdrs/sinks/{name}", operation_id = "setCdrCursor", tag = "cdrs",
     params(SinkPath, CursorQuery),
-    responses((status = 200, description = "The consumer", body = CdrSinkView), BadRequest, CdrsHeld),
+    responses((status = 200, description = "The sink", body = CdrSinkView), BadRequest, CdrsHeld),
 )]
 pub(crate) async fn set_cursor(
     State(options): State<AdminOptions>,
@@ -136,11 +136,11 @@ pub(crate) async fn set_cursor(
 ) -> Result<Json<CdrSinkView>, Problem> {
     let cursor = params::parse::<CdrId>("cursor", &query.cursor, "4711.0")?;
     let sink = sink_name(&name)?;
-    options.api.set_cdr_cursor(sink, Some(cursor)).await.map_err(refused)?;
+    options.api.set_cdr_cursor(sink, Some(cursor)).await.map_err(to_problem)?;
     self::sink(State(options), PathParams(SinkPath { name })).await
 }
 
-/// Keep nothing for a consumer any more
+/// Remove a sink, so that it no longer delays purging
 #[utoipa::path(
     delete, path = "/v1/cdrs/sinks/{name}", operation_id = "removeCdrSink", tag = "cdrs",
     params(SinkPath),
@@ -153,18 +153,18 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, Problem> {
     let keeping = options.api.cdr_keeping().await?;
     let before = keeping.sink(&name).ok_or_else(|| unknown(&name))?;
-    options.api.set_cdr_cursor(sink_name(&name)?, None).await.map_err(refused)?;
+    options.api.set_cdr_cursor(sink_name(&name)?, None).await.map_err(to_problem)?;
     caller.changed("sink", &CdrSinkView::from(before), &());
     tracing::info!(
         event = "cdr.sink_removed", sink = %params::shortened(&name),
-        "an administrator removes a sink of CDRs"
+        "CDR sink removed by an administrator"
     );
     Ok(StatusCode::NO_CONTENT)
 }
 
 fn sink_name(name: &str) -> Result<Name, Problem> {
     if name.is_empty() || name.len() > limits::MAX_NAME_BYTES {
-        let detail = format!("the sink's name \"{}\" is too long", params::shortened(name));
+        let detail = format!("the sink name \"{}\" is too long", params::shortened(name));
         let next_step = format!("use up to {} bytes", limits::MAX_NAME_BYTES);
         return Err(BadRequest::problem(detail, next_step));
     }
@@ -173,66 +173,66 @@ fn sink_name(name: &str) -> Result<Name, Problem> {
 
 fn unknown(name: &str) -> Problem {
     NotFound::problem(
-        format!("there is no sink \"{}\"", params::shortened(name)),
-        "GET /v1/cdrs/retention lists them; committing a cursor makes one",
+        format!("sink \"{}\" does not exist", params::shortened(name)),
+        "GET /v1/cdrs/retention lists the sinks; committing a cursor creates one",
     )
 }
 
-fn refused(error: ClusterApiError) -> Problem {
+fn to_problem(error: ClusterApiError) -> Problem {
     let detail = error.to_string();
     let next_step = match error {
-        ClusterApiError::Refused(Rejection::CdrRetention { .. }) => {
+        ClusterApiError::Rejected(Rejection::CdrRetention { .. }) => {
             "the retention changed during the purge: repeat the request"
         }
-        ClusterApiError::Refused(Rejection::CdrHeld { .. }) => {
+        ClusterApiError::Rejected(Rejection::CdrHeld { .. }) => {
             "let the sink catch up, remove it, or purge with force=true"
         }
-        ClusterApiError::Refused(Rejection::CursorGoesBack { .. }) => {
-            "go on after the committed cursor, or remove the sink and begin anew"
+        ClusterApiError::Rejected(Rejection::CursorGoesBack { .. }) => {
+            "continue after the committed cursor, or remove the sink and start again"
         }
-        ClusterApiError::Refused(_) => "look at GET /v1/cdrs/retention and ask again",
+        ClusterApiError::Rejected(_) => "check GET /v1/cdrs/retention and retry",
         other => return other.into(),
     };
     CdrsHeld::problem(detail, next_step)
 }
 
-/// How call detail records are kept, and how far each consumer has come.
+/// The CDR retention period and the sinks' cursors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct CdrKeepingView {
+pub struct CdrRetentionView {
     /// How long a record is kept after its call's end, in seconds; 0: for ever.
-    pub keep_s: u64,
-    /// Records before this id are purged.
+    pub retention_s: u64,
+    /// CDRs before this id have been purged.
     pub purged_before: String,
-    /// How many were purged so far.
+    /// The total number of purged CDRs.
     pub purged: u64,
-    /// The sink that is furthest behind: nothing after its cursor is purged.
+    /// The slowest sink. CDRs after its cursor are not purged.
     pub held_by: Option<String>,
-    /// The consumers.
+    /// All sinks.
     pub sinks: Vec<CdrSinkView>,
 }
 
-/// How far a consumer has come.
+/// A sink: a named consumer of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CdrSinkView {
-    /// Its name.
+    /// The sink's name.
     pub name: String,
-    /// It has dealt with this record and all before it.
+    /// The id of the last CDR that the sink has processed.
     pub cursor: String,
-    /// When it said so.
+    /// When the cursor was committed.
     pub at: Timestamp,
 }
 
-/// What a purge took.
+/// The result of a purge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PurgedView {
-    /// How many records.
+    /// The number of CDRs purged.
     pub purged: u64,
 }
 
-impl From<&CdrKeeping> for CdrKeepingView {
+impl From<&CdrKeeping> for CdrRetentionView {
     fn from(keeping: &CdrKeeping) -> Self {
         Self {
-            keep_s: keeping.keep_ms / 1_000,
+            retention_s: keeping.keep_ms / 1_000,
             purged_before: keeping.floor.to_string(),
             purged: keeping.purged,
             held_by: keeping.slowest().map(|sink| sink.name.to_string()),

@@ -1,5 +1,4 @@
-//! `GET /v1/cdrs`: call detail records, in the order of the log, in pages; JSON, or one record a
-//! line (NDJSON) if the client accepts that.
+//! `GET /v1/cdrs`: pages of CDRs in log order, as JSON or, if the client accepts it, as NDJSON.
 
 use axum::Json;
 use axum::extract::State;
@@ -23,37 +22,37 @@ use crate::{AdminOptions, Caller, Problem};
 pub(crate) struct CdrsQuery {
     /// Only this far back from now, such as 1h or 7d; cannot be combined with `from` or `to`
     since: Option<String>,
-    /// Only calls that ended then or later: RFC 3339, or milliseconds since 1970
+    /// Only calls that ended at or after this time: RFC 3339, a date, or Unix milliseconds
     from: Option<String>,
-    /// Only calls that ended before
+    /// Only calls that ended before this time
     to: Option<String>,
     /// Only this tenant's calls
     tenant: Option<String>,
-    /// Only calls from this number, or with a * at the end from all that begin so
+    /// Only calls from this number; a trailing * matches a prefix
     caller: Option<String>,
-    /// Only calls to this number, or with a * at the end to all that begin so
+    /// Only calls to this number; a trailing * matches a prefix
     callee: Option<String>,
-    /// Only the call with this Call-ID, on either side
+    /// Only the call with this Call-ID on either leg
     call_id: Option<String>,
-    /// Begin with the newest
+    /// Return the newest CDRs first
     #[serde(default)]
     reverse: bool,
-    /// With `reverse`, in the place of `caller` and `callee`: calls from or to this number
+    /// Only calls from or to this number; requires `reverse`, and excludes `caller` and `callee`
     number: Option<String>,
-    /// Items on the page, at most
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// The last page's `next`
+    /// `next` from the previous page
     cursor: Option<String>,
 }
 
-/// Call detail records, in the order of the log
+/// List CDRs in log order
 #[utoipa::path(
     get, path = "/v1/cdrs", operation_id = "listCdrs", tag = "cdrs", params(CdrsQuery),
     responses(
-        (status = 200, description = "A page; it may be short although `next` is set",
+        (status = 200, description = "A page, which may be short although `next` is set",
             content((PageView<CdrView> = "application/json"), (CdrView = "application/x-ndjson")),
-            headers(("holdline-next-cursor" = String, description = "`next`, for x-ndjson"))),
+            headers(("holdline-next-cursor" = String, description = "The next page's cursor, for NDJSON"))),
         BadRequest, RecordsGone,
     ),
 )]
@@ -65,7 +64,7 @@ pub(crate) async fn list(
 ) -> Result<Response, Problem> {
     let (reverse, number) = (query.reverse, params::number("number", query.number.as_deref())?);
     let mut query = query.read(options.api.now())?;
-    query.tenant = caller.narrow(query.tenant)?;
+    query.tenant = caller.resolve_tenant(query.tenant)?;
     let (api, cursor, limit) = (&*options.api, query.after, query.limit);
     let page = match number {
         None if reverse => newest(api, &[query], cursor, limit).await?,
@@ -75,8 +74,8 @@ pub(crate) async fn list(
             newest(api, &[from, CdrQuery { callee: number, ..query }], cursor, limit).await?
         }
         Some(_) => {
-            let detail = "number needs reverse=true, and excludes caller and callee";
-            return Err(BadRequest::problem(detail, "ask so, or by caller or callee"));
+            let detail = "number requires reverse=true and cannot be combined with caller or callee";
+            return Err(BadRequest::problem(detail, "add reverse=true, or filter by caller or callee instead"));
         }
     };
     let items: Vec<_> = page.items.iter().map(CdrView::from).collect();

@@ -1,7 +1,7 @@
-//! Call detail records, the newest first: a galloping search backwards over a log that is read forwards.
+//! Lists CDRs newest first, by a galloping search over storage that can only be scanned forwards.
 //!
-//! It reads a window of log entries before the cursor. The window grows while it holds few records that are asked
-//! for, and shrinks when it holds more than one read returns.
+//! Each step reads a window of log entries before the cursor. The window grows while it contains
+//! few matches, and shrinks when it contains more than one read can return.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use holdline_storage::{CdrQuery, CdrReadError};
 use crate::ClusterApi;
 use crate::cluster_api::{ClusterApiError, Page};
 
-/// Up to `limit` records before the cursor that any of the queries asks for.
+/// Returns up to `limit` CDRs before the cursor that match any of the queries, newest first.
 pub(super) async fn newest(
     api: &dyn ClusterApi,
     queries: &[CdrQuery],
@@ -24,9 +24,9 @@ pub(super) async fn newest(
     for _ in 0..WINDOWS {
         let first = before.index.saturating_sub(width);
         let after = first.checked_sub(1).map(|index| CdrId { index, position: u16::MAX.into() });
-        // One entry cannot be divided.
-        let room = if width == 1 { CdrQuery::default().scan_limit } else { CHUNK };
-        match window(api, queries, (after.max(purged), before), room).await {
+        // A window of one log entry cannot shrink further, so it is read in full.
+        let max_records = if width == 1 { CdrQuery::default().scan_limit } else { CHUNK };
+        match window(api, queries, (after.max(purged), before), max_records).await {
             Ok(Some(found)) => items.extend(found.into_values().rev()),
             Ok(None) => {
                 width = (width / 4).max(1);
@@ -37,7 +37,7 @@ pub(super) async fn newest(
                 continue;
             }
             Err(error) if items.is_empty() => return Err(error),
-            // The next page tells of it.
+            // Return what was found; the request for the next page reports the error.
             Err(_) => break,
         }
         if items.len() > limit {
@@ -52,16 +52,17 @@ pub(super) async fn newest(
     Ok(Page { items, next: Some(before) })
 }
 
-/// All that is asked for between two ids; `None` if it takes more than `room` records to tell.
+/// Returns all matching CDRs between two ids, or `None` if that needs more than `max_records` records to
+/// be scanned.
 async fn window(
     api: &dyn ClusterApi,
     queries: &[CdrQuery],
     (after, before): (Option<CdrId>, CdrId),
-    room: usize,
+    max_records: usize,
 ) -> Result<Option<BTreeMap<CdrId, Cdr>>, ClusterApiError> {
     let mut found = BTreeMap::new();
     for query in queries {
-        let query = CdrQuery { after, limit: room, scan_limit: room, ..query.clone() };
+        let query = CdrQuery { after, limit: max_records, scan_limit: max_records, ..query.clone() };
         let page = api.cdrs(&query).await?;
         if page.next.is_some_and(|next| next < before) {
             return Ok(None);
@@ -71,6 +72,6 @@ async fn window(
     Ok(Some(found))
 }
 
-/// Windows for one page, and records read for one window, at most.
+/// The maximum number of windows per page, and of records per window.
 const WINDOWS: usize = 64;
 const CHUNK: usize = 128;

@@ -1,4 +1,4 @@
-//! `GET /v1/certificates`: our certificates, and how long they are good. As many as are configured, so it is one page.
+//! `GET /v1/certificates`: this node's certificates and their expiry.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,11 +6,11 @@ use axum::extract::State;
 use crate::view::{CertificateView, PageView};
 use crate::{AdminOptions, Problem};
 
-/// The certificates of the node that answers, each with its chain
+/// List this node's certificates, including their chains
 #[utoipa::path(
     get, path = "/v1/certificates", operation_id = "listCertificates", tag = "node",
     responses(
-        (status = 200, description = "All of them", body = PageView<CertificateView>),
+        (status = 200, description = "All certificates, on one page", body = PageView<CertificateView>),
     ),
 )]
 pub(crate) async fn list(

@@ -1,4 +1,5 @@
-//! `GET /v1/cluster/health`: green, yellow or red, with reasons. Always 200: the body says it.
+//! `GET /v1/cluster/health`: green, yellow or red, with reasons. The HTTP status is 200 in all
+//! three cases.
 
 use axum::Json;
 use axum::extract::State;
@@ -7,11 +8,11 @@ use crate::cluster_api::NodeCertificate;
 use crate::view::{ClusterHealthView, days_left};
 use crate::{AdminOptions, ClusterApi, Problem};
 
-/// How the cluster is, and why: green, yellow or red
+/// Show the cluster's health: green, yellow or red, with reasons
 #[utoipa::path(
     get, path = "/v1/cluster/health", operation_id = "clusterHealth", tag = "cluster",
     responses(
-        (status = 200, description = "The verdict; 200 whatever it is", body = ClusterHealthView),
+        (status = 200, description = "The health; the status is 200 for every colour", body = ClusterHealthView),
     ),
 )]
 pub(crate) async fn cluster_health(
@@ -21,10 +22,10 @@ pub(crate) async fn cluster_health(
 }
 
 pub(super) async fn health_of(api: &dyn ClusterApi) -> Result<ClusterHealthView, Problem> {
-    let facts = api.cluster().await?;
+    let cluster = api.cluster().await?;
     let now = api.now();
     let all = api.certificates();
     let days = |each: &NodeCertificate| (each.path.display().to_string(), days_left(each, now));
     let certificates: Vec<_> = all.iter().map(days).collect();
-    Ok(ClusterHealthView::new(&facts, &api.local(), &certificates))
+    Ok(ClusterHealthView::new(&cluster, &api.local(), &certificates))
 }

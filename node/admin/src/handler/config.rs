@@ -1,5 +1,5 @@
-//! `GET` and `PUT /v1/config`, its versions, `POST /v1/config/confirm`: the configuration that all nodes share, as one
-//! document. A change names the version that it was made for, so that two administrators do not undo each other's.
+//! `/v1/config`: the cluster configuration as one document, with its versions. A change can name
+//! the version that it is based on, so that two administrators do not overwrite each other.
 
 use axum::Json;
 use axum::extract::State;
@@ -8,71 +8,73 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
-use crate::cluster_api::{ConfigFacts, NewConfig};
+use crate::cluster_api::{ConfigRevision, NewConfig};
 use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, FaultyConfig, Lockout, NotFound, PreconditionFailed,
+    BadRequest, ConfigChanged, InvalidConfig, Lockout, NotFound, PreconditionFailed,
 };
 use crate::view::time::{self, Timestamp};
 use crate::view::{PageView, ReroutedView};
 use crate::{AdminOptions, Caller, Problem};
 
-/// A version of the configuration that all nodes share.
+/// A version of the cluster configuration.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct ConfigView {
     /// The version number; 0 if the cluster has no configuration yet.
     pub version: u64,
-    /// When it came into force.
+    /// When the version became active.
     pub at: Option<Timestamp>,
-    /// The name of the token that made it; `holdline`: the cluster itself.
+    /// The name of the token that created the version, or `holdline` for the cluster itself.
     pub author: String,
-    /// Why, as they said.
+    /// The author's comment.
     pub comment: String,
-    /// It is taken back unless it is confirmed by then.
+    /// The version is rolled back unless it is confirmed by this time.
     pub confirm_by: Option<Timestamp>,
-    /// What it changed, a sentence each.
+    /// The changes from the previous version.
     pub changes: Vec<String>,
-    /// TOML; passwords read `<unchanged>`, and stay when they are sent back so.
+    /// The TOML document. Passwords appear as `<unchanged>`, and keep their value if sent back that
+    /// way.
     pub text: String,
 }
 
-/// What becomes of a change.
+/// The result of a configuration change.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ConfigChangedView {
-    /// The version in force.
+    /// The version that is now active.
     pub version: u64,
-    /// What is changed, a sentence each; empty if nothing is.
+    /// What the change does; empty if it has no effect.
     pub changes: Vec<String>,
-    /// What is allowed but probably not meant.
+    /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
-    /// It is taken back unless it is confirmed by then.
+    /// The version is rolled back unless it is confirmed by this time.
     pub confirm_by: Option<Timestamp>,
-    /// Members that have not said that they act by it. They do when they have caught up.
+    /// Members that have not yet reported the version as active. They activate it when they catch
+    /// up.
     pub nodes_behind: Vec<u64>,
-    /// Of a trial: how many calls of the last hour would have gone elsewhere.
+    /// For a dry run, how the last hour's calls would have been routed differently.
     pub rerouted: Option<ReroutedView>,
 }
 
-/// What differs between two versions.
+/// The differences between two versions.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ConfigDiffView {
-    /// A sentence each.
+    /// One item per difference.
     pub changes: Vec<String>,
 }
 
 impl ConfigView {
-    fn new(facts: ConfigFacts) -> Self {
-        let ConfigVersion { version, text, at, author, comment, confirm_by } = facts.config;
+    fn new(revision: ConfigRevision) -> Self {
+        let ConfigVersion { version, text, at, author, comment, confirm_by } = revision.config;
         let (at, confirm_by) =
             ((version > 0).then(|| time::format(at)), confirm_by.map(time::format));
-        Self { version, at, author, comment, confirm_by, changes: facts.changes, text }
+        Self { version, at, author, comment, confirm_by, changes: revision.changes, text }
     }
 }
 
-/// The configuration that all nodes share
+/// Show the cluster configuration
 #[utoipa::path(
     get, path = "/v1/config", operation_id = "getConfig", tag = "configuration",
-    responses((status = 200, description = "The version in force", body = ConfigView, headers(
+    responses((status = 200, description = "The active version", body = ConfigView, headers(
         ("etag" = String, description = "The version, for If-Match"),
     ))),
 )]
@@ -83,10 +85,10 @@ pub(crate) async fn show(
     Ok(tagged(view.version, view))
 }
 
-/// Its versions, the newest first
+/// List configuration versions, newest first
 #[utoipa::path(
     get, path = "/v1/config/versions", operation_id = "listConfigVersions", tag = "configuration",
-    responses((status = 200, description = "Those that are kept", body = PageView<ConfigView>)),
+    responses((status = 200, description = "All retained versions", body = PageView<ConfigView>)),
 )]
 pub(crate) async fn versions(
     State(options): State<AdminOptions>,
@@ -99,17 +101,17 @@ pub(crate) async fn versions(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DiffQuery {
-    /// The older version; 0 is the empty document
+    /// The older version
     #[param(example = 0)]
     from: u64,
-    /// The newer one; without it that in force
+    /// The newer version; defaults to the active one
     to: Option<u64>,
 }
 
-/// What differs between two versions
+/// Compare two configuration versions
 #[utoipa::path(
     get, path = "/v1/config/diff", operation_id = "diffConfig", tag = "configuration", params(DiffQuery),
-    responses((status = 200, description = "In sentences", body = ConfigDiffView), BadRequest, NotFound),
+    responses((status = 200, description = "The differences", body = ConfigDiffView), BadRequest, NotFound),
 )]
 pub(crate) async fn diff(
     State(options): State<AdminOptions>,
@@ -118,26 +120,27 @@ pub(crate) async fn diff(
     Ok(Json(ConfigDiffView { changes: options.api.config_diff(query.from, query.to).await? }))
 }
 
-/// A new version.
+/// A new configuration version. Set exactly one of `text` and `rollback_to`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ConfigBody {
-    /// TOML, see docs/configuration.md; or `rollback_to`.
+    /// The TOML document (docs/reference/configuration.md).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// The text of this older version.
+    /// An earlier version whose text becomes the new version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
-    /// Why.
+    /// A comment for the history.
     #[serde(default)]
     pub comment: String,
-    /// It is taken back unless it is confirmed within so many seconds.
+    /// Roll the change back unless it is confirmed within this many seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(minimum = 1, maximum = 86400)]
     pub confirm_within_s: Option<u64>,
 }
 
-/// Put a new version in force, on all nodes with the next call; calls that are up stay as they are
+/// Replace the cluster configuration; it applies to new calls on all nodes, and active calls are
+/// unaffected
 #[utoipa::path(
     put, path = "/v1/config", operation_id = "setConfig", tag = "configuration",
     params(ConfigQuery, ConfigHeaders),
@@ -146,8 +149,8 @@ pub struct ConfigBody {
         "comment": "a new carrier",
     })),
     responses(
-        (status = 200, description = "What it changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+        (status = 200, description = "The changes", body = ConfigChangedView),
+        BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
     ),
 )]
 pub(crate) async fn replace(
@@ -158,7 +161,7 @@ pub(crate) async fn replace(
     let to = match (body.text, body.rollback_to) {
         (Some(text), None) => NewConfig::Text(text),
         (None, Some(version)) => NewConfig::Version(version),
-        (Some(_), Some(_)) | (None, None) => return Err(malformed(&"it has not one of both")),
+        (Some(_), Some(_)) | (None, None) => return Err(malformed(&"exactly one of text and rollback_to is required")),
     };
     let query = &mut request.query;
     query.comment.get_or_insert(body.comment);
@@ -167,25 +170,25 @@ pub(crate) async fn replace(
 }
 
 fn malformed(cause: &dyn std::fmt::Display) -> Problem {
-    let next_step = "send {\"text\": \"…\"} with TOML, or {\"back_to\": 3}";
-    BadRequest::problem(format!("the body is no change of the configuration: {cause}"), next_step)
+    let next_step = "send {\"text\": \"…\"} with TOML, or {\"rollback_to\": 3}";
+    BadRequest::problem(format!("invalid request body: {cause}"), next_step)
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ConfirmQuery {
-    /// Which version; it has to be the one in force
+    /// The version to confirm, which must be the active one
     #[param(example = 1)]
     version: u64,
 }
 
-/// Keep a version that would be taken back
+/// Confirm a configuration version, so that it is not rolled back
 #[utoipa::path(
     post, path = "/v1/config/confirm", operation_id = "confirmConfig", tag = "configuration",
     params(ConfirmQuery),
     responses(
-        (status = 200, description = "It stays", body = ConfigView), BadRequest, ConfigChanged,
+        (status = 200, description = "The confirmed version", body = ConfigView), BadRequest, ConfigChanged,
     ),
 )]
 pub(crate) async fn confirm(
@@ -194,6 +197,6 @@ pub(crate) async fn confirm(
     QueryParams(query): QueryParams<ConfirmQuery>,
 ) -> Result<Tagged<ConfigView>, Problem> {
     options.api.confirm_config(query.version).await?;
-    caller.did([format!("version {} stays", query.version)]);
+    caller.audit([format!("confirmed version {}", query.version)]);
     show(State(options)).await
 }

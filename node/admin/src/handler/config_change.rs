@@ -1,6 +1,7 @@
-//! What all changes of the configuration have in common: conditional requests (RFC 9110 section 13), trials, comments.
+//! What all configuration changes share: conditional requests (RFC 9110 section 13), dry runs and
+//! comments.
 //!
-//! The entity tag of the document, and of each thing in it, is the version of the whole.
+//! The ETag of the document, and of every resource in it, is the configuration version.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use crate::problem::kind::{BadRequest, PreconditionFailed};
 use crate::view::time;
 use crate::{AdminOptions, Caller, Problem};
 
-/// An answer with its entity tag.
+/// A response with an ETag.
 pub(super) type Tagged<T> = ([(HeaderName, String); 1], Json<T>);
 
 pub(super) fn tagged<T>(version: u64, body: T) -> Tagged<T> {
@@ -34,19 +35,19 @@ pub(super) fn tagged<T>(version: u64, body: T) -> Tagged<T> {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ConfigQuery {
-    /// Only if this is the version in force
+    /// Reject the change unless this is the active version
     version: Option<u64>,
-    /// Say what would change, and change nothing
+    /// Return the plan without applying it
     #[serde(default)]
     pub(super) dry_run: bool,
-    /// Although it cuts off whoever asks, or removes call detail records
+    /// Apply the change even if it locks out the client or purges CDRs
     #[serde(default)]
     force: bool,
-    /// Of a PUT of one thing: whether it may be there already; true if not given
+    /// For a PUT of one resource: whether to replace an existing one; defaults to true
     replace: Option<bool>,
-    /// Why, for the history
+    /// A comment for the history
     pub(super) comment: Option<String>,
-    /// It is taken back unless it is confirmed within so many seconds
+    /// Roll the change back unless it is confirmed within this many seconds
     #[param(minimum = 1, maximum = 86400)]
     pub(super) confirm_within_s: Option<u64>,
 }
@@ -54,15 +55,15 @@ pub(crate) struct ConfigQuery {
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(crate) struct ConfigHeaders {
-    /// Only if this is the ETag still; `*`: only if the thing is there
+    /// Only if the ETag still matches; with `*`, only if the resource exists
     #[param(rename = "If-Match", nullable = false)]
     if_match: Option<String>,
-    /// `*`: only if the thing is not there
+    /// With `*`, only if the resource does not exist
     #[param(rename = "If-None-Match", nullable = false)]
     if_none_match: Option<String>,
 }
 
-/// How a change is asked for.
+/// The options, preconditions and caller of a configuration change.
 pub(crate) struct ChangeRequest {
     options: AdminOptions,
     pub(super) query: ConfigQuery,
@@ -91,7 +92,7 @@ impl FromRequestParts<AdminOptions> for ChangeRequest {
 }
 
 impl ChangeRequest {
-    /// Makes the change, and says what it changed.
+    /// Applies the change, or plans it for a dry run.
     pub(super) async fn make(
         self,
         mut to: NewConfig,
@@ -105,14 +106,14 @@ impl ChangeRequest {
         if comment.len() > MAX_CONFIG_NOTE_BYTES {
             return Err(BadRequest::problem(
                 "the comment is too long",
-                format!("write {MAX_CONFIG_NOTE_BYTES} bytes at most"),
+                format!("use at most {MAX_CONFIG_NOTE_BYTES} bytes"),
             ));
         }
-        let (confirm_within, is_trial) =
+        let (confirm_within, dry_run) =
             (query.confirm_within_s.map(Duration::from_secs), query.dry_run);
         let (source, author) = (source.filter(|_| !query.force), caller.name.to_string());
         let change =
-            ConfigChange { to, expected, author, comment, confirm_within, is_trial, source };
+            ConfigChange { to, expected, author, comment, confirm_within, dry_run, source };
         let outcome = options.api.change_config(change).await.map_err(|error| match error {
             ClusterApiError::ConfigChanged { .. } if headers.if_match.is_some() => unmet(&error),
             ClusterApiError::Config(PlanError::Edit(EditError::Exists(..)))
@@ -129,12 +130,12 @@ impl ChangeRequest {
                 event = "config.change_requested",
                 version,
                 index,
-                "an administrator changes the configuration"
+                "configuration changed by an administrator"
             );
         }
-        if !is_trial {
-            caller.did([format!("version {version}")]);
-            caller.did(changes.clone());
+        if !dry_run {
+            caller.audit([format!("version {version}")]);
+            caller.audit(changes.clone());
         }
         let confirm_by = confirm_by.map(time::format);
         let nodes_behind = nodes_behind.into_iter().map(|node| node.0).collect();
@@ -144,12 +145,13 @@ impl ChangeRequest {
         ))
     }
 
-    /// Whether a PUT may not replace.
+    /// Returns whether a PUT must not replace an existing resource.
     pub(super) fn only_adds(&self) -> bool {
         self.headers.if_none_match.is_some() || self.query.replace == Some(false)
     }
 
-    /// The version that the conditions ask for. A PUT that may not replace becomes an addition.
+    /// Returns the version that the preconditions require. Also turns a PUT that must not replace
+    /// into an addition.
     async fn expected(&self, to: &mut NewConfig) -> Result<Option<u64>, Problem> {
         let ConfigHeaders { if_match, if_none_match } = &self.headers;
         if self.only_adds() {
@@ -160,7 +162,7 @@ impl ChangeRequest {
                 edit.change = ThingChange::Add(std::mem::take(keys));
             } else {
                 return Err(BadRequest::problem(
-                    "If-None-Match: * and replace=false are for a PUT of one thing",
+                    "If-None-Match: * and replace=false apply only to a PUT of one resource",
                     "use If-Match",
                 ));
             }
@@ -168,7 +170,7 @@ impl ChangeRequest {
         match (if_match.as_deref(), to) {
             (None, _) => Ok(self.query.version),
             (Some(_), _) if self.query.version.is_some() => {
-                Err(BadRequest::problem("both If-Match and version are given", "give one of them"))
+                Err(BadRequest::problem("If-Match cannot be combined with version", "use only one of them"))
             }
             (Some("*"), NewConfig::Edited(edit)) => {
                 let config = self.options.api.config().await?.config;
@@ -176,13 +178,13 @@ impl ChangeRequest {
                 Ok(Some(config.version))
             }
             (Some("*"), _) => Ok(None),
-            // Versions only grow: of several that were seen, the newest can be in force.
+            // Versions only increase, so of several ETags only the highest can still be active.
             (Some(tags), _) => {
                 let newest = tags
                     .split(',')
                     .filter_map(|tag| tag.trim().trim_matches('"').parse().ok())
                     .max();
-                newest.map(Some).ok_or_else(|| unmet(&"If-Match names no version, such as \"7\""))
+                newest.map(Some).ok_or_else(|| unmet(&"If-Match does not contain a version such as \"7\""))
             }
         }
     }
@@ -213,6 +215,6 @@ pub(super) fn section(body: &[u8], example: &str) -> Result<toml::Table, Problem
 fn unmet(cause: &dyn std::fmt::Display) -> Problem {
     PreconditionFailed::problem(
         cause.to_string(),
-        "GET it again, and make the change for that ETag",
+        "GET the resource again, and repeat the change with the new ETag",
     )
 }

@@ -1,4 +1,5 @@
-//! `PUT /v1/decks/{name}`: a carrier's file is read, staged, and put in force by one version of the configuration.
+//! `PUT /v1/decks/{name}`: parses a carrier's rate file, stages the rates, and activates them with
+//! one configuration version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,55 +22,57 @@ use super::decks::DeckPath;
 use crate::cluster_api::{DeckUpload, ImportedRates, NewConfig};
 use crate::params::{PathParams, QueryParams, parse};
 use crate::problem::kind::{
-    BadRequest, ChangeRefused, ConfigChanged, FaultyConfig, FaultyDeck, NotFound,
+    BadRequest, ChangeRejected, ConfigChanged, InvalidConfig, InvalidDeck, NotFound,
     PreconditionFailed,
 };
 use crate::view::DeckFileView;
 use crate::{AdminOptions, Problem, guard};
 
-/// What becomes of a carrier's file.
+/// The result of a rate deck import.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeckChangedView {
-    /// How it was read.
+    /// How the file was interpreted.
     pub file: DeckFileView,
-    /// What it changes.
+    /// The resulting configuration change.
     #[serde(flatten)]
     pub config: ConfigChangedView,
 }
 
-/// A node holds one file at a time. Others wait before they are received.
+/// Serializes imports, so that a node holds only one file in memory. The lock is taken before the
+/// body is received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeckImports(Arc<Mutex<()>>);
 
-/// Each is remembered for the deck.
+/// Import settings. They are stored with the deck and reused for its next file.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeckQuery {
-    /// Whose calls it prices, with commas; at first the trunk of its name
+    /// Comma-separated trunks that the deck prices; a new deck defaults to the trunk with the same
+    /// name
     trunks: Option<String>,
-    /// What one unit of its currency is worth where trunks are compared
+    /// Factor that converts the deck's currency when trunks are compared for LCR
     exchange_rate: Option<String>,
-    /// Headings by what they hold, as JSON: `{"rate":"Premium"}`
+    /// Column headings by field, as JSON: `{"rate":"Premium"}`
     columns: Option<String>,
-    /// Of the prices: EUR
+    /// Currency of the prices, such as EUR
     currency: Option<String>,
-    /// `day_first` or `month_first`
+    /// Date order: `day_first` or `month_first`
     dates: Option<String>,
-    /// Of times that name no zone: -05:00
+    /// UTC offset for times without a zone, such as -05:00
     utc_offset: Option<String>,
-    /// Put before every prefix
+    /// Country code to prepend to every prefix
     country_code: Option<u16>,
 }
 
-/// Put a carrier's file in force as a whole; a million rows take some ten seconds
+/// Import a rate file and activate it atomically; a million rows take about ten seconds
 #[utoipa::path(
     put, path = "/v1/decks/{name}", operation_id = "putDeck", tag = "configuration",
     params(DeckPath, DeckQuery, ConfigQuery, ConfigHeaders),
-    request_body(content = String, content_type = "text/csv", description = "As it came, see docs/decks.md",
+    request_body(content = String, content_type = "text/csv", description = "The carrier's file, unmodified (docs/how-to/import-a-rate-deck.md)",
         example = "prefix,rate (EUR)\n49,0.0035\n"),
     responses(
-        (status = 200, description = "How it was read, and what it changes", body = DeckChangedView),
-        BadRequest, NotFound, ConfigChanged, ChangeRefused, PreconditionFailed, FaultyConfig, FaultyDeck,
+        (status = 200, description = "How the file was interpreted, and the changes", body = DeckChangedView),
+        BadRequest, NotFound, ConfigChanged, ChangeRejected, PreconditionFailed, InvalidConfig, InvalidDeck,
     ),
 )]
 pub(crate) async fn put(
@@ -86,17 +89,17 @@ pub(crate) async fn put(
     let all = options.api.decks().await?;
     let known = all.decks.into_iter().find(|deck| *deck.config.name == *name);
     let is_new = known.is_none() || request.only_adds();
-    let (said, before) = known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
-    let upload = DeckUpload { file, layout: layout.or(said), before, now: all.now };
+    let (stored, before) = known.map(|deck| (deck.config.layout, deck.table)).unwrap_or_default();
+    let upload = DeckUpload { file, layout: layout.or(stored), before, now: all.now };
     let rates = options.api.import_rates(upload).await?.map_err(|error| {
         holdline_metrics::deck_imports_rejected_total().increment(1);
-        FaultyDeck::problem(error.to_string(), "nothing was changed (docs/decks.md)")
+        InvalidDeck::problem(error.to_string(), "nothing was changed; see docs/how-to/import-a-rate-deck.md")
     })?;
     let change = if is_new { ThingChange::Put } else { ThingChange::Set }(query.keys(&rates));
     let to =
         NewConfig::Edited(ConfigEdit { section: ConfigSection::Deck, name: name.clone(), change });
     if !request.query.dry_run {
-        // What would be refused in the end is not staged.
+        // Plan first, so that rates are not staged for a change that will be rejected.
         let mut trial = change_request(&options, &parts).await?;
         trial.query.dry_run = true;
         let _planned = trial.make(to.clone()).await?;
@@ -106,7 +109,7 @@ pub(crate) async fn put(
     let RateChanges { added, removed, increased, decreased } = rates.changes;
     if !config.changes.is_empty() {
         config.changes.push(format!(
-            "prefixes: {added} new, {removed} gone or blocked, {increased} dearer, {decreased} cheaper"
+            "prefixes: {added} added, {removed} removed or blocked, {increased} increased, {decreased} decreased"
         ));
     }
     Ok((tag, Json(DeckChangedView { file: rates.report.into(), config })))
@@ -120,8 +123,8 @@ impl DeckQuery {
         let Self { columns, currency, dates, utc_offset, country_code, .. } = self;
         let columns =
             serde_json::from_str(columns.as_deref().unwrap_or("{}")).map_err(|error| {
-                let detail = format!("columns cannot be read: {error}");
-                BadRequest::problem(detail, "write them as in {\"rate\":\"Premium\"}")
+                let detail = format!("invalid columns: {error}");
+                BadRequest::problem(detail, "use a JSON object such as {\"rate\":\"Premium\"}")
             })?;
         Ok(DeckLayout {
             columns,
@@ -135,7 +138,7 @@ impl DeckQuery {
         })
     }
 
-    /// Of the deck's section.
+    /// Returns the keys for the deck's configuration section.
     fn keys(self, rates: &ImportedRates) -> BTreeMap<String, Option<toml::Value>> {
         let mut keys = toml::Table::try_from(&rates.report.layout).unwrap_or_default();
         let trunks = self.trunks.as_ref().map(|it| it.split_terminator(',').collect::<Vec<_>>());
@@ -146,7 +149,8 @@ impl DeckQuery {
     }
 }
 
-/// What the request has in common with every change. That refuses the parameters which neither of both knows.
+/// Extracts the common change options, after removing the deck's own parameters. Any other
+/// parameter is rejected.
 async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeRequest, Problem> {
     let is_common =
         |pair: &&str| pair.split('=').next().is_none_or(|key| !DeckQuery::NAMES.contains(&key));
@@ -157,24 +161,24 @@ async fn change_request(options: &AdminOptions, parts: &Parts) -> Result<ChangeR
     ChangeRequest::from_request_parts(&mut parts, options).await
 }
 
-/// Into one buffer, so that it is never held twice.
-async fn receive(body: Body, patience: Duration) -> Result<Vec<u8>, Problem> {
+/// Reads the body into a single buffer, so that the file is never in memory twice.
+async fn receive(body: Body, idle_timeout: Duration) -> Result<Vec<u8>, Problem> {
     let announced = usize::try_from(body.size_hint().lower()).unwrap_or(0);
     let (mut file, mut data) =
         (Vec::with_capacity(announced.min(MAX_FILE_BYTES)), body.into_data_stream());
     loop {
-        match tokio::time::timeout(patience, data.next()).await {
+        match tokio::time::timeout(idle_timeout, data.next()).await {
             Ok(None) => return Ok(file),
             Ok(Some(Ok(part))) if file.len() + part.len() <= MAX_FILE_BYTES => {
                 file.extend_from_slice(&part)
             }
             Ok(Some(Ok(_))) => return Err(guard::too_large(MAX_FILE_BYTES)),
             Ok(Some(Err(_))) | Err(_) => {
-                return Err(BadRequest::problem("the file breaks off", "send it whole"));
+                return Err(BadRequest::problem("the upload was interrupted", "send the complete file again"));
             }
         }
     }
 }
 
-/// From the first byte of a file until it is in force, at most.
+/// The timeout for a whole import, from the first byte to activation.
 pub(crate) const IMPORT_TIMEOUT: Duration = Duration::from_secs(30 * 60);

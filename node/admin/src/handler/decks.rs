@@ -1,4 +1,4 @@
-//! `GET /v1/decks`, `GET` and `DELETE /v1/decks/{name}`, `GET /v1/rates`: rate decks, and what they say of a number.
+//! `/v1/decks` and `/v1/rates`: rate decks and rate lookups.
 
 use axum::Json;
 use axum::extract::State;
@@ -9,24 +9,24 @@ use utoipa::IntoParams;
 
 use super::config::ConfigChangedView;
 use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, tagged};
-use crate::cluster_api::{DeckFacts, NewConfig};
+use crate::cluster_api::{ActiveDeck, NewConfig};
 use crate::params::{self, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, ConfigChanged, FaultyConfig, NotFound, PreconditionFailed};
+use crate::problem::kind::{BadRequest, ConfigChanged, InvalidConfig, NotFound, PreconditionFailed};
 use crate::view::{DeckRateView, DeckView, PageView, RatedCall};
 use crate::{AdminOptions, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct DeckPath {
-    /// The deck
+    /// The deck's name
     #[param(max_length = 64, example = "carrier-a")]
     pub(super) name: String,
 }
 
-/// The rate decks
+/// List rate decks
 #[utoipa::path(
     get, path = "/v1/decks", operation_id = "listDecks", tag = "configuration",
-    responses((status = 200, description = "All of them, on one page", body = PageView<DeckView>)),
+    responses((status = 200, description = "All decks, on one page", body = PageView<DeckView>)),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
@@ -36,7 +36,7 @@ pub(crate) async fn list(
     Ok(tagged(all.version, PageView { items, next: None }))
 }
 
-/// One rate deck
+/// Show a rate deck
 #[utoipa::path(
     get, path = "/v1/decks/{name}", operation_id = "getDeck", tag = "configuration", params(DeckPath),
     responses((status = 200, description = "The deck", body = DeckView), BadRequest, NotFound),
@@ -49,13 +49,13 @@ pub(crate) async fn show(
     Ok(tagged(all.version, find(all.decks, &path.name)?.into()))
 }
 
-/// Remove a rate deck: its trunks are tried for every number again
+/// Remove a rate deck; its trunks become eligible for every number again
 #[utoipa::path(
     delete, path = "/v1/decks/{name}", operation_id = "removeDeck", tag = "configuration",
     params(DeckPath, ConfigQuery, ConfigHeaders),
     responses(
-        (status = 200, description = "What it changes", body = ConfigChangedView),
-        BadRequest, NotFound, ConfigChanged, PreconditionFailed, FaultyConfig,
+        (status = 200, description = "The changes", body = ConfigChangedView),
+        BadRequest, NotFound, ConfigChanged, PreconditionFailed, InvalidConfig,
     ),
 )]
 pub(crate) async fn remove(
@@ -73,21 +73,21 @@ pub(crate) struct RateQuery {
     /// The called number, with its country code
     #[param(example = "4915112345678")]
     callee: String,
-    /// The calling number, for the jurisdiction
+    /// The calling number, which determines the jurisdiction
     caller: Option<String>,
-    /// When the call begins; now if not given
+    /// The call's start time; defaults to now
     at: Option<String>,
-    /// How long it is; 60 if not given
+    /// The call's duration in seconds; defaults to 60
     duration_s: Option<u32>,
     /// Only this deck
     deck: Option<String>,
 }
 
-/// What a call costs by each rate deck
+/// Look up the price of a call in each rate deck
 #[utoipa::path(
     get, path = "/v1/rates", operation_id = "lookUpRates", tag = "configuration", params(RateQuery),
     responses(
-        (status = 200, description = "One for each deck", body = PageView<DeckRateView>),
+        (status = 200, description = "One item per deck", body = PageView<DeckRateView>),
         BadRequest, NotFound,
     ),
 )]
@@ -95,11 +95,11 @@ pub(crate) async fn rates(
     State(options): State<AdminOptions>,
     QueryParams(query): QueryParams<RateQuery>,
 ) -> Result<Json<PageView<DeckRateView>>, Problem> {
-    // A + that was not encoded has become a space.
+    // A + that was not percent-encoded arrives as a space.
     let (number, from) = (query.callee.trim(), query.caller.as_deref().unwrap_or_default().trim());
     let to = DialPrefix::of_number(number).ok_or_else(|| {
-        let detail = format!("to \"{}\" is no number", params::shortened(number));
-        BadRequest::problem(detail, "write it with its country code, as in to=4915112345678")
+        let detail = format!("callee \"{}\" is not a number", params::shortened(number));
+        BadRequest::problem(detail, "include the country code, as in callee=4915112345678")
     })?;
     let all = options.api.decks().await?;
     let at = query.at.map_or(Ok(all.now), |at| params::time("at", &at))?;
@@ -113,9 +113,9 @@ pub(crate) async fn rates(
     Ok(Json(PageView { items: items.collect(), next: None }))
 }
 
-fn find(decks: Vec<DeckFacts>, name: &str) -> Result<DeckFacts, Problem> {
+fn find(decks: Vec<ActiveDeck>, name: &str) -> Result<ActiveDeck, Problem> {
     decks.into_iter().find(|deck| *deck.config.name == *name).ok_or_else(|| {
-        let detail = format!("there is no deck \"{}\"", params::shortened(name));
+        let detail = format!("deck \"{}\" does not exist", params::shortened(name));
         NotFound::problem(detail, "see holdline deck list, or GET /v1/decks")
     })
 }

@@ -1,5 +1,5 @@
-//! `GET /v1/doctor`: what all nodes find wrong with their hosts and the cluster. `GET /v1/nodes/{id}/report`: what
-//! support asks of one node.
+//! `GET /v1/doctor` collects every node's host and cluster checks. `GET /v1/nodes/{id}/report`
+//! returns one node's support report.
 
 use std::collections::BTreeMap;
 
@@ -15,56 +15,56 @@ use crate::params::{NodePath, PathParams};
 use crate::problem::kind::{BadRequest, NotFound};
 use crate::{AdminOptions, ClusterApi, Problem};
 
-/// What the nodes find.
+/// The findings of all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DoctorView {
-    /// How many nodes answered.
+    /// The number of nodes that responded.
     pub responded: usize,
-    /// How many members there are.
+    /// The number of members.
     pub members: usize,
-    /// What is to be mended; empty if nothing is.
+    /// The problems found; empty if there are none.
     pub items: Vec<FindingView>,
 }
 
-/// Something to mend.
+/// A problem found by the doctor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FindingView {
-    /// The nodes that find it.
+    /// The nodes that report the problem.
     pub nodes: Vec<u64>,
-    /// The kind, for programs: `clock`, `ports`, `dns`, `mtu`, `certificates`, `floating`, a check of `/readyz`, or
-    /// a reason's code of the cluster's health.
+    /// The check: `clock`, `ports`, `dns`, `mtu`, `certificates`, `virtual_ip`, the name of a
+    /// `/readyz` check, or the code of a health reason.
     pub check: String,
-    /// What is the case.
+    /// What is wrong.
     pub detail: String,
-    /// How to mend it.
+    /// How to fix it.
     pub next_step: String,
 }
 
-/// What support asks of a node. It holds no numbers, users or addresses of peers.
+/// A node's support report. It contains no phone numbers, users or peer addresses.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct NodeReportView {
     /// Kernel, processors, memory and load.
     pub host: BTreeMap<String, String>,
-    /// Its metrics, a sample each.
+    /// The node's metrics, one sample per item.
     pub metrics: Vec<String>,
-    /// The latest lines of its log, oldest first: time, level, event name, and the fields that are no text.
+    /// Recent log events, oldest first: time, level, event name and the non-text fields.
     pub events: Vec<String>,
 }
 
-/// What each node finds wrong with its host and the cluster, and how to mend it
+/// Check every node's host and the cluster for problems, and suggest fixes
 #[utoipa::path(
     get, path = "/v1/doctor", operation_id = "doctor", tag = "cluster",
-    responses((status = 200, description = "The findings; 200 whatever they are", body = DoctorView)),
+    responses((status = 200, description = "The findings; the status is 200 even if there are problems", body = DoctorView)),
 )]
 pub(crate) async fn doctor(
     State(options): State<AdminOptions>,
 ) -> Result<Json<DoctorView>, Problem> {
-    let facts = options.api.quick_facts();
-    let answers = join_all(facts.members.iter().map(|it| options.api.checkup(it.node))).await;
-    let mut view = DoctorView { responded: 0, members: answers.len(), items: Vec::new() };
+    let cluster = options.api.quick_status();
+    let responses = join_all(cluster.members.iter().map(|it| options.api.checkup(it.node))).await;
+    let mut view = DoctorView { responded: 0, members: responses.len(), items: Vec::new() };
     let mut checkups = BTreeMap::new();
-    for (member, answer) in facts.members.iter().zip(answers) {
-        match answer {
+    for (member, response) in cluster.members.iter().zip(responses) {
+        match response {
             Ok(checkup) => {
                 checkup.findings.iter().for_each(|found| view.add(member.node.0, found.clone()));
                 checkups.insert(member.node.0, checkup);
@@ -72,9 +72,9 @@ pub(crate) async fn doctor(
             Err(error) if member.alive => {
                 let next_step = "run holdline doctor on its host";
                 let found = FindingView::new("unchecked", error.to_string(), next_step);
-                view.add(facts.served_by.0, found);
+                view.add(cluster.served_by.0, found);
             }
-            // Those who answer say that it is down.
+            // The other nodes already report that this one is down.
             Err(_) => {}
         }
     }
@@ -83,7 +83,7 @@ pub(crate) async fn doctor(
     Ok(Json(view))
 }
 
-/// A node's host, metrics and latest events, without personal data
+/// Show a node's host details, metrics and recent events, without personal data
 #[utoipa::path(
     get, path = "/v1/nodes/{id}/report", operation_id = "nodeReport", tag = "node", params(NodePath),
     responses((status = 200, description = "The report", body = NodeReportView), BadRequest, NotFound),
@@ -104,7 +104,7 @@ impl DoctorView {
         }
     }
 
-    /// What is wrong only between two nodes.
+    /// Adds the problems that show only when two nodes are compared.
     fn compare(&mut self, checkups: &BTreeMap<u64, Checkup>) {
         for (node, ours) in checkups {
             for (other, theirs) in checkups {
@@ -112,17 +112,19 @@ impl DoctorView {
                     && there > back
                 {
                     let detail = format!(
-                        "the MTU to node {other} is {there} bytes, and {back} on the way back: large datagrams may vanish"
+                        "the MTU to node {other} is {there} bytes but {back} in the other \
+                         direction: large datagrams may be dropped"
                     );
-                    let next_step = format!("give both the same: ip link set INTERFACE mtu {back}");
+                    let next_step = format!("use the same MTU on both nodes: ip link set INTERFACE mtu {back}");
                     self.add(*node, FindingView::new("mtu", detail, &next_step));
                 }
                 let Some(names) = &ours.certified else { continue };
                 for name in theirs.certified.iter().flatten().filter(|it| !names.contains(it)) {
                     let detail = format!(
-                        "no certificate for {name}, which another node has: TLS peers fail when that node's address floats here"
+                        "the certificate lacks the name {name}, which another node has: TLS \
+                         peers will fail when that node's virtual IP moves here"
                     );
-                    let next_step = "give all nodes one certificate with all names, in [sip.tls]";
+                    let next_step = "install one certificate with all names on every node, in [sip.tls]";
                     self.add(*node, FindingView::new("certificates", detail, next_step));
                 }
             }
@@ -131,19 +133,19 @@ impl DoctorView {
 }
 
 impl FindingView {
-    /// One that no node is named for yet.
+    /// Returns a finding that is not yet attributed to a node.
     #[must_use]
     pub fn new(check: &str, detail: String, next_step: &str) -> Self {
         Self { nodes: Vec::new(), check: check.to_owned(), detail, next_step: next_step.to_owned() }
     }
 
-    /// Why a node is not ready, and why it does not see the cluster green.
+    /// Returns the cluster's health reasons and this node's failed readiness checks as findings.
     pub async fn of_health(api: &dyn ClusterApi) -> Vec<Self> {
         let health = match health_of(api).await {
             Ok(health) => health,
             Err(problem) => return vec![Self::new("state", problem.detail, &problem.next_step)],
         };
-        let next_step = "the node is not ready until that is over; its log says more";
+        let next_step = "the node is not ready until this is resolved; see its log for details";
         let failed_checks =
             health.failed_checks.into_iter().map(|(check, why)| Self::new(&check, why, next_step));
         let reasons = health.reasons.into_iter();
@@ -156,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_node_with_the_larger_mtu_and_the_one_that_lacks_a_name_are_named() {
+    fn reports_the_node_with_the_larger_mtu_and_the_node_that_lacks_a_certificate_name() {
         let checkup = |to, mtu, names: &[&str]| Checkup {
             mtu: [(to, mtu)].into(),
             certified: Some(names.iter().map(ToString::to_string).collect()),

@@ -1,4 +1,4 @@
-//! `POST` and `DELETE /v1/nodes/{id}/drain`: a node is to own nothing, or may own again.
+//! `/v1/nodes/{id}/drain`: drains and undrains a node.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,21 +6,21 @@ use axum::http::StatusCode;
 use holdline_model::NodeId;
 
 use super::{LOG_INDEX, LoggedChange};
-use crate::cluster_api::{ClusterApiError, ClusterFacts};
+use crate::cluster_api::{ClusterApiError, ClusterStatus};
 use crate::params::{NodePath, PathParams};
-use crate::problem::kind::{BadRequest, NoHeir, NotFound};
+use crate::problem::kind::{BadRequest, NoSuccessor, NotFound};
 use crate::view::NodeView;
 use crate::{AdminOptions, Caller, Problem};
 
-/// Move a node's slots and calls to others; nothing is dropped
+/// Drain a node: move its slots and calls to other nodes without dropping any
 #[utoipa::path(
     post, path = "/v1/nodes/{id}/drain", operation_id = "drainNode", tag = "cluster",
     params(NodePath),
     responses(
-        (status = 202, description = "Its slots move now", body = NodeView, headers(
-            ("holdline-log-index" = u64, description = "The entry of the log that holds the change"),
+        (status = 202, description = "The slots are being moved", body = NodeView, headers(
+            ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
-        BadRequest, NotFound, NoHeir,
+        BadRequest, NotFound, NoSuccessor,
     ),
 )]
 pub(crate) async fn drain(
@@ -31,13 +31,13 @@ pub(crate) async fn drain(
     set(state, caller, path, true).await
 }
 
-/// Let a drained node own slots again
+/// Undrain a node, so that it can own slots again
 #[utoipa::path(
     delete, path = "/v1/nodes/{id}/drain", operation_id = "undrainNode", tag = "cluster",
     params(NodePath),
     responses(
-        (status = 202, description = "Its slots come back", body = NodeView, headers(
-            ("holdline-log-index" = u64, description = "The entry of the log that holds the change"),
+        (status = 202, description = "The slots will fail back", body = NodeView, headers(
+            ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
         BadRequest, NotFound,
     ),
@@ -57,29 +57,29 @@ async fn set(
     draining: bool,
 ) -> Result<LoggedChange<Json<NodeView>>, Problem> {
     let node = path.node()?;
-    let facts = options.api.cluster().await?;
-    let before = view(&facts, node).ok_or(ClusterApiError::UnknownNode(node))?;
-    if draining && !has_successor(&facts, node) {
-        return Err(NoHeir::problem(
+    let cluster = options.api.cluster().await?;
+    let before = view(&cluster, node).ok_or(ClusterApiError::UnknownNode(node))?;
+    if draining && !has_successor(&cluster, node) {
+        return Err(NoSuccessor::problem(
             format!(
-                "no other node is alive and not drained: node {node}'s calls would be stranded"
+                "cannot drain node {node}: all other nodes are down or drained, so none can take over its calls"
             ),
-            "bring up or undrain another node first",
+            "start or undrain another node first",
         ));
     }
     let index = options.api.set_draining(node, draining).await?;
     caller.changed("node.draining", &before.draining, &draining);
-    tracing::info!(event = "node.drain_set", %node, draining, "an administrator changes a drain");
-    let facts = options.api.cluster().await?;
-    let view = view(&facts, node).ok_or(ClusterApiError::UnknownNode(node))?;
+    tracing::info!(event = "node.drain_set", %node, draining, "drain state changed by an administrator");
+    let cluster = options.api.cluster().await?;
+    let view = view(&cluster, node).ok_or(ClusterApiError::UnknownNode(node))?;
     Ok((StatusCode::ACCEPTED, [(LOG_INDEX, index.to_string())], Json(view)))
 }
 
-fn view(facts: &ClusterFacts, node: NodeId) -> Option<NodeView> {
-    NodeView::all(facts).into_iter().find(|view| view.id == node.0)
+fn view(cluster: &ClusterStatus, node: NodeId) -> Option<NodeView> {
+    NodeView::all(cluster).into_iter().find(|view| view.id == node.0)
 }
 
-fn has_successor(facts: &ClusterFacts, node: NodeId) -> bool {
-    let mut others = facts.members.iter().filter(|member| member.node != node && member.alive);
+fn has_successor(cluster: &ClusterStatus, node: NodeId) -> bool {
+    let mut others = cluster.members.iter().filter(|member| member.node != node && member.alive);
     others.any(|member| member.record.as_ref().is_some_and(|record| !record.draining))
 }

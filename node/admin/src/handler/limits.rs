@@ -11,12 +11,12 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, se
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{QueryParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, FaultyConfig, FaultyLimits, Lockout, PreconditionFailed,
+    BadRequest, ConfigChanged, InvalidConfig, InvalidLimits, Lockout, PreconditionFailed,
 };
 use crate::view::LimitsView;
 use crate::{AdminOptions, Caller, Problem};
 
-/// All limits and how they stand
+/// Show all limits and their current usage
 #[utoipa::path(
     get, path = "/v1/limits", operation_id = "getLimits", tag = "limits",
     responses((status = 200, description = "The limits", body = LimitsView)),
@@ -37,7 +37,7 @@ pub(crate) async fn show(State(options): State<AdminOptions>) -> Result<Json<Lim
     })),
     responses(
         (status = 200, description = "The changes and the new version", body = ConfigChangedView),
-        BadRequest, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+        BadRequest, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
     ),
 )]
 pub(crate) async fn replace(
@@ -58,14 +58,14 @@ pub(crate) async fn replace(
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ResetQuery {
-    /// A class with those beneath it, or a set of buckets; without it all
+    /// A class (with its descendants) or a per-key limit; all limits if omitted
     class: Option<String>,
 }
 
-/// Fill buckets
+/// Refill token buckets
 #[utoipa::path(
     post, path = "/v1/limits/reset", operation_id = "resetLimits", tag = "limits", params(ResetQuery),
-    responses((status = 200, description = "The limits", body = LimitsView), BadRequest, FaultyLimits),
+    responses((status = 200, description = "The limits", body = LimitsView), BadRequest, InvalidLimits),
 )]
 pub(crate) async fn reset(
     State(options): State<AdminOptions>,
@@ -73,16 +73,16 @@ pub(crate) async fn reset(
     QueryParams(query): QueryParams<ResetQuery>,
 ) -> Result<Json<LimitsView>, Problem> {
     let class = query.class.as_deref().map(Name::from);
-    options.api.reset_limits(class).await.map_err(refused)?;
-    caller.did(["the buckets are full".to_owned()]);
-    tracing::info!(event = "limits.reset", "an administrator fills the buckets of the limits");
+    options.api.reset_limits(class).await.map_err(to_problem)?;
+    caller.audit(["refilled the buckets".to_owned()]);
+    tracing::info!(event = "limits.reset", "limit buckets refilled by an administrator");
     show(State(options)).await
 }
 
-fn refused(error: ClusterApiError) -> Problem {
+fn to_problem(error: ClusterApiError) -> Problem {
     let detail = error.to_string();
     match error {
-        ClusterApiError::Refused(Rejection::Limits(_)) => FaultyLimits::problem(
+        ClusterApiError::Rejected(Rejection::Limits(_)) => InvalidLimits::problem(
             detail,
             "GET /v1/limits lists the names",
         ),

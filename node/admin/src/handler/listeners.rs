@@ -1,4 +1,4 @@
-//! `GET /v1/listeners`: what listens for calls, and who has it. As many as are configured, so it is one page.
+//! `GET /v1/listeners`: the SIP listeners and the nodes that hold them.
 
 use std::net::SocketAddr;
 
@@ -7,14 +7,14 @@ use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::cluster_api::ListenerFacts;
-use crate::view::{PageView, words};
+use crate::cluster_api::ListenerStatus;
+use crate::view::{PageView, enums};
 use crate::{AdminOptions, Problem};
 
-/// What listens for calls in the whole cluster, and which node has it
+/// List the SIP listeners of all nodes, with their current owners
 #[utoipa::path(
     get, path = "/v1/listeners", operation_id = "listListeners", tag = "node",
-    responses((status = 200, description = "All of them", body = PageView<ListenerView>)),
+    responses((status = 200, description = "All listeners, on one page", body = PageView<ListenerView>)),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
@@ -23,39 +23,39 @@ pub(crate) async fn list(
     Ok(Json(PageView { items, next: None }))
 }
 
-/// What listens for calls at an address.
+/// A SIP listener.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ListenerView {
-    /// Where.
+    /// The bound address.
     #[schema(value_type = String)]
     pub address: SocketAddr,
-    /// Where peers reach it, if that is another address.
+    /// The address advertised to peers, if it differs.
     #[schema(value_type = Option<String>)]
     pub advertised: Option<SocketAddr>,
     /// `udp`, `tcp`, `tls`, `ws` or `wss`.
-    #[schema(value_type = words::SipTransport)]
+    #[schema(value_type = enums::SipTransport)]
     pub transport: String,
-    /// The node whose address it is.
+    /// The node that normally holds the address.
     pub preferred_owner: u64,
-    /// The node that has it now; `null` if none does.
+    /// The node that currently holds the address; `null` if none does.
     pub owner: Option<u64>,
-    /// Whether it is open at the node that answers.
+    /// Whether the listener is open on the responding node.
     pub open_here: bool,
-    /// Connections of this transport at the node that answers; `null` if it is not open there, or has
-    /// none (UDP).
+    /// Open connections on the responding node; `null` for UDP, or if the listener is not open
+    /// there.
     pub connections: Option<usize>,
 }
 
-impl From<&ListenerFacts> for ListenerView {
-    fn from(facts: &ListenerFacts) -> Self {
+impl From<&ListenerStatus> for ListenerView {
+    fn from(status: &ListenerStatus) -> Self {
         Self {
-            address: facts.listener.addr,
-            advertised: facts.listener.advertised,
-            transport: facts.listener.transport.param().to_owned(),
-            preferred_owner: facts.home.0,
-            owner: facts.owner.map(|node| node.0),
-            open_here: facts.is_open_here,
-            connections: facts.connections,
+            address: status.listener.addr,
+            advertised: status.listener.advertised,
+            transport: status.listener.transport.param().to_owned(),
+            preferred_owner: status.home.0,
+            owner: status.owner.map(|node| node.0),
+            open_here: status.is_open_here,
+            connections: status.connections,
         }
     }
 }

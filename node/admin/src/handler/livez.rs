@@ -1,9 +1,9 @@
-//! `GET /livez`: the process answers. A failure means: restart it.
+//! `GET /livez`: the liveness probe. Restart the process if it fails.
 
-/// The process answers
+/// Liveness probe
 #[utoipa::path(
     get, path = "/livez", operation_id = "livez", tag = "node", security(()),
-    responses((status = 200, description = "It lives", body = String)),
+    responses((status = 200, description = "The process is alive", body = String)),
 )]
 pub(crate) async fn livez() -> &'static str {
     "alive\n"

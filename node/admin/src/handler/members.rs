@@ -1,5 +1,4 @@
-//! `GET` and `POST /v1/members`, `DELETE /v1/members/{id}`, its `promote`, `demote` and `replace`, and
-//! `POST /v1/leader/transfer`.
+//! `/v1/members` and `/v1/leader/transfer`: membership changes and leadership transfer.
 
 use std::net::SocketAddr;
 
@@ -11,12 +10,12 @@ use holdline_raft::{ChangedMembership, MemberChange, Tolerance};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::cluster_api::{ClusterFacts, MemberFacts};
-use crate::health::{judge, majority_of};
+use crate::cluster_api::{ClusterStatus, MemberStatus};
+use crate::health::{evaluate, quorum_of};
 use crate::params::{self, NodePath, PathParams, QueryParams};
-use crate::problem::kind::{BadRequest, MembersNotChanged, NotFound};
+use crate::problem::kind::{BadRequest, MembershipChangeRejected, NotFound};
 use crate::view::time::{self, Timestamp};
-use crate::view::words;
+use crate::view::enums;
 use crate::{AdminOptions, Caller, Problem};
 
 type MembersChanged = Result<Json<MembershipChangeView>, Problem>;
@@ -25,13 +24,13 @@ type MembersChanged = Result<Json<MembershipChangeView>, Problem>;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ExpectQuery {
-    /// Where other nodes will reach it
+    /// The new node's address for inter-node RPC
     #[param(example = "127.0.0.14:7060")]
     rpc: String,
-    /// Its site
+    /// The new node's PoP
     #[param(min_length = 1, max_length = 64, default = "default")]
     pop: Option<String>,
-    /// Its part: a witness votes, and owns no calls
+    /// The new node's role; a witness votes but owns no calls
     #[serde(default)]
     #[param(inline)]
     role: ExpectedRole,
@@ -50,7 +49,7 @@ enum ExpectedRole {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct SuccessorQuery {
-    /// Who gets its home slots and SIP addresses
+    /// The node that inherits the removed node's slots and SIP addresses
     #[param(value_type = Option<u64>, minimum = 1)]
     successor: Option<String>,
 }
@@ -59,7 +58,7 @@ pub(crate) struct SuccessorQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReplaceQuery {
-    /// Who comes
+    /// The replacement node
     #[param(value_type = u64, minimum = 1, example = 4)]
     with: String,
 }
@@ -68,15 +67,15 @@ pub(crate) struct ReplaceQuery {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct TransferQuery {
-    /// Which node; the one that is furthest along if not named
+    /// The new leader; defaults to the most up-to-date node
     #[param(value_type = Option<u64>, minimum = 1)]
     to: Option<String>,
 }
 
-/// The members: who votes, to whom calls may fail over; those that are expected or were removed
+/// List members, including expected and removed ones, with the quorum status
 #[utoipa::path(
     get, path = "/v1/members", operation_id = "listMembers", tag = "members",
-    responses((status = 200, description = "By number", body = MembersView)),
+    responses((status = 200, description = "The members, ordered by id", body = MembersView)),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
@@ -84,12 +83,12 @@ pub(crate) async fn list(
     Ok(Json(MembersView::from(&options.api.cluster().await?)))
 }
 
-/// Give a number to a node that will join from an address
+/// Reserve a node id for a node that will join from an address
 #[utoipa::path(
     post, path = "/v1/members", operation_id = "addMember", tag = "members", params(ExpectQuery),
     responses(
-        (status = 201, description = "It has a number", body = MembershipChangeView),
-        BadRequest, NotFound, MembersNotChanged,
+        (status = 201, description = "The id is reserved", body = MembershipChangeView),
+        BadRequest, NotFound, MembershipChangeRejected,
     ),
 )]
 pub(crate) async fn expect(
@@ -100,7 +99,7 @@ pub(crate) async fn expect(
     let rpc = params::parse::<SocketAddr>("rpc", &query.rpc, "192.0.2.14:7060")?;
     let pop = query.pop.as_deref().unwrap_or("default");
     if pop.is_empty() || pop.len() > limits::MAX_NAME_BYTES {
-        let detail = format!("pop \"{}\" is no name", params::shortened(pop));
+        let detail = format!("invalid pop \"{}\"", params::shortened(pop));
         return Err(BadRequest::problem(detail, "give 1 to 64 characters"));
     }
     let role = match query.role {
@@ -111,13 +110,13 @@ pub(crate) async fn expect(
     Ok((StatusCode::CREATED, change_members(&options, &caller, change).await?))
 }
 
-/// Give a learner a vote
+/// Promote a learner to voter
 #[utoipa::path(
     post, path = "/v1/members/{id}/promote", operation_id = "promoteMember", tag = "members",
     params(NodePath),
     responses(
-        (status = 200, description = "It is done", body = MembershipChangeView),
-        BadRequest, NotFound, MembersNotChanged,
+        (status = 200, description = "The change is committed", body = MembershipChangeView),
+        BadRequest, NotFound, MembershipChangeRejected,
     ),
 )]
 pub(crate) async fn promote(
@@ -129,13 +128,13 @@ pub(crate) async fn promote(
     change_members(&options, &caller, MemberChange::Promote { node }).await
 }
 
-/// Take a voter's vote; its slots move first, and it stays
+/// Demote a voter to learner, after moving its slots
 #[utoipa::path(
     post, path = "/v1/members/{id}/demote", operation_id = "demoteMember", tag = "members",
     params(NodePath),
     responses(
-        (status = 200, description = "It is done", body = MembershipChangeView),
-        BadRequest, NotFound, MembersNotChanged,
+        (status = 200, description = "The change is committed", body = MembershipChangeView),
+        BadRequest, NotFound, MembershipChangeRejected,
     ),
 )]
 pub(crate) async fn demote(
@@ -147,13 +146,13 @@ pub(crate) async fn demote(
     change_members(&options, &caller, MemberChange::Demote { node }).await
 }
 
-/// Remove a node for good; its slots move first
+/// Remove a node permanently, after moving its slots
 #[utoipa::path(
     delete, path = "/v1/members/{id}", operation_id = "removeMember", tag = "members",
     params(NodePath, SuccessorQuery),
     responses(
-        (status = 200, description = "It is done", body = MembershipChangeView),
-        BadRequest, NotFound, MembersNotChanged,
+        (status = 200, description = "The change is committed", body = MembershipChangeView),
+        BadRequest, NotFound, MembershipChangeRejected,
     ),
 )]
 pub(crate) async fn remove(
@@ -167,13 +166,13 @@ pub(crate) async fn remove(
     change_members(&options, &caller, MemberChange::Remove { node, heir: successor }).await
 }
 
-/// Put another member in a node's place
+/// Replace a node with another member
 #[utoipa::path(
     post, path = "/v1/members/{id}/replace", operation_id = "replaceMember", tag = "members",
     params(NodePath, ReplaceQuery),
     responses(
-        (status = 200, description = "It is done", body = MembershipChangeView),
-        BadRequest, NotFound, MembersNotChanged,
+        (status = 200, description = "The change is committed", body = MembershipChangeView),
+        BadRequest, NotFound, MembershipChangeRejected,
     ),
 )]
 pub(crate) async fn replace(
@@ -186,13 +185,13 @@ pub(crate) async fn replace(
     change_members(&options, &caller, MemberChange::Replace { old, new }).await
 }
 
-/// Have another node lead
+/// Transfer leadership to another node
 #[utoipa::path(
     post, path = "/v1/leader/transfer", operation_id = "transferLeader", tag = "members",
     params(TransferQuery),
     responses(
-        (status = 200, description = "It is done", body = MembershipChangeView),
-        BadRequest, NotFound, MembersNotChanged,
+        (status = 200, description = "The change is committed", body = MembershipChangeView),
+        BadRequest, NotFound, MembershipChangeRejected,
     ),
 )]
 pub(crate) async fn transfer(
@@ -216,102 +215,102 @@ async fn change_members(
     tracing::info!(
         event = "membership.change_requested",
         ?change,
-        "an administrator changes the members"
+        "membership change requested by an administrator"
     );
-    let what = if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "is changed" };
+    let what = if matches!(change, MemberChange::Transfer { .. }) { "leads" } else { "was changed" };
     let changed = MembershipChangeView::from(options.api.change_members(change).await?);
-    caller.did([format!("node {} {what}", changed.node)]);
+    caller.audit([format!("node {} {what}", changed.node)]);
     caller.changed("members", &changed.before, &changed.after);
     Ok(Json(changed))
 }
 
-/// The members, those that are expected and those that were removed.
+/// The current, expected and removed members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MembersView {
-    /// How many vote, are alive and are needed.
+    /// The quorum status.
     pub votes: ToleranceView,
-    /// What is missing, if something is: one sentence each, with what to do.
+    /// Weaknesses in the number or placement of voters, each with a fix.
     pub warnings: Vec<String>,
-    /// The highest number that was ever given to a node.
+    /// The highest node id ever assigned.
     pub highest_id: u64,
-    /// By number.
+    /// The members, ordered by id.
     pub members: Vec<MemberView>,
-    /// The latest changes that the node which answers was asked for, and what became of them.
+    /// Recent membership changes requested through the responding node.
     pub changes: Vec<MemberChangeView>,
 }
 
-/// A change of the members that was asked for.
+/// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberChangeView {
-    /// When.
+    /// When the change was requested.
     pub requested_at: Timestamp,
-    /// What was to be changed.
+    /// A description of the change.
     #[schema(example = "remove node 3")]
     pub change: String,
-    /// `under way`, `made`, or why not; or that it is not known.
+    /// `in progress`, `done`, or the error.
     #[schema(example = "made")]
     pub outcome: String,
 }
 
-/// One of them.
+/// A current, expected or removed member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberView {
-    /// Which node.
+    /// The node id.
     pub id: u64,
     /// `voter`, `learner`, `expected` or `removed`.
-    #[schema(value_type = words::MemberKind)]
+    #[schema(value_type = enums::MemberKind)]
     pub state: String,
     /// `full` or `witness`.
-    #[schema(value_type = words::MemberRole)]
+    #[schema(value_type = enums::MemberRole)]
     pub role: String,
-    /// Its site.
+    /// The member's PoP.
     pub pop: String,
-    /// Where other nodes reach it.
+    /// The address for inter-node RPC.
     #[schema(value_type = String)]
     pub rpc: SocketAddr,
-    /// Whether it is alive.
+    /// Whether the member is alive.
     pub alive: bool,
-    /// Whether it leads.
+    /// Whether the member is the leader.
     pub leader: bool,
-    /// Calls may fail over to it: it votes, is alive and has nearly everything.
+    /// Whether calls can fail over to the member: it is a voter, alive and caught up.
     pub failover_ready: bool,
-    /// It stays without a vote until it is promoted by hand.
+    /// Whether the member stays a learner until an operator promotes it.
     pub manual_promotion: bool,
-    /// Entries it has not got yet; `null` if the node that answers does not know.
+    /// Replication lag in log entries; `null` if the responding node does not know it.
     pub lag: Option<u64>,
-    /// Slots it owns.
+    /// The number of slots that the member owns.
     pub slots_owned: usize,
-    /// Slots whose home it is.
+    /// The number of slots whose preferred owner it is.
     pub slots_preferred: usize,
-    /// Calls it owns that are up.
+    /// The number of active calls that it owns.
     pub calls: usize,
-    /// The round trip from the node that answers, in microseconds; `null` if it is not known.
+    /// The round-trip time from the responding node, in microseconds; `null` if unknown.
     pub round_trip_us: Option<u64>,
-    /// When it was removed.
+    /// When the member was removed.
     pub removed_at: Option<Timestamp>,
 }
 
-/// How many voters may fail.
+/// The quorum status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ToleranceView {
-    /// How many vote.
+    /// The number of voters.
     pub voters: u32,
-    /// How many of them are alive.
+    /// The number of voters that are alive.
     pub alive: u32,
-    /// How many are needed.
+    /// The number of voters needed for a quorum.
     pub quorum: u32,
-    /// How many more may fail.
+    /// How many more voters can fail before the quorum is lost.
     pub failure_tolerance: u32,
 }
 
-/// A change that was made.
+/// A committed membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MembershipChangeView {
-    /// The node that was changed, or that leads now.
+    /// The affected node, or the new leader.
     pub node: u64,
-    /// How it was before.
+    /// The quorum status before the change.
     pub before: ToleranceView,
-    /// How it is now.
+    /// The quorum status after the change.
     pub after: ToleranceView,
 }
 
@@ -329,38 +328,38 @@ impl From<ChangedMembership> for MembershipChangeView {
     }
 }
 
-impl From<&ClusterFacts> for MembersView {
-    fn from(facts: &ClusterFacts) -> Self {
-        let verdict = judge(facts, &[]);
+impl From<&ClusterStatus> for MembersView {
+    fn from(cluster: &ClusterStatus) -> Self {
+        let verdict = evaluate(cluster, &[]);
         let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-        let voters = facts.members.iter().filter(|member| member.voter).count();
+        let voters = cluster.members.iter().filter(|member| member.voter).count();
         let votes = ToleranceView {
             voters: count(voters),
             alive: count(verdict.voters_alive),
-            quorum: count(majority_of(voters)),
+            quorum: count(quorum_of(voters)),
             failure_tolerance: count(verdict.failure_tolerance),
         };
         let mut members: Vec<_> =
-            facts.members.iter().map(|member| MemberView::new(member, facts)).collect();
-        let others = facts.roster.entries.iter();
-        let others = others.filter(|it| !facts.members.iter().any(|known| known.node == it.node));
+            cluster.members.iter().map(|member| MemberView::new(member, cluster)).collect();
+        let others = cluster.roster.entries.iter();
+        let others = others.filter(|it| !cluster.members.iter().any(|known| known.node == it.node));
         members.extend(others.map(MemberView::absent));
         members.sort_by_key(|member| member.id);
         let highest_id = members.iter().map(|member| member.id).max().unwrap_or_default();
-        let highest_id = facts.roster.highest.0.max(highest_id);
-        let changes = facts.changes.iter().map(|known| MemberChangeView {
+        let highest_id = cluster.roster.highest.0.max(highest_id);
+        let changes = cluster.changes.iter().map(|known| MemberChangeView {
             requested_at: time::format(known.at),
             change: known.change.clone(),
             outcome: known.outcome.clone(),
         });
-        let warnings = crate::spread::advice(facts);
+        let warnings = crate::placement::warnings(cluster);
         Self { votes, warnings, highest_id, members, changes: changes.collect() }
     }
 }
 
 impl MemberView {
-    fn new(member: &MemberFacts, facts: &ClusterFacts) -> Self {
-        let held = facts.roster.is_held(member.node) && !member.voter;
+    fn new(member: &MemberStatus, cluster: &ClusterStatus) -> Self {
+        let held = cluster.roster.is_held(member.node) && !member.voter;
         Self {
             id: member.node.0,
             state: if member.voter { "voter" } else { "learner" }.to_owned(),
@@ -368,32 +367,32 @@ impl MemberView {
             pop: member.pop.to_string(),
             rpc: member.rpc,
             alive: member.alive,
-            leader: facts.leader == Some(member.node),
+            leader: cluster.leader == Some(member.node),
             failover_ready: member.safe,
             manual_promotion: held,
             lag: member.log_lag,
             slots_owned: member.slots_owned,
             slots_preferred: member.slots_preferred,
             calls: member.calls,
-            round_trip_us: facts
+            round_trip_us: cluster
                 .round_trips
                 .iter()
-                .find(|it| (it.from, it.to) == (facts.served_by, member.node))
+                .find(|it| (it.from, it.to) == (cluster.served_by, member.node))
                 .map(|it| it.micros),
             removed_at: None,
         }
     }
 
-    /// One that is no member now.
+    /// Returns the view of an expected or removed node.
     fn absent(entry: &RosterEntry) -> Self {
-        let standing = match entry.standing {
+        let state = match entry.standing {
             MemberStanding::Expected | MemberStanding::Admitted => "expected",
             MemberStanding::Removed => "removed",
         };
         let removed = entry.standing == MemberStanding::Removed;
         Self {
             id: entry.node.0,
-            state: standing.to_owned(),
+            state: state.to_owned(),
             role: entry.role.as_str().to_owned(),
             pop: entry.pop.to_string(),
             rpc: entry.rpc,

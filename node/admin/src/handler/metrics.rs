@@ -1,4 +1,4 @@
-//! `GET /metrics`: Prometheus' text format 0.0.4.
+//! `GET /metrics`: the Prometheus text format, version 0.0.4.
 
 use axum::extract::State;
 use axum::http::header;
@@ -6,12 +6,12 @@ use axum::response::IntoResponse;
 use holdline_telemetry::process;
 
 use crate::AdminOptions;
-use crate::problem::kind::ForbiddenToWebPages;
+use crate::problem::kind::CrossOrigin;
 
-/// Metrics in Prometheus' text format
+/// Export metrics in the Prometheus text format
 #[utoipa::path(
     get, path = "/metrics", operation_id = "metrics", tag = "node", security((), ("token" = [])),
-    responses((status = 200, description = "All metrics", body = String), ForbiddenToWebPages),
+    responses((status = 200, description = "All metrics", body = String), CrossOrigin),
 )]
 pub(crate) async fn metrics(State(options): State<AdminOptions>) -> impl IntoResponse {
     let text = options.metrics.render() + &process::render();

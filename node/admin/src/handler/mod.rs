@@ -1,8 +1,8 @@
-//! The endpoints, one subject a file: what each takes, does and answers, with its part of the document.
+//! The endpoint handlers, one file per resource, each with its OpenAPI annotations.
 //!
-//! An endpoint is served, guarded and documented by being in one of the three lists here; a probe is
-//! also named in `routes::PROBES`. What only its
-//! own file answers lies in that file; what several answer with is in [`crate::view`].
+//! Listing an endpoint in one of the three routers here serves, guards and documents it; a probe
+//! must also be in `routes::PROBES`. A response type that only one file uses is defined there, and
+//! shared ones are in [`crate::view`].
 
 mod alarms;
 mod audit;
@@ -17,7 +17,7 @@ mod certificates;
 mod cluster_health;
 mod config;
 mod config_change;
-mod config_things;
+mod config_resources;
 pub(super) mod deck_import;
 mod decks;
 mod doctor;
@@ -46,9 +46,9 @@ mod trunk;
 mod trunks;
 pub(super) mod users;
 
-pub use cdr_keeping::{CdrKeepingView, CdrSinkView, PurgedView};
+pub use cdr_keeping::{CdrRetentionView, CdrSinkView, PurgedView};
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
-pub use config_things::ResourceView;
+pub use config_resources::ResourceView;
 pub use deck_import::DeckChangedView;
 pub use doctor::{DoctorView, FindingView, NodeReportView};
 pub use key::KeyView;
@@ -66,21 +66,21 @@ use utoipa_axum::routes;
 
 use crate::AdminOptions;
 
-/// The answer to a change that is committed, with the entry of the log that holds it.
+/// The response to a committed change, with its log index in a header.
 type LoggedChange<T> = (StatusCode, [(HeaderName, String); 1], T);
 
-/// Which entry of the log a change is: changes took effect in the order of their entries, and a node whose
-/// `applied_index` has come so far shows it.
+/// The log index of a change. Changes take effect in index order, and a node reflects one once its
+/// `applied_index` has reached it.
 const LOG_INDEX: HeaderName = HeaderName::from_static("holdline-log-index");
 
-/// What an orchestrator asks, without a token and without waiting for anything.
+/// Returns the probes for orchestrators. They need no token and never block.
 pub(super) fn probes() -> OpenApiRouter<AdminOptions> {
     OpenApiRouter::default().routes(routes!(livez::livez)).routes(routes!(readyz::readyz))
 }
 
-/// What whoever is asked answers from what it knows, and changes that it passes on as they are: to the
-/// leader, which looks for itself, or by gossip.
-pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
+/// Returns the endpoints that need no linearizable read: reads of local status, and changes that
+/// are forwarded to the leader or spread by gossip.
+pub(super) fn local_endpoints() -> OpenApiRouter<AdminOptions> {
     OpenApiRouter::default()
         .routes(routes!(metrics::metrics))
         .routes(routes!(openapi::openapi))
@@ -99,7 +99,7 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(members::transfer))
         .routes(routes!(pops::list))
         .routes(routes!(key::show))
-        .routes(routes!(key::exchange))
+        .routes(routes!(key::rotate))
         .routes(routes!(slots::list))
         .routes(routes!(top::top))
         .routes(routes!(traces::list))
@@ -111,9 +111,9 @@ pub(super) fn of_any_node() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(certificates::list))
 }
 
-/// What reads and changes replicated state. All goes by everything that was committed before, unless a
-/// GET says otherwise ([`crate::consistency`]).
-pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
+/// Returns the endpoints that read or change replicated state. They are linearizable unless a GET
+/// opts out ([`crate::consistency`]).
+pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
     OpenApiRouter::default()
         .routes(routes!(calls::list))
         .routes(routes!(call::show, call::hang_up))
@@ -130,18 +130,18 @@ pub(super) fn of_the_cluster() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(route_tests::test))
         .routes(routes!(config::confirm))
         .routes(routes!(config::diff))
-        .merge(config_things::trunks::router())
-        .merge(config_things::groups::router())
-        .merge(config_things::routes::router())
-        .merge(config_things::barrings::router())
-        .merge(config_things::tenants::router())
-        .merge(config_things::domains::router())
+        .merge(config_resources::trunks::router())
+        .merge(config_resources::groups::router())
+        .merge(config_resources::routes::router())
+        .merge(config_resources::barrings::router())
+        .merge(config_resources::tenants::router())
+        .merge(config_resources::domains::router())
         .routes(routes!(decks::list))
         .routes(routes!(decks::show, deck_import::put, decks::remove))
         .routes(routes!(decks::rates))
         .routes(routes!(limits::show, limits::replace))
         .routes(routes!(limits::reset))
-        .merge(config_things::concurrent_limits::router())
+        .merge(config_resources::concurrent_limits::router())
         .routes(routes!(users::list))
         .routes(routes!(users::show, users::put, users::remove))
         .routes(routes!(registrations::list))

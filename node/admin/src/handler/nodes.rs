@@ -1,4 +1,4 @@
-//! `GET /v1/nodes`: the members. There are few, so it is one page.
+//! `GET /v1/nodes`: the status of each member.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,16 +6,16 @@ use axum::extract::State;
 use crate::view::{NodeView, PageView};
 use crate::{AdminOptions, Problem};
 
-/// The members, by id
+/// List nodes, ordered by id
 #[utoipa::path(
     get, path = "/v1/nodes", operation_id = "listNodes", tag = "cluster",
     responses(
-        (status = 200, description = "All of them", body = PageView<NodeView>),
+        (status = 200, description = "All nodes, on one page", body = PageView<NodeView>),
     ),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
 ) -> Result<Json<PageView<NodeView>>, Problem> {
-    let facts = options.api.cluster().await?;
-    Ok(Json(PageView { items: NodeView::all(&facts), next: None }))
+    let cluster = options.api.cluster().await?;
+    Ok(Json(PageView { items: NodeView::all(&cluster), next: None }))
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/pops`: the sites, and the round trips between nodes.
+//! `GET /v1/pops`: the PoPs, and the round-trip times between nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,88 +8,88 @@ use holdline_model::{Millis, NodeRole};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::cluster_api::{ClusterFacts, MemberFacts};
+use crate::cluster_api::{ClusterStatus, MemberStatus};
 use crate::{AdminOptions, Problem};
 
-/// The sites, and the round trips between nodes as each measures them
+/// List PoPs and the measured round-trip times between nodes
 #[utoipa::path(
     get, path = "/v1/pops", operation_id = "listPops", tag = "members",
-    responses((status = 200, description = "By name", body = PopsView)),
+    responses((status = 200, description = "The PoPs, ordered by name", body = PopsView)),
 )]
 pub(crate) async fn list(State(options): State<AdminOptions>) -> Result<Json<PopsView>, Problem> {
     Ok(Json(PopsView::from(&options.api.cluster().await?)))
 }
 
-/// The sites, and the round trips between nodes.
+/// The PoPs, and the round-trip times between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PopsView {
-    /// What is missing, if something is: one sentence each, with what to do.
+    /// Weaknesses in the number or placement of voters, each with a fix.
     pub warnings: Vec<String>,
-    /// By name.
+    /// The PoPs, ordered by name.
     pub pops: Vec<PopView>,
-    /// Between nodes, as each measures them; by both.
+    /// Round-trip times as measured by each node, ordered by `from` and `to`.
     pub round_trips: Vec<RoundTripView>,
-    /// The longest round trip between voters that the times of elections and leases of the node that
-    /// answers fit, in milliseconds.
+    /// The longest round trip between voters that the responding node's election and lease timers
+    /// tolerate, in milliseconds.
     pub max_round_trip_ms: u64,
 }
 
-/// A site.
+/// A point of presence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PopView {
-    /// Its name.
+    /// The PoP's name.
     pub pop: String,
-    /// The members there.
+    /// The ids of its members.
     pub nodes: Vec<u64>,
-    /// How many of them are alive.
+    /// The number of members that are alive.
     pub alive: usize,
-    /// How many of them vote.
+    /// The number of voters.
     pub voters: usize,
-    /// How many of them are witnesses.
+    /// The number of witnesses.
     pub witnesses: usize,
-    /// Whether the leader is there.
+    /// Whether the leader is in this PoP.
     pub has_leader: bool,
-    /// The shortest round trip to each other site, in microseconds, as far as it is known.
+    /// The shortest measured round trip to each other PoP, in microseconds.
     pub round_trips_us: BTreeMap<String, u64>,
 }
 
-/// How far one node finds another.
+/// A round-trip time measured by one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct RoundTripView {
-    /// Who measures.
+    /// The measuring node.
     pub from: u64,
-    /// To whom.
+    /// The peer.
     pub to: u64,
-    /// The shortest of the latest answers, in microseconds.
+    /// The minimum of the recent samples, in microseconds.
     pub round_trip_us: u64,
 }
 
-impl From<&ClusterFacts> for PopsView {
-    fn from(facts: &ClusterFacts) -> Self {
-        let pops: BTreeSet<_> = facts.members.iter().map(|member| &member.pop).collect();
-        let site = |pop: &&holdline_model::Name| PopView::new(pop, facts);
-        let mut round_trips: Vec<_> = facts
+impl From<&ClusterStatus> for PopsView {
+    fn from(cluster: &ClusterStatus) -> Self {
+        let pops: BTreeSet<_> = cluster.members.iter().map(|member| &member.pop).collect();
+        let view = |pop: &&holdline_model::Name| PopView::new(pop, cluster);
+        let mut round_trips: Vec<_> = cluster
             .round_trips
             .iter()
             .map(|it| RoundTripView { from: it.from.0, to: it.to.0, round_trip_us: it.micros })
             .collect();
         round_trips.sort_unstable();
         Self {
-            warnings: crate::spread::advice(facts),
-            pops: pops.iter().map(site).collect(),
+            warnings: crate::placement::warnings(cluster),
+            pops: pops.iter().map(view).collect(),
             round_trips,
-            max_round_trip_ms: Millis::from(facts.times.fit).0,
+            max_round_trip_ms: Millis::from(cluster.times.fit).0,
         }
     }
 }
 
 impl PopView {
-    fn new(pop: &str, facts: &ClusterFacts) -> Self {
-        let here: Vec<&MemberFacts> = facts.members.iter().filter(|it| &*it.pop == pop).collect();
-        let count = |is: fn(&MemberFacts) -> bool| here.iter().filter(|it| is(it)).count();
-        let pop_of = |node| facts.members.iter().find(|it| it.node == node).map(|it| &it.pop);
+    fn new(pop: &str, cluster: &ClusterStatus) -> Self {
+        let here: Vec<&MemberStatus> = cluster.members.iter().filter(|it| &*it.pop == pop).collect();
+        let count = |is: fn(&MemberStatus) -> bool| here.iter().filter(|it| is(it)).count();
+        let pop_of = |node| cluster.members.iter().find(|it| it.node == node).map(|it| &it.pop);
         let mut round_trips_us = BTreeMap::new();
-        for trip in &facts.round_trips {
+        for trip in &cluster.round_trips {
             let (Some(from), Some(to)) = (pop_of(trip.from), pop_of(trip.to)) else { continue };
             if &**from == pop && from != to {
                 let known = round_trips_us.entry(to.to_string()).or_insert(trip.micros);
@@ -102,7 +102,7 @@ impl PopView {
             alive: count(|it| it.alive),
             voters: count(|it| it.voter),
             witnesses: count(|it| it.role == NodeRole::Witness),
-            has_leader: here.iter().any(|it| facts.leader == Some(it.node)),
+            has_leader: here.iter().any(|it| cluster.leader == Some(it.node)),
             round_trips_us,
         }
     }
@@ -117,22 +117,22 @@ mod tests {
     use crate::fake;
 
     #[test]
-    fn a_site_shows_its_members_and_the_shortest_way_to_each_other_site() {
-        let mut facts = fake::cluster_facts();
-        for (member, pop) in facts.members.iter_mut().zip(["ams", "fra", "fra"]) {
+    fn a_pop_lists_its_members_and_the_shortest_round_trip_to_each_other_pop() {
+        let mut cluster = fake::cluster_status();
+        for (member, pop) in cluster.members.iter_mut().zip(["ams", "fra", "fra"]) {
             member.pop = Name::from(pop);
         }
-        facts.members[2].role = NodeRole::Witness;
-        facts.members[1].alive = false;
+        cluster.members[2].role = NodeRole::Witness;
+        cluster.members[1].alive = false;
         let trip = |from, to, micros| RoundTrip { from: NodeId(from), to: NodeId(to), micros };
-        facts.round_trips =
+        cluster.round_trips =
             vec![trip(2, 3, 100), trip(1, 3, 7_000), trip(1, 2, 6_000), trip(2, 9, 1)];
-        let view = PopsView::from(&facts);
+        let view = PopsView::from(&cluster);
         let names: Vec<_> = view.pops.iter().map(|it| it.pop.as_str()).collect();
         assert_eq!(names, ["ams", "fra"]);
         let (ams, fra) = (&view.pops[0], &view.pops[1]);
         assert_eq!(ams.round_trips_us, BTreeMap::from([("fra".to_owned(), 6_000)]));
-        assert_eq!(fra.round_trips_us, BTreeMap::new(), "nobody there has measured it");
+        assert_eq!(fra.round_trips_us, BTreeMap::new(), "no node in fra has measured it");
         assert_eq!((ams.has_leader, fra.has_leader), (true, false));
         assert_eq!(
             (fra.nodes[0], fra.nodes.len(), fra.alive, fra.voters, fra.witnesses),

@@ -1,4 +1,4 @@
-//! `GET /v1/protection`: what the node that answers does against overload and noisy neighbours.
+//! `GET /v1/protection`: this node's flood and overload protection.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,10 +6,10 @@ use axum::extract::State;
 use crate::AdminOptions;
 use crate::view::ProtectionView;
 
-/// Overload control, shield and bans of the node that answers
+/// Show this node's overload control, per-source rate limiter and bans
 #[utoipa::path(
     get, path = "/v1/protection", operation_id = "protection", tag = "protection",
-    responses((status = 200, description = "How it is", body = ProtectionView)),
+    responses((status = 200, description = "The status", body = ProtectionView)),
 )]
 pub(crate) async fn protection(State(options): State<AdminOptions>) -> Json<ProtectionView> {
     Json(ProtectionView::from(&options.api.protection()))

@@ -1,4 +1,4 @@
-//! `GET /readyz`: whether the node can do its work now. `?verbose` lists each check.
+//! `GET /readyz`: the readiness probe. `?verbose` lists each check.
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -8,25 +8,25 @@ use utoipa::IntoParams;
 
 use crate::AdminOptions;
 use crate::params::QueryParams;
-use crate::problem::kind::{BadRequest, NotAvailable};
+use crate::problem::kind::{BadRequest, Unavailable};
 use crate::readiness::{ReadinessCheck, checks};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReadyQuery {
-    /// Lists each check
+    /// List each check
     #[param(example = "")]
     verbose: Option<String>,
 }
 
-/// Whether the node can do its work now
+/// Readiness probe
 #[utoipa::path(
     get, path = "/readyz", operation_id = "readyz", tag = "node", security(()), params(ReadyQuery),
     responses(
-        (status = 200, description = "It is ready", body = String),
-        (status = 503, description = "It is not ready", body = String),
-        BadRequest, NotAvailable,
+        (status = 200, description = "The node is ready", body = String),
+        (status = 503, description = "The node is not ready", body = String),
+        BadRequest, Unavailable,
     ),
 )]
 pub(crate) async fn readyz(
@@ -34,7 +34,7 @@ pub(crate) async fn readyz(
     QueryParams(query): QueryParams<ReadyQuery>,
 ) -> Response {
     let checks = checks(&options.api.local());
-    let ready = checks.iter().all(|check| check.fault.is_none());
+    let ready = checks.iter().all(|check| check.failure.is_none());
     if query.verbose.is_some() {
         let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         return (status, listing(&checks, ready)).into_response();
@@ -42,17 +42,17 @@ pub(crate) async fn readyz(
     if ready {
         return "ready\n".into_response();
     }
-    let faults: Vec<_> = checks.iter().filter_map(|check| check.fault.as_deref()).collect();
-    NotAvailable::problem(faults.join("; "), "see /readyz?verbose, and GET /v1/cluster/health")
+    let failures: Vec<_> = checks.iter().filter_map(|check| check.failure.as_deref()).collect();
+    Unavailable::problem(failures.join("; "), "see /readyz?verbose and GET /v1/cluster/health")
         .into_response()
 }
 
 fn listing(checks: &[ReadinessCheck], ready: bool) -> String {
     let mut text = String::new();
-    for ReadinessCheck { name, fault } in checks {
-        let line = match fault {
+    for ReadinessCheck { name, failure } in checks {
+        let line = match failure {
             None => format!("[+] {name}: ok\n"),
-            Some(fault) => format!("[-] {name}: {fault}\n"),
+            Some(failure) => format!("[-] {name}: {failure}\n"),
         };
         text.push_str(&line);
     }

@@ -1,4 +1,4 @@
-//! `/v1/registrations`: where users are.
+//! `/v1/registrations`: users' contact bindings.
 
 use axum::Json;
 use axum::extract::State;
@@ -21,7 +21,7 @@ pub(crate) struct BindingQuery {
     key: Option<String>,
 }
 
-/// Users that are registered, by address of record
+/// List registrations, ordered by address of record
 #[utoipa::path(
     get, path = "/v1/registrations", operation_id = "listRegistrations", tag = "users",
     params(UsersQuery),
@@ -33,7 +33,7 @@ pub(crate) async fn list(
     QueryParams(query): QueryParams<UsersQuery>,
 ) -> Result<Json<PageView<RegistrationView>>, Problem> {
     let page = if caller.tenant.is_some() {
-        // Only its user says whose a registration is.
+        // A registration has no tenant of its own, so page through the tenant's users.
         let (users, mut items) = (users::page(&options, &caller, &query).await?, Vec::new());
         for user in users.items {
             items.extend(options.api.registration(user.aor).await?);
@@ -45,17 +45,17 @@ pub(crate) async fn list(
     };
     let now = options.api.now();
     let views = page.items.iter().map(|record| RegistrationView::new(record, now));
-    // What has ended, but is not swept yet, is not shown.
+    // Omit registrations whose bindings have all expired but have not been removed yet.
     let items = views.filter(|view| !view.bindings.is_empty()).collect();
     Ok(Json(PageView { items, next: page.next.map(|aor| aor.to_string()) }))
 }
 
-/// Where one user is; without bindings if it is nowhere
+/// Show a user's bindings; the list is empty if the user is not registered
 #[utoipa::path(
     get, path = "/v1/registrations/{id}", operation_id = "showRegistration", tag = "users",
     params(UserPath),
     responses(
-        (status = 200, description = "Its bindings", body = RegistrationView), BadRequest, NotFound,
+        (status = 200, description = "The bindings", body = RegistrationView), BadRequest, NotFound,
     ),
 )]
 pub(crate) async fn show(
@@ -70,7 +70,7 @@ pub(crate) async fn show(
     Ok(Json(RegistrationView { aor: aor.to_string(), bindings: Vec::new() }))
 }
 
-/// End a user's bindings, all or one; devices come back with their next REGISTER
+/// Remove one or all of a user's bindings; devices return with their next REGISTER
 #[utoipa::path(
     delete, path = "/v1/registrations/{id}", operation_id = "removeRegistration", tag = "users",
     params(UserPath, BindingQuery),
@@ -84,8 +84,8 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, Problem> {
     let aor = users::find(&options, &caller, path.aor()?).await?.aor;
     let removed = options.api.remove_bindings(aor, query.key).await?;
-    caller.did([format!("bindings ended: {removed}")]);
-    tracing::info!(event = "bindings.removed", removed, "an administrator ends bindings");
+    caller.audit([format!("removed {removed} bindings")]);
+    tracing::info!(event = "bindings.removed", removed, "bindings removed by an administrator");
     if removed == 0 {
         return Err(ClusterApiError::NoSuchBinding.into());
     }

@@ -1,4 +1,4 @@
-//! `POST /v1/route-tests`: where a call would go, and why. None is placed.
+//! `POST /v1/route-tests`: explains how a call would be routed, without placing it.
 
 use axum::Json;
 use axum::extract::State;
@@ -15,69 +15,69 @@ use crate::problem::kind::{BadRequest, NotFound, RecordsGone};
 use crate::view::time;
 use crate::{AdminOptions, Problem};
 
-/// A call that nobody places. It needs `to` or `record`.
+/// The call to route. Either `to` or `cdr` is required.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RouteTestBody {
-    /// The number that is dialled, or a SIP URI.
+    /// The called number or SIP URI.
     pub to: Option<String>,
-    /// The calling number, or a SIP URI; without it, the caller is anonymous.
+    /// The calling number or SIP URI; anonymous if omitted.
     pub from: Option<String>,
-    /// The trunk that it comes from; without it, it is a user's.
+    /// The inbound trunk; if omitted, the call comes from a user.
     pub trunk: Option<String>,
-    /// Whose it is, if neither a trunk nor a known user says so.
+    /// The tenant, if neither the trunk nor a known user determines it.
     pub tenant: Option<String>,
-    /// The PoP that it comes in at; without it, that of the node that is asked.
+    /// The PoP where the call arrives; defaults to the responding node's.
     pub pop: Option<String>,
-    /// When it comes (RFC 3339); without it, now.
+    /// The time of the call (RFC 3339); defaults to now.
     pub at: Option<String>,
-    /// Further header fields of its INVITE, each `Name: value`.
+    /// Additional header fields of the INVITE, each as `Name: value`.
     #[serde(default)]
     pub headers: Vec<String>,
-    /// The id of a CDR, or of its call: what is not given is as it was then.
+    /// The id of a CDR or of its call. Omitted fields are taken from that CDR.
     pub cdr: Option<String>,
 }
 
-/// What would become of it.
+/// The result of a route test.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RouteTestView {
-    /// The version of the configuration that decided.
+    /// The configuration version that was used.
     pub config_version: u64,
-    /// What was decided, in order, a sentence each.
+    /// The routing decisions, in order.
     pub steps: Vec<String>,
-    /// Where it would be sent, in the order of trying; empty if it would be refused.
+    /// The targets in the order in which they would be tried; empty if the call would be rejected.
     pub targets: Vec<RouteTargetView>,
-    /// The limits that would be asked.
+    /// The limits that would apply.
     pub limits: Vec<String>,
-    /// The status that it would be refused with; the last step says why.
+    /// The SIP status if the call would be rejected; the last step gives the reason.
     pub status: Option<u16>,
 }
 
-/// A target of a call that nobody places.
+/// A target of a route test.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct RouteTargetView {
-    /// The trunk.
+    /// The outbound trunk.
     pub trunk: String,
     /// The Request-URI.
     pub uri: String,
-    /// Where it goes, with its transport.
+    /// The transport and destination address.
     pub address: String,
-    /// The header fields as they would leave, without Via, Call-ID, CSeq and tags.
+    /// The header fields that would be sent, without Via, Call-ID, CSeq and tags.
     pub headers: Vec<String>,
 }
 
-/// Where a call would go, and why; none is placed
+/// Explain how a call would be routed, without placing it
 #[utoipa::path(
     post, path = "/v1/route-tests", operation_id = "testRoute", tag = "configuration",
     request_body(content = RouteTestBody, example = json!({"to": "+4969123", "trunk": "carrier-a"})),
-    responses((status = 200, description = "What was decided", body = RouteTestView), BadRequest, NotFound, RecordsGone),
+    responses((status = 200, description = "The routing decisions", body = RouteTestView), BadRequest, NotFound, RecordsGone),
 )]
 pub(crate) async fn test(
     State(options): State<AdminOptions>,
     RequestBody(body): RequestBody,
 ) -> Result<Json<RouteTestView>, Problem> {
     let body: RouteTestBody = serde_json::from_slice(&body).map_err(|error| {
-        let detail = format!("the body names no call: {error}");
+        let detail = format!("invalid request body: {error}");
         BadRequest::problem(detail, "send, for example, {\"to\": \"+4969123\"}")
     })?;
     let old = match &body.cdr {
@@ -85,10 +85,10 @@ pub(crate) async fn test(
         None => None,
     };
     let found = options.api.test_route(body.call(old.as_ref())?).await?;
-    let refused = found
+    let rejected = found
         .refusal
         .as_ref()
-        .map(|cause| format!("refused with {}: {}", cause.status, cause.text));
+        .map(|cause| format!("rejected with {}: {}", cause.status, cause.text));
     let targets = found.targets.into_iter().map(|(target, headers)| RouteTargetView {
         trunk: target.trunk.to_string(),
         uri: target.uri,
@@ -97,7 +97,7 @@ pub(crate) async fn test(
     });
     Ok(Json(RouteTestView {
         config_version: found.version,
-        steps: old.iter().map(then).chain(found.steps).chain(refused).collect(),
+        steps: old.iter().map(describe_cdr).chain(found.steps).chain(rejected).collect(),
         targets: targets.collect(),
         limits: found.limits,
         status: found.refusal.map(|cause| cause.status),
@@ -108,13 +108,13 @@ impl RouteTestBody {
     fn call(self, old: Option<&Cdr>) -> Result<TestedCall, Problem> {
         let (from, to) = old.map(Cdr::received).unzip();
         let to = self.to.as_deref().or(to).ok_or_else(|| {
-            BadRequest::problem("the body names no call", "set `to` or `cdr`")
+            BadRequest::problem("the request does not specify a call", "set `to` or `cdr`")
         })?;
         let headers = self.headers.iter().map(|field| match field.split_once(':') {
             Some((name, value)) => Ok((name.trim().to_owned(), value.trim().to_owned())),
             None => Err(BadRequest::problem(
-                format!("\"{}\" is no header field", params::shortened(field)),
-                "write Name: value",
+                format!("\"{}\" is not a header field", params::shortened(field)),
+                "use the form Name: value",
             )),
         });
         let name = |given: Option<String>, was: Option<&Name>| {
@@ -148,7 +148,7 @@ fn uri(text: &str) -> Result<String, Problem> {
         Ok(_) => Ok(uri),
         Err(error) => Err(BadRequest::problem(
             format!("\"{}\": {error}", params::shortened(text)),
-            "write a number, such as +4969123, or a SIP URI",
+            "use a number such as +4969123, or a SIP URI",
         )),
     }
 }
@@ -172,13 +172,13 @@ async fn record(options: &AdminOptions, id: &str) -> Result<Cdr, Problem> {
 }
 
 fn no_record(id: &str) -> Problem {
-    NotFound::problem(format!("there is no record {id}"), "see holdline cdr list")
+    NotFound::problem(format!("CDR {id} does not exist"), "see holdline cdr list")
 }
 
-/// What became of an old call.
-fn then(cdr: &Cdr) -> String {
+/// Describes how a past call was routed.
+fn describe_cdr(cdr: &Cdr) -> String {
     let by =
-        cdr.decision.as_ref().map(|it| format!(" by version {}", it.version)).unwrap_or_default();
+        cdr.decision.as_ref().map(|it| format!(" with configuration version {}", it.version)).unwrap_or_default();
     format!(
         "at {} the call from {} to {} went to {}{by} ({} {}); today:",
         time::format(cdr.started_at),

@@ -1,4 +1,5 @@
-//! `GET /v1/slots`: who owns what. At most [`holdline_model::limits::MAX_SLOTS`], so it is one page.
+//! `GET /v1/slots`: slot ownership. There are at most [`holdline_model::limits::MAX_SLOTS`], so the
+//! list is not paged.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,11 +7,11 @@ use axum::extract::State;
 use crate::view::{PageView, SlotView};
 use crate::{AdminOptions, Problem};
 
-/// Who owns what: the slots, by id
+/// List slots and their owners
 #[utoipa::path(
     get, path = "/v1/slots", operation_id = "listSlots", tag = "cluster",
     responses(
-        (status = 200, description = "All of them", body = PageView<SlotView>),
+        (status = 200, description = "All slots, on one page", body = PageView<SlotView>),
     ),
 )]
 pub(crate) async fn list(

@@ -1,9 +1,9 @@
-//! `GET /v1/snapshot`: the replicated state as one stream, in clear, as of one moment, while calls go
-//! on (`holdline_storage::backup`). It is for `holdline snapshot save`, which seals it.
+//! `GET /v1/snapshot`: streams a consistent, unencrypted snapshot of the replicated state
+//! (`holdline_storage::backup`). `holdline snapshot save` encrypts it.
 //!
-//! Backups must not disturb calls: one runs at a time, it is paced, what reads the disk runs beside
-//! the threads that serve calls, and a client that takes nothing for a minute is given up, because as
-//! long as the view is held nothing that is overwritten is given back.
+//! Backups must not disturb calls: only one runs at a time, its rate is limited, and disk reads run
+//! off the threads that serve calls. A client that reads nothing for a minute is disconnected,
+//! because an open snapshot keeps overwritten data from being reclaimed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use utoipa::ToSchema;
 
-use crate::problem::kind::NotAvailable;
+use crate::problem::kind::Unavailable;
 use crate::{AdminOptions, Problem};
 
-/// The turn to stream a backup.
+/// Allows one backup at a time.
 #[derive(Clone, Debug)]
 pub(crate) struct Backups(Arc<Semaphore>);
 
@@ -31,15 +31,16 @@ impl Default for Backups {
     }
 }
 
-/// What is streamed.
+/// A backup stream.
 #[derive(ToSchema)]
 #[schema(value_type = String, format = Binary)]
-#[expect(dead_code, reason = "it is there for the document")]
+#[expect(dead_code, reason = "only used in the OpenAPI document")]
 struct BackupBytes(Vec<u8>);
 
-/// The replicated state as one stream, in clear, for `holdline snapshot save` (docs/backup.md)
+/// Stream an unencrypted backup of the replicated state, for `holdline snapshot save`
 ///
-/// A stream that breaks off has no footer, and HTTP's last chunk is missing.
+/// An aborted stream lacks the backup's footer and HTTP's final chunk. See
+/// docs/how-to/backup-and-restore.md.
 #[utoipa::path(
     get, path = "/v1/snapshot", operation_id = "backUp", tag = "cluster",
     responses(
@@ -53,23 +54,24 @@ pub(crate) async fn back_up(
 ) -> Result<Response, Problem> {
     let permit = Arc::clone(&backups.0).try_acquire_owned().map_err(|_| {
         holdline_metrics::admin_requests_rejected_total("backups").increment(1);
-        NotAvailable::problem(
-            "a backup of this node is running",
-            "wait for it to end, or ask another node",
+        Unavailable::problem(
+            "a backup of this node is already running",
+            "wait for it to finish, or try another node",
         )
     })?;
     let mut chunks = options.api.back_up().await?;
-    // The first chunk comes before the status, so that what goes wrong at once is a problem.
+    // Read the first chunk before sending the status, so that an immediate failure is reported as a
+    // problem.
     let first = chunks.recv().await.unwrap_or_else(|| Ok(axum::body::Bytes::new()))?;
-    tracing::info!(event = "backup.requested", "a backup is taken");
+    tracing::info!(event = "backup.requested", "backup started");
     let rest =
         stream::unfold((chunks, permit, Instant::now()), |(mut chunks, permit, at)| async move {
             tokio::time::sleep_until(at).await;
             let chunk = chunks.recv().await?;
             let bytes = chunk.as_ref().map_or(0, |bytes| bytes.len() as u64);
             if let Err(error) = &chunk {
-                // The body breaks off: all that can be said after a status of 200.
-                tracing::warn!(event = "backup.interrupted", %error, "a backup broke off");
+                // The 200 has been sent, so aborting the body is the only way to signal the error.
+                tracing::warn!(event = "backup.interrupted", %error, "backup aborted");
             }
             holdline_metrics::backup_bytes_total().increment(bytes);
             let pause = Duration::from_micros(bytes.saturating_mul(1_000_000) / BYTES_PER_S);
@@ -80,5 +82,5 @@ pub(crate) async fn back_up(
     Ok((kind, Body::from_stream(body)).into_response())
 }
 
-/// Bytes that a backup brings each second, at most.
+/// The rate limit of a backup.
 const BYTES_PER_S: u64 = 64 << 20;

@@ -1,4 +1,4 @@
-//! `GET /v1/stats` and `GET /v1/stats/compare`: figures of calls, and which have broken away.
+//! `GET /v1/stats` and `GET /v1/stats/compare`: call statistics and anomalies.
 
 use axum::Json;
 use axum::extract::State;
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::params::{self, QueryParams};
-use crate::problem::kind::{BadRequest, RoleNeeded};
+use crate::problem::kind::{BadRequest, Forbidden};
 use crate::view::{StatsComparisonView, StatsView};
 use crate::{AdminOptions, Caller, Problem};
 
@@ -16,29 +16,29 @@ use crate::{AdminOptions, Caller, Problem};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct StatsParams {
-    /// A row for each trunk, source, tenant, destination or pop; several with commas
+    /// Comma-separated dimensions to group by: trunk, trunk_in, tenant, destination or pop
     by: Option<String>,
-    /// How long the period is, in place of `from`: 30m, 36h, 90d
+    /// Length of the period, such as 30m, 36h or 90d; cannot be combined with `from`
     #[param(default = "1h")]
     since: Option<String>,
-    /// Only calls that began then or later: RFC 3339, or milliseconds since 1970
+    /// Only calls that started at or after this time: RFC 3339, a date, or Unix milliseconds
     from: Option<String>,
-    /// Only calls that began before
+    /// Only calls that started before this time
     to: Option<String>,
-    /// Each row with a series
+    /// Add a time series with this interval to each row
     #[param(inline)]
     step: Option<StatsStep>,
-    /// Only the attempts at this trunk
+    /// Only attempts on this outbound trunk
     trunk: Option<String>,
-    /// Only calls from this trunk
+    /// Only calls from this inbound trunk
     trunk_in: Option<String>,
     /// Only this tenant's calls
     tenant: Option<String>,
-    /// Only destinations that begin so; a + is written %2B
+    /// Only destinations with this prefix; encode + as %2B
     destination: Option<String>,
-    /// Only calls that came in at this site
+    /// Only calls that arrived at this PoP
     pop: Option<String>,
-    /// Rows, at most
+    /// Maximum number of rows
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
 }
@@ -55,17 +55,17 @@ enum StatsStep {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct CompareParams {
-    /// How far to look back: 30m, 36h, 90d
+    /// Length of the period to examine, such as 30m, 36h or 90d
     #[param(default = "2h")]
     since: Option<String>,
     /// Only this tenant's destinations
     tenant: Option<String>,
 }
 
-/// Figures of calls: ASR, NER, ACD, PDD and more
+/// Show call statistics: ASR, NER, ACD, PDD and more
 #[utoipa::path(
     get, path = "/v1/stats", operation_id = "stats", tag = "calls", params(StatsParams),
-    responses((status = 200, description = "The figures", body = StatsView), BadRequest),
+    responses((status = 200, description = "The statistics", body = StatsView), BadRequest),
 )]
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
@@ -74,8 +74,8 @@ pub(crate) async fn show(
 ) -> Result<Json<StatsView>, Problem> {
     let query = params.read(&caller)?;
     if caller.tenant.is_some() && query.names(Dimension::Trunk) {
-        let detail = format!("the figures of trunks need a token for all tenants; {caller}");
-        return Err(RoleNeeded::problem(detail, "ask by destination, source or pop"));
+        let detail = format!("statistics by outbound trunk require a token for all tenants; {caller}");
+        return Err(Forbidden::problem(detail, "group by destination, trunk_in or pop"));
     }
     match options.api.stats(query).await? {
         Ok(report) => Ok(Json((&report).into())),
@@ -83,10 +83,10 @@ pub(crate) async fn show(
     }
 }
 
-/// Trunks and destinations whose figures have broken away
+/// List anomalies: trunks and destinations whose ASR, NER or PDD has degraded
 #[utoipa::path(
     get, path = "/v1/stats/compare", operation_id = "compareStats", tag = "calls", params(CompareParams),
-    responses((status = 200, description = "What is worse than before", body = StatsComparisonView), BadRequest),
+    responses((status = 200, description = "The anomalies", body = StatsComparisonView), BadRequest),
 )]
 pub(crate) async fn compare(
     State(options): State<AdminOptions>,
@@ -94,7 +94,7 @@ pub(crate) async fn compare(
     QueryParams(params): QueryParams<CompareParams>,
 ) -> Result<Json<StatsComparisonView>, Problem> {
     let before_ms = params.since.map_or(Ok(RECENT_MS), |text| params::duration_ms("since", &text))?;
-    let tenant = caller.narrow(params.tenant.map(Name::from))?;
+    let tenant = caller.resolve_tenant(params.tenant.map(Name::from))?;
     Ok(Json((&options.api.compare_stats(before_ms, tenant).await?).into()))
 }
 
@@ -103,8 +103,8 @@ impl StatsParams {
         let (from, to) = params::period(self.from.as_deref(), self.to.as_deref())?;
         if from.is_some() && self.since.is_some() {
             return Err(BadRequest::problem(
-                "from and last both say when the period begins",
-                "leave one out",
+                "since cannot be combined with from",
+                "use only one of them",
             ));
         }
         let words = self.by.iter().flat_map(|by| by.split(','));
@@ -114,8 +114,8 @@ impl StatsParams {
         let filter = Subject::default()
             .with(Dimension::Trunk, self.trunk.map(Name::from))
             .with(Dimension::Source, self.trunk_in.map(Name::from))
-            .with(Dimension::Tenant, caller.narrow(self.tenant.map(Name::from))?)
-            // A + that was not encoded arrives as a space.
+            .with(Dimension::Tenant, caller.resolve_tenant(self.tenant.map(Name::from))?)
+            // A + that was not percent-encoded arrives as a space.
             .with(Dimension::Destination, self.destination.map(|it| it.replace(' ', "+").into()))
             .with(Dimension::Pop, self.pop.map(Name::from));
         let step = self.step.map(|step| match step {
@@ -130,7 +130,7 @@ impl StatsParams {
 
 fn dimension(word: &str) -> Result<Dimension, Problem> {
     Dimension::ALL.into_iter().find(|it| it.as_str() == word).ok_or_else(|| {
-        let detail = format!("figures are not kept by \"{}\"", params::shortened(word));
-        BadRequest::problem(detail, "ask by trunk, source, tenant, destination or pop")
+        let detail = format!("unknown dimension \"{}\"", params::shortened(word));
+        BadRequest::problem(detail, "group by trunk, trunk_in, tenant, destination or pop")
     })
 }

@@ -1,6 +1,6 @@
-//! `PUT` and `GET /v1/nodes/{id}/test-calls/{name}`: a node places a real call and hangs up.
+//! `/v1/nodes/{id}/test-calls/{name}`: a node places a real call and hangs up.
 //!
-//! The client names the call, so a request that is repeated places no second one.
+//! The client names the call, so a retried request does not place a second one.
 
 use axum::Json;
 use axum::extract::State;
@@ -11,58 +11,60 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::cluster_api::TestCallOrder;
 use crate::params::{PathParams, RequestBody};
-use crate::problem::kind::{BadRequest, ChangeRefused, NotFound};
+use crate::problem::kind::{BadRequest, ChangeRejected, NotFound};
 use crate::{AdminOptions, Caller, Problem};
 
 /// Where a test call goes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TestCallBody {
-    /// The number, as routes know it. Without it the node calls itself, and no trunk is used.
+    /// The number to call, in the form that routes match. If omitted, the node calls itself and no
+    /// trunk is used.
     pub to: Option<String>,
     /// The calling number.
     pub from: Option<String>,
-    /// Through this trunk group, wherever routes would send the number.
+    /// Use this trunk group, regardless of the routes.
     pub group: Option<String>,
 }
 
-/// How a test call stands.
+/// The status of a test call.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct TestCallView {
-    /// `null` while it is under way. It passes if it was answered, rang or found the callee busy, and has its record.
+    /// Whether the call was answered, rang or was busy, and produced a CDR; `null` while it is in
+    /// progress.
     pub passed: Option<bool>,
-    /// What happened, in words.
+    /// A description of the outcome.
     pub detail: String,
-    /// The call's id, once it has a record.
+    /// The call's id, once its CDR exists.
     pub call: Option<String>,
-    /// Its Call-ID, by which its trace is found.
+    /// The SIP Call-ID, which finds the call's trace.
     pub call_id: String,
-    /// The trunk that was tried last.
+    /// The last trunk tried.
     pub trunk: Option<String>,
-    /// The final answer to its INVITE.
+    /// The status of the final response to the INVITE.
     pub status: Option<u16>,
-    /// From the INVITE to the first answer but 100.
+    /// Post-dial delay: the time from the INVITE to the first response other than 100.
     pub pdd_ms: Option<u64>,
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct TestCallPath {
-    /// The node that places it
+    /// The node that places the call
     #[param(minimum = 1, example = 2)]
     id: u64,
-    /// A name of the client's choice: up to 64 letters, digits and hyphens
+    /// A name chosen by the client: up to 64 letters, digits and hyphens
     #[param(example = "monday")]
     name: String,
 }
 
-/// Have a node place a test call; `traceparent` gives its lines in the log a `trace_id`
+/// Place a test call from a node; a `traceparent` header adds `trace_id` to its log lines
 #[utoipa::path(
     put, path = "/v1/nodes/{id}/test-calls/{name}", operation_id = "placeTestCall", tag = "node",
     params(TestCallPath), request_body(content = TestCallBody, example = json!({})),
     responses(
-        (status = 202, description = "It is tried; GET says how it went", body = TestCallView),
-        BadRequest, NotFound, ChangeRefused,
+        (status = 202, description = "The call has started; GET returns the outcome", body = TestCallView),
+        BadRequest, NotFound, ChangeRejected,
     ),
 )]
 pub(crate) async fn place(
@@ -74,22 +76,22 @@ pub(crate) async fn place(
 ) -> Result<(StatusCode, Json<TestCallView>), Problem> {
     let example = "send {}, or {\"to\": \"+4969123\", \"group\": \"carriers\"}";
     let call: TestCallBody = serde_json::from_slice(&body).map_err(|error| {
-        BadRequest::problem(format!("the body names no call: {error}"), example)
+        BadRequest::problem(format!("invalid request body: {error}"), example)
     })?;
     if !is_made_of(&name, |byte| byte.is_ascii_alphanumeric() || byte == b'-') {
         let next_step = "use up to 64 letters, digits and hyphens";
-        return Err(BadRequest::problem("that is no name for a test call", next_step));
+        return Err(BadRequest::problem("invalid name for a test call", next_step));
     }
     let is_number = |text: &String| {
         is_made_of(text.strip_prefix('+').unwrap_or(text), |byte| byte.is_ascii_digit())
     };
     if !call.to.iter().chain(&call.from).all(is_number) {
-        return Err(BadRequest::problem("that is no number", "write digits only, as in +4969123"));
+        return Err(BadRequest::problem("invalid number in to or from", "use digits with an optional +, as in +4969123"));
     }
     if call.group.is_some() && call.to.is_none() {
-        return Err(BadRequest::problem("a call through a group needs a number", example));
+        return Err(BadRequest::problem("group requires to", example));
     }
-    // Also if the node's answer is lost.
+    // Audited first, because the call may be placed even if the node's response is lost.
     caller.changed("test_call", &(), &serde_json::json!({ "node": id, "call": call }));
     let traceparent = headers.get("traceparent").and_then(|value| value.to_str().ok());
     let order = TestCallOrder { call, trace_id: traceparent.and_then(trace_id) };
@@ -97,7 +99,7 @@ pub(crate) async fn place(
     Ok((StatusCode::ACCEPTED, Json(view)))
 }
 
-/// How a test call stands; a node remembers its last 256
+/// Show a test call's outcome; a node retains its last 256
 #[utoipa::path(
     get, path = "/v1/nodes/{id}/test-calls/{name}", operation_id = "showTestCall", tag = "node",
     params(TestCallPath),
@@ -114,7 +116,8 @@ fn is_made_of(text: &str, allowed: impl Fn(u8) -> bool) -> bool {
     (1..=64).contains(&text.len()) && text.bytes().all(allowed)
 }
 
-/// The trace of a `traceparent`. One that is malformed is ignored (W3C Trace Context, section 3.2).
+/// Returns the trace id of a `traceparent` header. A malformed header is ignored (W3C Trace
+/// Context, section 3.2).
 fn trace_id(traceparent: &str) -> Option<String> {
     let mut parts = traceparent.split('-');
     let mut hex = |digits| {
@@ -133,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_valid_traceparent_names_a_trace() {
+    fn only_a_valid_traceparent_yields_a_trace_id() {
         let (trace, parent) = ("ab".repeat(16), "cd".repeat(8));
         for valid in [format!("00-{trace}-{parent}-01"), format!("01-{trace}-{parent}-00-more")] {
             assert_eq!(trace_id(&valid).as_ref(), Some(&trace));

@@ -1,4 +1,5 @@
-//! `/v1/tokens` and `GET /v1/whoami`: who may use this API. A secret is shown once, and only its hash is kept.
+//! `/v1/tokens` and `GET /v1/whoami`: API tokens. A secret is returned once, and only its hash is
+//! stored.
 
 use axum::Json;
 use axum::extract::State;
@@ -14,68 +15,69 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::auth::rights::Right;
 use crate::params::{PathParams, QueryParams, RequestBody, shortened};
-use crate::problem::kind::{BadRequest, ChangeRefused, NotAvailable, NotFound};
+use crate::problem::kind::{BadRequest, ChangeRejected, Unavailable, NotFound};
 use crate::view::time::{self, Timestamp};
-use crate::view::{PageView, words};
+use crate::view::{PageView, enums};
 use crate::{AdminOptions, Caller, Problem, token};
 
-/// A name, and what it may.
+/// A token's name and permissions.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct IdentityView {
-    /// What the audit log calls it; `root` is the token in a node's file.
+    /// The name used in the audit log. `root` is the token in a node's token file.
     pub name: String,
-    /// Its role.
-    #[schema(value_type = words::TokenRole)]
+    /// The role.
+    #[schema(value_type = enums::TokenRole)]
     pub role: AccessRole,
-    /// For which tenant; `null`: for all.
+    /// The tenant that the token is restricted to; `null` for all tenants.
     pub tenant: Option<String>,
-    /// From when on it is refused; `null`: never.
+    /// When the token expires; `null` if it does not.
     pub expires_at: Option<Timestamp>,
 }
 
 impl IdentityView {
-    /// Whether it has the right to a request; `path` as the OpenAPI document has it.
+    /// Returns whether this identity may call an endpoint. `path` is the template from the OpenAPI
+    /// document.
     #[must_use]
     pub fn may(&self, method: &Method, path: &str) -> bool {
         Right::of(method, path).allows(self.role, self.tenant.as_deref())
     }
 }
 
-/// A token.
+/// An API token.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TokenView {
-    /// Who it is.
+    /// The name and permissions.
     #[serde(flatten)]
     pub identity: IdentityView,
-    /// Whether its time is over.
+    /// Whether the token has expired.
     pub expired: bool,
-    /// When it was made.
+    /// When the token was created.
     pub created_at: Timestamp,
-    /// By which token.
+    /// The name of the token that created it.
     pub created_by: String,
-    /// SHA-256 of the client certificate that is shown in the place of a secret.
+    /// The SHA-256 fingerprint of the client certificate, if the token is one.
     pub certificate: Option<String>,
-    /// The bearer token, in the one answer that makes it; else `null`.
+    /// The bearer token. It is returned only when it is created or rotated.
     pub secret: Option<String>,
 }
 
-/// A token that is to be made.
+/// A token to create.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TokenBody {
-    /// Of a person or a program.
+    /// The name of the person or service that will use it.
     #[schema(pattern = "^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$")]
     name: String,
-    /// What it may do.
-    #[schema(value_type = words::TokenRole)]
+    /// The role.
+    #[schema(value_type = enums::TokenRole)]
     role: AccessRole,
-    /// For this tenant only; if not given, for those of whoever asks.
+    /// Restrict the token to this tenant; defaults to the caller's restriction.
     #[schema(min_length = 1, max_length = 64)]
     tenant: Option<String>,
-    /// For how many seconds it is good; 0: for ever.
+    /// The lifetime in seconds; 0 means that it never expires.
     #[schema(maximum = 315_360_000, default = 7_776_000)]
     ttl_s: Option<u64>,
-    /// A client certificate in PEM, which its holder shows in the place of a secret.
+    /// A client certificate in PEM format, to be presented instead of a secret.
     certificate: Option<String>,
 }
 
@@ -91,18 +93,19 @@ pub(crate) struct TokenPath {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RenewQuery {
-    /// For how many seconds from now it is good; 0: for ever
+    /// The new lifetime from now, in seconds; 0 means that it never expires
     #[param(maximum = 315_360_000, default = 7_776_000)]
     ttl_s: Option<u64>,
-    /// Give it a new secret; the old one is refused at once
+    /// Issue a new secret; the old one stops working immediately
     #[serde(default)]
     rotate: bool,
 }
 
-/// No cache keeps a secret (RFC 6749, section 5.1).
+/// A response with `Cache-Control: no-store`, because it may contain a secret (RFC 6749, section
+/// 5.1).
 type Uncached = ([(HeaderName, &'static str); 1], Json<TokenView>);
 
-/// Who asks, and with which role
+/// Show the caller's identity and role
 #[utoipa::path(
     get, path = "/v1/whoami", operation_id = "whoami", tag = "access",
     responses((status = 200, description = "The caller", body = IdentityView)),
@@ -111,10 +114,10 @@ pub(crate) async fn whoami(caller: Caller) -> Json<IdentityView> {
     Json(caller.into())
 }
 
-/// Tokens, by name, without their secrets
+/// List tokens, without their secrets
 #[utoipa::path(
     get, path = "/v1/tokens", operation_id = "listTokens", tag = "access",
-    responses((status = 200, description = "All of them", body = PageView<TokenView>)),
+    responses((status = 200, description = "All tokens, on one page", body = PageView<TokenView>)),
 )]
 pub(crate) async fn list(
     State(options): State<AdminOptions>,
@@ -125,11 +128,11 @@ pub(crate) async fn list(
     Ok(Json(PageView { items, next: None }))
 }
 
-/// Make a token; this answer alone has its secret
+/// Create a token; its secret is returned only in this response
 #[utoipa::path(
     post, path = "/v1/tokens", operation_id = "createToken", tag = "access",
     request_body(content = TokenBody, example = json!({"name": "ann", "role": "operator", "ttl_s": 86400})),
-    responses((status = 201, description = "Made", body = TokenView), BadRequest, ChangeRefused),
+    responses((status = 201, description = "Made", body = TokenView), BadRequest, ChangeRejected),
 )]
 pub(crate) async fn create(
     State(options): State<AdminOptions>,
@@ -138,15 +141,15 @@ pub(crate) async fn create(
 ) -> Result<(StatusCode, Uncached), Problem> {
     let body: TokenBody = serde_json::from_slice(&body).map_err(|error| {
         let next_step = "send, for example, {\"name\": \"ann\", \"role\": \"operator\"}";
-        BadRequest::problem(format!("the body is no token: {error}"), next_step)
+        BadRequest::problem(format!("invalid request body: {error}"), next_step)
     })?;
     if [ApiToken::ROOT, ApiToken::CLUSTER].contains(&body.name.to_lowercase().as_str()) {
         let detail = format!("the name \"{}\" is reserved", body.name);
-        return Err(BadRequest::problem(detail, "name it after who will use it"));
+        return Err(BadRequest::problem(detail, "name the token after its user"));
     }
     if caller.tenant.is_some() && visible(&options, &caller).await?.len() >= MAX_OF_TENANT {
-        let detail = format!("a tenant may make {MAX_OF_TENANT} tokens, and this one has them");
-        return Err(ChangeRefused::problem(detail, "revoke some, or ask an admin of all tenants"));
+        let detail = format!("the tenant has reached its limit of {MAX_OF_TENANT} tokens");
+        return Err(ChangeRejected::problem(detail, "revoke some, or have an admin for all tenants create the token"));
     }
     let (digest, secret) = match &body.certificate {
         Some(pem) => (fingerprint(pem)?, None),
@@ -156,7 +159,7 @@ pub(crate) async fn create(
     let token = ApiToken {
         name: name("name", &body.name)?,
         role: body.role,
-        tenant: caller.narrow(body.tenant.map(|it| name("tenant", &it)).transpose()?)?,
+        tenant: caller.resolve_tenant(body.tenant.map(|it| name("tenant", &it)).transpose()?)?,
         digest,
         is_certificate: secret.is_none(),
         created_at: now,
@@ -166,11 +169,11 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, put(&options, &caller, None, token, secret).await?))
 }
 
-/// Give a token a new end, also after its old one, and perhaps a new secret
+/// Extend a token's lifetime, even after it has expired, and optionally rotate its secret
 #[utoipa::path(
     post, path = "/v1/tokens/{name}/renew", operation_id = "renewToken", tag = "access",
     params(TokenPath, RenewQuery),
-    responses((status = 200, description = "Renewed", body = TokenView), BadRequest, NotFound, ChangeRefused),
+    responses((status = 200, description = "Renewed", body = TokenView), BadRequest, NotFound, ChangeRejected),
 )]
 pub(crate) async fn renew(
     State(options): State<AdminOptions>,
@@ -181,23 +184,23 @@ pub(crate) async fn renew(
     let expires_at = expiry(options.api.now(), query.ttl_s)?;
     let old = find(&options, &caller, &path.name).await?;
     if crate::auth::session::is_session(&old) {
-        let detail = format!("token \"{}\" is a session of single sign-on", old.name);
-        return Err(ChangeRefused::problem(detail, "sign in again"));
+        let detail = format!("token \"{}\" is a single sign-on session and cannot be renewed", old.name);
+        return Err(ChangeRejected::problem(detail, "sign in again"));
     }
     if query.rotate && old.is_certificate {
         let detail = format!("token \"{}\" is a certificate and has no secret", old.name);
-        return Err(BadRequest::problem(detail, "revoke it, and create it with the new one"));
+        return Err(BadRequest::problem(detail, "revoke it, and create it again with the new certificate"));
     }
     let (digest, secret) = if query.rotate { new_secret()? } else { (old.digest, None) };
     let token = ApiToken { digest, expires_at, ..old.clone() };
     put(&options, &caller, Some(old), token, secret).await
 }
 
-/// Withdraw a token
+/// Revoke a token
 #[utoipa::path(
     delete, path = "/v1/tokens/{name}", operation_id = "revokeToken", tag = "access",
     params(TokenPath),
-    responses((status = 204, description = "It is refused from now on"), NotFound, ChangeRefused),
+    responses((status = 204, description = "The token is revoked"), NotFound, ChangeRejected),
 )]
 pub(crate) async fn revoke(
     State(options): State<AdminOptions>,
@@ -217,7 +220,7 @@ async fn put(
     mut token: ApiToken,
     secret: Option<String>,
 ) -> Result<Uncached, Problem> {
-    // A tenant gives no more time than it was given.
+    // A tenant's token cannot create a token that outlives it.
     if caller.tenant.is_some() {
         token.expires_at = token.expires_at.into_iter().chain(caller.expires_at).min();
     }
@@ -225,8 +228,8 @@ async fn put(
     options.api.change_access(AccessCommand::PutToken { token: token.clone(), replaces }).await?;
     let view = TokenView::new(token, options.api.now());
     caller.changed("token", &old.map(Caller::from).map(IdentityView::from), &view.identity);
-    caller.did(view.certificate.iter().map(|it| format!("its certificate has SHA-256 {it}")));
-    caller.did(secret.iter().map(|_| "it has a new secret".to_owned()));
+    caller.audit(view.certificate.iter().map(|it| format!("certificate SHA-256: {it}")));
+    caller.audit(secret.iter().map(|_| "new secret issued".to_owned()));
     Ok(([(header::CACHE_CONTROL, "no-store")], Json(TokenView { secret, ..view })))
 }
 
@@ -241,10 +244,10 @@ async fn find(options: &AdminOptions, caller: &Caller, name: &str) -> Result<Api
     let found = visible(options, caller).await?.into_iter().find(|token| *token.name == *name);
     found.ok_or_else(|| {
         let next_step = match name {
-            ApiToken::ROOT => "root is each node's admin.token_file: change that, and restart it",
-            _ => "GET /v1/tokens lists them",
+            ApiToken::ROOT => "root is each node's admin.token_file: change that file and restart the node",
+            _ => "GET /v1/tokens lists the tokens",
         };
-        NotFound::problem(format!("the cluster has no token \"{}\"", shortened(name)), next_step)
+        NotFound::problem(format!("token \"{}\" does not exist", shortened(name)), next_step)
     })
 }
 
@@ -255,8 +258,8 @@ fn name(what: &str, text: &str) -> Result<Name, Problem> {
         return Ok(text.into());
     }
     Err(BadRequest::problem(
-        format!("\"{}\" cannot be a token's {what}", shortened(text)),
-        "use 1 to 64 letters, digits and . _ @ -, with a letter or digit first",
+        format!("\"{}\" is not a valid {what} for a token", shortened(text)),
+        "use 1 to 64 letters, digits and . _ @ -, starting with a letter or digit",
     ))
 }
 
@@ -266,14 +269,14 @@ fn expiry(now: Millis, ttl_s: Option<u64>) -> Result<Option<Millis>, Problem> {
         ttl_s @ ..=MAX_TTL_S => Ok(Some(now.plus_ms(ttl_s * 1_000))),
         ttl_s => Err(BadRequest::problem(
             format!("ttl_s {ttl_s} is more than ten years"),
-            "give less, or 0 for a token that does not expire",
+            "use a shorter lifetime, or 0 for a token that never expires",
         )),
     }
 }
 
 fn new_secret() -> Result<(Sha256Hash, Option<String>), Problem> {
     let random = token::fresh().map_err(|error| {
-        NotAvailable::problem(format!("there are no random numbers: {error}"), "ask another node")
+        Unavailable::problem(format!("cannot generate a secret: {error}"), "try another node")
     })?;
     let secret = format!("{}{}", token::PREFIX, random.as_str());
     Ok((Sha256::digest(&secret).into(), Some(secret)))
@@ -283,7 +286,7 @@ fn fingerprint(pem: &str) -> Result<Sha256Hash, Problem> {
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok();
     let der = der.filter(|der| CertificateInfo::read(der).is_some());
     der.map(|der| Sha256::digest(der).into()).ok_or_else(|| {
-        BadRequest::problem("the certificate cannot be read", "send it in PEM, without its key")
+        BadRequest::problem("cannot parse the certificate", "send it in PEM format, without its private key")
     })
 }
 
@@ -311,7 +314,7 @@ impl From<Caller> for IdentityView {
     }
 }
 
-/// So that no tenant takes all the room that the cluster has for tokens.
+/// A per-tenant quota, so that one tenant cannot use up the cluster's tokens.
 const MAX_OF_TENANT: usize = 64;
 
 const DEFAULT_TTL_S: u64 = 90 * 86_400;

@@ -1,5 +1,5 @@
-//! `GET /v1/top/{dimension}`: who comes most often. Numbers are personal data: like all of this
-//! API, it needs the token on any address that is not the host's own.
+//! `GET /v1/top/{dimension}`: heavy hitters. Phone numbers are personal data, so these reads are
+//! audited.
 
 use axum::Json;
 use axum::extract::State;
@@ -9,14 +9,14 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::params::{self, PathParams, QueryParams};
 use crate::problem::kind::{BadRequest, NotFound};
-use crate::view::{TopView, words};
+use crate::view::{TopView, enums};
 use crate::{AdminOptions, Problem};
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct TopPath {
-    /// What is counted: datagrams by source, new calls by the rest
-    #[param(value_type = words::TopWhat, inline, example = "callers")]
+    /// What to rank: `sources` counts packets, the others count new calls
+    #[param(value_type = enums::TopDimensionName, inline, example = "callers")]
     dimension: String,
 }
 
@@ -24,10 +24,10 @@ pub(crate) struct TopPath {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct TopQuery {
-    /// How many
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 100, default = 20)]
     limit: Option<usize>,
-    /// All nodes that are heard, or the one that answers
+    /// Count across all reachable nodes, or only on the responding node
     #[serde(default)]
     #[param(inline)]
     scope: TopScope,
@@ -42,12 +42,12 @@ enum TopScope {
     Node,
 }
 
-/// Who comes most often
+/// List the busiest sources, tenants, callers or destinations
 #[utoipa::path(
     get, path = "/v1/top/{dimension}", operation_id = "top", tag = "protection",
     params(TopPath, TopQuery),
     responses(
-        (status = 200, description = "The heaviest first", body = TopView), BadRequest, NotFound,
+        (status = 200, description = "The items, busiest first", body = TopView), BadRequest, NotFound,
     ),
 )]
 pub(crate) async fn top(
@@ -56,14 +56,14 @@ pub(crate) async fn top(
     QueryParams(query): QueryParams<TopQuery>,
 ) -> Result<Json<TopView>, Problem> {
     let Some(dimension) = TopDimension::from_word(&path.dimension) else {
-        let detail = format!("\"{}\" is not counted", params::shortened(&path.dimension));
-        return Err(NotFound::problem(detail, "ask for sources, tenants, callers or destinations"));
+        let detail = format!("unknown dimension \"{}\"", params::shortened(&path.dimension));
+        return Err(NotFound::problem(detail, "use sources, tenants, callers or destinations"));
     };
     let here = query.scope == TopScope::Node;
     let limit = query.limit.unwrap_or(DEFAULT);
     if !(1..=MAX).contains(&limit) {
         let detail = format!("limit {limit} is out of range");
-        return Err(BadRequest::problem(detail, format!("ask for 1 to {MAX}")));
+        return Err(BadRequest::problem(detail, format!("use 1 to {MAX}")));
     }
     Ok(Json(TopView::new(dimension, options.api.top(dimension, limit, here))))
 }

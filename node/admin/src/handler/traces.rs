@@ -1,4 +1,4 @@
-//! `GET /v1/traces`: the calls that were traced, and the ladder of each, as JSON or pcapng.
+//! `/v1/traces`: traced calls and their ladder diagrams, as JSON or pcapng.
 
 use axum::Json;
 use axum::extract::State;
@@ -18,14 +18,14 @@ use crate::{AdminOptions, Caller, Problem};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct TracesQuery {
-    /// A call's id, a whole calling or dialled number, or the Call-ID of either leg
+    /// A call's id, a complete calling or called number, or the Call-ID of either leg
     q: Option<String>,
     /// Only calls that failed
     failed: Option<bool>,
-    /// Items on the page, at most
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// The last page's `next`
+    /// `next` from the previous page
     cursor: Option<String>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct TracesQuery {
 #[schema(value_type = String, format = Binary)]
 struct PcapBytes(Vec<u8>);
 
-/// Calls that have a trace, the newest first; also those that were refused
+/// List traced calls, including rejected ones, newest first
 #[utoipa::path(
     get, path = "/v1/traces", operation_id = "listTraces", tag = "calls", params(TracesQuery),
     responses((status = 200, description = "A page", body = TracesView), BadRequest),
@@ -44,14 +44,14 @@ pub(crate) async fn list(
     caller: Caller,
     QueryParams(query): QueryParams<TracesQuery>,
 ) -> Result<Json<TracesView>, Problem> {
-    // A + that was not encoded has become a space.
+    // A + that was not percent-encoded arrives as a space.
     let text = query.q.as_deref().map(str::trim).filter(|text| !text.is_empty());
     let of_leg = |text: &str| CallToken::from_tag(text.as_bytes()).map(|token| token.call);
     let limit = params::limit(query.limit)?;
     let search = TraceSearch {
         call: text.and_then(|text| text.parse().ok().or_else(|| of_leg(text))),
         text: text.map(str::to_owned),
-        tenant: caller.narrow(None)?,
+        tenant: caller.resolve_tenant(None)?,
         failed: query.failed.unwrap_or(false),
         before: query.cursor.as_deref().map(position).transpose()?,
         limit,
@@ -66,7 +66,7 @@ pub(crate) async fn list(
     }))
 }
 
-/// One call's ladder: both legs from all nodes, with commits, decisions, takeovers and a verdict
+/// Show a call's ladder: both legs from all nodes, with commits, decisions, takeovers and a verdict
 #[utoipa::path(
     get, path = "/v1/traces/{id}", operation_id = "showTrace", tag = "calls", params(CallPath),
     responses((status = 200, description = "The ladder", body = TraceView), BadRequest, NotFound),
@@ -79,7 +79,7 @@ pub(crate) async fn show(
     Ok(Json(ladder(&options, &caller, path.call()?).await?.into()))
 }
 
-/// The same for Wireshark and sngrep
+/// Download a call's trace as pcapng, for Wireshark or sngrep
 #[utoipa::path(
     get, path = "/v1/traces/{id}/pcap", operation_id = "downloadTrace", tag = "calls", params(CallPath),
     responses(
@@ -95,29 +95,30 @@ pub(crate) async fn pcap(
     let call = path.call()?;
     let file = ladder(&options, &caller, call).await?.pcapng().map(PcapBytes).map_err(|error| {
         StateUnreadable::problem(
-            format!("the trace does not fit pcapng: {error}"),
-            "ask for it as JSON",
+            format!("cannot convert the trace to pcapng: {error}"),
+            "request it as JSON",
         )
     })?;
     let name = format!("attachment; filename=\"{call}.pcapng\"");
     Ok(([(CONTENT_TYPE, "application/x-pcapng".to_owned()), (CONTENT_DISPOSITION, name)], file.0))
 }
 
-/// In two rounds: a node may have a part of the trace without knowing the call's id.
+/// Builds the ladder in two rounds, because a node may hold part of the trace without knowing the
+/// call's id.
 async fn ladder(options: &AdminOptions, caller: &Caller, call: CallId) -> Result<Ladder, Problem> {
     let search = TraceSearch { call: Some(call), limit: 1, ..TraceSearch::default() };
     let found = options.api.traces(&TraceQuestion::SearchTraces(search), &[]).await;
     let summary = found.summaries().pop().ok_or_else(|| no_trace(call, &found))?;
     let question = TraceQuestion::ReadTrace(summary.trace, summary.started);
     let read = options.api.traces(&question, &found.silent).await;
-    let is_seen = |ladder: &Ladder| caller.sees(ladder.call.tenant.as_deref().unwrap_or_default());
+    let is_seen = |ladder: &Ladder| caller.can_see(ladder.call.tenant.as_deref().unwrap_or_default());
     let ladder = Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))?;
     Ok(if caller.tenant.is_some() { ladder.for_tenant() } else { ladder })
 }
 
 fn no_trace(call: CallId, gathered: &GatheredTraces) -> Problem {
     let nodes = gathered.nodes.iter().map(|(node, traces)| match traces.since {
-        _ if !traces.losses.is_empty() => format!("node {node} drops traces: look at its disk"),
+        _ if !traces.losses.is_empty() => format!("node {node} is dropping traces (check its disk)"),
         Some(since) => format!("node {node} has traces since {}", time::format(since)),
         None => format!("node {node} has none"),
     });
@@ -125,7 +126,8 @@ fn no_trace(call: CallId, gathered: &GatheredTraces) -> Problem {
     NotFound::problem(
         format!("there is no trace of call {call}: {}", nodes.join(", ")),
         format!(
-            "[trace] and storage.trace_bytes say what is kept; for its record: holdline call show {call}"
+            "[trace] and storage.trace_bytes control which traces are retained; for the CDR, \
+             run holdline call show {call}"
         ),
     )
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/trunks/{name}`; `POST` and `DELETE /v1/trunks/{name}/disable`.
+//! `/v1/trunks/{name}`: shows, disables and enables one trunk.
 
 use axum::Json;
 use axum::extract::State;
@@ -19,27 +19,28 @@ use crate::{AdminOptions, Caller, Problem};
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(crate) struct TrunkPath {
-    /// The trunk
+    /// The trunk's name
     #[param(max_length = 64, example = "carrier-a")]
     name: String,
 }
 
-/// A trunk: its state, and what the configuration says of it.
+/// A trunk's state and configuration.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TrunkDetailView {
-    /// Its state.
+    /// The state.
     #[serde(flatten)]
     pub trunk: TrunkView,
-    /// Its keys, as PUT takes them; secrets read `<unchanged>`, and stay when they are sent back so.
+    /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
+    /// value if sent back that way.
     #[schema(value_type = Object)]
     pub config: toml::Table,
 }
 
-/// One trunk
+/// Show a trunk's state and configuration
 #[utoipa::path(
     get, path = "/v1/trunks/{name}", operation_id = "getTrunk", tag = "trunks", params(TrunkPath),
     responses((status = 200, description = "The trunk", body = TrunkDetailView, headers(
-        ("etag" = String, description = "The configuration's version, for If-Match"),
+        ("etag" = String, description = "The configuration version, for If-Match"),
     )), NotFound),
 )]
 pub(crate) async fn show(
@@ -53,13 +54,13 @@ pub(crate) async fn show(
     Ok(tagged(newest.version, TrunkDetailView { trunk, config }))
 }
 
-/// Keep calls from a trunk, on all nodes and over restarts; calls that are up stay up
+/// Stop routing calls to a trunk, on all nodes and across restarts; active calls continue
 #[utoipa::path(
     post, path = "/v1/trunks/{name}/disable", operation_id = "disableTrunk", tag = "trunks",
     params(TrunkPath),
     responses(
-        (status = 202, description = "The nodes know within a second", body = TrunkView, headers(
-            ("holdline-log-index" = u64, description = "The entry of the log that holds the change"),
+        (status = 202, description = "The trunk; all nodes apply the change within a second", body = TrunkView, headers(
+            ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
         NotFound,
     ),
@@ -72,13 +73,13 @@ pub(crate) async fn disable(
     set(state, caller, path, false).await
 }
 
-/// Send calls to a disabled trunk again
+/// Resume routing calls to a disabled trunk
 #[utoipa::path(
     delete, path = "/v1/trunks/{name}/disable", operation_id = "enableTrunk", tag = "trunks",
     params(TrunkPath),
     responses(
-        (status = 202, description = "The nodes know within a second", body = TrunkView, headers(
-            ("holdline-log-index" = u64, description = "The entry of the log that holds the change"),
+        (status = 202, description = "The trunk; all nodes apply the change within a second", body = TrunkView, headers(
+            ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
         NotFound,
     ),
@@ -101,7 +102,7 @@ async fn set(
     let trunk = Name::from(before.name);
     let index = options.api.set_trunk(&trunk, enabled).await?;
     caller.changed("trunk.enabled", &before.disabled_since.is_none(), &enabled);
-    tracing::info!(event = "trunk.change_requested", %trunk, enabled, "an administrator changes a trunk");
+    tracing::info!(event = "trunk.change_requested", %trunk, enabled, "trunk enabled or disabled by an administrator");
     let view = find(&options, &caller, &name).await?;
     Ok((StatusCode::ACCEPTED, [(LOG_INDEX, index.to_string())], Json(view)))
 }
@@ -110,7 +111,7 @@ async fn find(options: &AdminOptions, caller: &Caller, name: &str) -> Result<Tru
     let trunks = options.api.trunks().await?;
     let found = trunks
         .iter()
-        .find(|trunk| trunk.name.as_str() == name && caller.sees(&trunk.tenant))
+        .find(|trunk| trunk.name.as_str() == name && caller.can_see(&trunk.tenant))
         .map(TrunkView::from);
     let short = || Name::from(name.chars().take(64).collect::<String>());
     found.ok_or_else(|| ClusterApiError::UnknownTrunk(short()).into())

@@ -1,4 +1,4 @@
-//! `GET /v1/trunks`: the trunks and their state. As many as are configured, so it is one page.
+//! `GET /v1/trunks`: the configured trunks and their state.
 
 use axum::Json;
 use axum::extract::State;
@@ -6,11 +6,11 @@ use axum::extract::State;
 use crate::view::{PageView, TrunkView};
 use crate::{AdminOptions, Caller, Problem};
 
-/// The trunks of the configuration, and whether calls are sent to them
+/// List trunks and their state
 #[utoipa::path(
     get, path = "/v1/trunks", operation_id = "listTrunks", tag = "trunks",
     responses(
-        (status = 200, description = "All of them", body = PageView<TrunkView>),
+        (status = 200, description = "All trunks, on one page", body = PageView<TrunkView>),
     ),
 )]
 pub(crate) async fn list(
@@ -18,6 +18,6 @@ pub(crate) async fn list(
     caller: Caller,
 ) -> Result<Json<PageView<TrunkView>>, Problem> {
     let mut trunks = options.api.trunks().await?;
-    trunks.retain(|trunk| caller.sees(&trunk.tenant));
+    trunks.retain(|trunk| caller.can_see(&trunk.tenant));
     Ok(Json(PageView { items: trunks.iter().map(TrunkView::from).collect(), next: None }))
 }

@@ -1,4 +1,4 @@
-//! `/v1/users`: who may register and call from our domains.
+//! `/v1/users`: the SIP users that may register and place calls in the local domains.
 
 use axum::Json;
 use axum::extract::State;
@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::{LOG_INDEX, LoggedChange};
 use crate::cluster_api::{ClusterApiError, Page};
 use crate::params::{self, PathParams, QueryParams, RequestBody, UserPath};
-use crate::problem::kind::{BadRequest, ChangeRefused, ExistsAlready, NotFound, RoleNeeded};
+use crate::problem::kind::{BadRequest, ChangeRejected, AlreadyExists, NotFound, Forbidden};
 use crate::view::{PageView, UserView};
 use crate::{AdminOptions, Caller, Problem};
 
@@ -20,15 +20,15 @@ use crate::{AdminOptions, Caller, Problem};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct UsersQuery {
-    /// Items on the page, at most
+    /// Maximum number of items
     #[param(minimum = 1, maximum = 1000, default = 100)]
     limit: Option<usize>,
-    /// The last page's `next`
+    /// `next` from the previous page
     cursor: Option<String>,
 }
 
 impl UsersQuery {
-    /// After whom the page begins, and how many it has at most.
+    /// Returns the parsed cursor and page size.
     pub(super) fn page(&self) -> Result<(Option<Aor>, usize), Problem> {
         let after = self.cursor.as_deref();
         let after = after.map(|text| params::parse("cursor", text, EXAMPLE)).transpose()?;
@@ -36,32 +36,33 @@ impl UsersQuery {
     }
 }
 
-/// A user as it is written: with a password of 12 characters or more, or both HA1 values (RFC 7616,
-/// section 3.4.2; the realm is the domain). Neither is ever shown.
+/// A user to create or replace. It needs either a password of at least 12 characters or both HA1
+/// values (RFC 7616, section 3.4.2; the realm is the domain). Neither is ever returned.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct WrittenUser {
-    /// Whose calls those are that it makes; if not given the token's tenant, its domain's, or `default`.
+pub(crate) struct UserBody {
+    /// The tenant of the user's calls; defaults to the token's tenant, then the domain's, then
+    /// `default`.
     tenant: Option<String>,
-    /// In clear; only what it is checked by is kept.
+    /// The plaintext password. Only its HA1 hashes are stored.
     #[schema(min_length = 12)]
     password: Option<String>,
-    /// 32 hexadecimal digits.
+    /// The MD5 HA1, as 32 hexadecimal digits.
     #[schema(pattern = "^[0-9a-fA-F]{32}$")]
     ha1_md5: Option<String>,
-    /// 64 hexadecimal digits.
+    /// The SHA-256 HA1, as 64 hexadecimal digits.
     #[schema(pattern = "^[0-9a-fA-F]{64}$")]
     ha1_sha256: Option<String>,
-    /// Devices that it may register at a time; as configured if not given.
+    /// The maximum number of bindings; defaults to the registrar's setting.
     #[schema(minimum = 1, maximum = 32)]
     max_bindings: Option<u16>,
-    /// Whether it may be known already.
+    /// Whether to replace an existing user.
     #[schema(default = false)]
     #[serde(default)]
     replace: bool,
 }
 
-/// Users of local domains, by address of record
+/// List users, ordered by address of record
 #[utoipa::path(
     get, path = "/v1/users", operation_id = "listUsers", tag = "users", params(UsersQuery),
     responses((status = 200, description = "A page", body = PageView<UserView>), BadRequest),
@@ -76,7 +77,7 @@ pub(crate) async fn list(
     Ok(Json(PageView { items, next: page.next.map(|aor| aor.to_string()) }))
 }
 
-/// One user
+/// Show a user
 #[utoipa::path(
     get, path = "/v1/users/{id}", operation_id = "showUser", tag = "users", params(UserPath),
     responses((status = 200, description = "The user", body = UserView), BadRequest, NotFound),
@@ -90,15 +91,15 @@ pub(crate) async fn show(
     Ok(Json(UserView::from(&record)))
 }
 
-/// Add a user, or with `"replace": true` replace what is known of it
+/// Create a user, or replace one with `"replace": true`
 #[utoipa::path(
     put, path = "/v1/users/{id}", operation_id = "putUser", tag = "users", params(UserPath),
-    request_body(content = WrittenUser, example = json!({"password": "correct horse", "replace": true})),
+    request_body(content = UserBody, example = json!({"password": "correct horse", "replace": true})),
     responses(
         (status = 200, description = "Written", body = UserView, headers(
-            ("holdline-log-index" = u64, description = "The entry of the log that holds the change"),
+            ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
-        BadRequest, ExistsAlready, ChangeRefused,
+        BadRequest, AlreadyExists, ChangeRejected,
     ),
 )]
 pub(crate) async fn put(
@@ -108,41 +109,41 @@ pub(crate) async fn put(
     RequestBody(body): RequestBody,
 ) -> Result<LoggedChange<Json<UserView>>, Problem> {
     let aor = path.aor()?;
-    let mut written: WrittenUser = serde_json::from_slice(&body).map_err(|error| {
-        // What the parser quotes could be a password: only the place is told.
+    let mut written: UserBody = serde_json::from_slice(&body).map_err(|error| {
+        // The parser's message could quote a password, so only the position is reported.
         let (line, column) = (error.line(), error.column());
-        let detail = format!("the user cannot be read: line {line}, column {column}");
+        let detail = format!("invalid request body at line {line}, column {column}");
         BadRequest::problem(detail, "see PUT /v1/users/{id} in GET /v1/openapi.json")
     })?;
     let owner = options.api.tenant_of_domain(aor.domain());
-    // Else a tenant could make a user of another's number, and get its calls.
+    // Otherwise a tenant could create a user with another tenant's number and receive its calls.
     if caller.tenant.is_some() && caller.tenant != owner {
-        return Err(RoleNeeded::problem(
-            format!("this needs the role operator for the tenant of {}; {caller}", aor.domain()),
-            "use a domain whose tenant is yours: an admin of all tenants sets that with holdline domain",
+        return Err(Forbidden::problem(
+            format!("this request requires the role operator for the tenant of {}; {caller}", aor.domain()),
+            "use one of your tenant's domains; an admin for all tenants assigns them with holdline domain",
         ));
     }
     written.tenant = written.tenant.or_else(|| owner.map(|it| it.to_string()));
-    let before = options.api.user(aor.clone()).await?.filter(|user| caller.sees(&user.tenant));
-    // A tenant replaces only its own.
+    let before = options.api.user(aor.clone()).await?.filter(|user| caller.can_see(&user.tenant));
+    // A tenant may replace only its own users.
     let replace = written.replace && (before.is_some() || caller.tenant.is_none());
     let record = written.record(aor, &caller)?;
     let index = options.api.put_user(record.clone(), replace).await?;
-    tracing::info!(event = "user.saved", index, replace, "an administrator writes a user");
+    tracing::info!(event = "user.saved", index, replace, "user written by an administrator");
     let written = options.api.user(record.aor.clone()).await?.unwrap_or(record);
     let view = Json(UserView::from(&written));
     caller.changed("user", &before.as_ref().map(UserView::from), &view.0);
     caller
-        .did(before.filter(|it| it.ha1 != written.ha1).map(|_| "it has a new password".to_owned()));
+        .audit(before.filter(|it| it.ha1 != written.ha1).map(|_| "password changed".to_owned()));
     Ok((StatusCode::OK, [(LOG_INDEX, index.to_string())], view))
 }
 
-/// Remove a user and end its registrations
+/// Remove a user and its bindings
 #[utoipa::path(
     delete, path = "/v1/users/{id}", operation_id = "removeUser", tag = "users", params(UserPath),
     responses(
-        (status = 204, description = "It is gone", headers(
-            ("holdline-log-index" = u64, description = "The entry of the log that holds the change"),
+        (status = 204, description = "The user is removed", headers(
+            ("holdline-log-index" = u64, description = "The log index of the change"),
         )),
         BadRequest, NotFound,
     ),
@@ -155,48 +156,49 @@ pub(crate) async fn remove(
     let user = find(&options, &caller, path.aor()?).await?;
     let index = options.api.remove_user(user.aor.clone()).await?;
     caller.changed("user", &UserView::from(&user), &());
-    tracing::info!(event = "user.removed", index, "an administrator removes a user");
+    tracing::info!(event = "user.removed", index, "user removed by an administrator");
     Ok((StatusCode::NO_CONTENT, [(LOG_INDEX, index.to_string())], ()))
 }
 
-impl WrittenUser {
+impl UserBody {
     fn record(self, aor: Aor, caller: &Caller) -> Result<UserRecord, Problem> {
         let ha1 = match (&self.password, &self.ha1_md5, &self.ha1_sha256) {
             (Some(password), None, None) if password.chars().count() < MIN_PASSWORD => {
                 let detail = format!("the password is shorter than {MIN_PASSWORD} characters");
-                return Err(BadRequest::problem(detail, "use a longer one, or generate one"));
+                return Err(BadRequest::problem(detail, "use a longer password, or generate one"));
             }
             (Some(password), None, None) => ha1(aor.user(), aor.domain(), password),
             (None, Some(md5), Some(sha256)) => {
                 let (Some(md5), Some(sha256)) = (FromHex::from_hex(md5).ok(), FromHex::from_hex(sha256).ok()) else {
-                    let detail = "ha1_md5 or ha1_sha256 is not as many hexadecimal digits";
+                    let detail = "ha1_md5 or ha1_sha256 is not a hexadecimal string of the right length";
                     return Err(BadRequest::problem(detail, "give 32 and 64 digits"));
                 };
                 Ha1 { md5, sha256 }
             }
             _ => {
                 let detail = "a user needs a password, or ha1_md5 and ha1_sha256";
-                return Err(BadRequest::problem(detail, "give one of the two"));
+                return Err(BadRequest::problem(detail, "set either the password or both hashes"));
             }
         };
         let tenant =
-            caller.narrow(self.tenant.map(Into::into))?.unwrap_or_else(|| DEFAULT_TENANT.into());
+            caller.resolve_tenant(self.tenant.map(Into::into))?.unwrap_or_else(|| DEFAULT_TENANT.into());
         let (max_bindings, changed_at) = (self.max_bindings, Millis(0));
         Ok(UserRecord { aor, tenant, ha1, max_bindings, changed_at })
     }
 }
 
-/// A user, unless it is of a tenant that the caller does not see.
+/// Returns a user. Another tenant's user is reported as not found.
 pub(super) async fn find(
     options: &AdminOptions,
     caller: &Caller,
     aor: Aor,
 ) -> Result<UserRecord, Problem> {
-    let user = options.api.user(aor).await?.filter(|user| caller.sees(&user.tenant));
+    let user = options.api.user(aor).await?.filter(|user| caller.can_see(&user.tenant));
     Ok(user.ok_or(ClusterApiError::UnknownUser)?)
 }
 
-/// A page of the users that the caller sees. A cursor names a user, so it must not be another tenant's.
+/// Returns a page of the users visible to the caller. The cursor is a user's name, so it must never
+/// be that of another tenant's user.
 pub(super) async fn page(
     options: &AdminOptions,
     caller: &Caller,
@@ -209,7 +211,7 @@ pub(super) async fn page(
     let mut items = Vec::new();
     loop {
         let page = options.api.users(after, params::MAX_PAGE).await?;
-        items.extend(page.items.into_iter().filter(|user| caller.sees(&user.tenant)));
+        items.extend(page.items.into_iter().filter(|user| caller.can_see(&user.tenant)));
         let has_more = items.len() > limit;
         if has_more || page.next.is_none() {
             items.truncate(limit);
@@ -224,5 +226,5 @@ const EXAMPLE: &str = "alice@example.com";
 
 const DEFAULT_TENANT: &str = "default";
 
-/// Passwords of SIP devices are tried by the million.
+/// The minimum password length. SIP passwords are a constant target of brute-force attacks.
 pub const MIN_PASSWORD: usize = 12;

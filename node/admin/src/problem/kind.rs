@@ -1,5 +1,5 @@
-//! The kinds of problems: what stands in `type`, the status and the title, each declared once. A handler
-//! names those that it may answer with among its `responses`.
+//! The problem types, each declared once with its status, name, title and description. A handler lists
+//! the types that it can return in its `responses`.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,20 @@ use utoipa::openapi::{RefOr, Response};
 use super::Problem;
 
 macro_rules! problem_kinds {
-    ($($kind:ident: $status:ident $slug:literal $title:literal;)+) => {$(
-        #[doc = $title]
+    ($(#[doc = $doc:literal] $kind:ident: $status:ident $slug:literal $title:literal;)+) => {
+        /// The name, status and description of every problem type, for the API reference.
+        #[cfg(test)]
+        pub(crate) const PROBLEM_TYPES: &[(&str, StatusCode, &str)] =
+            &[$(($slug, StatusCode::$status, $doc)),+];
+    $(
+        #[doc = $doc]
         pub(crate) struct $kind;
 
         impl $kind {
-            /// What `type` ends with.
+            /// The last part of `type`.
             pub(crate) const SLUG: &str = $slug;
 
-            /// A problem of this kind: what happened this time, and what to do about it.
+            /// Returns a problem of this type.
             pub(crate) fn problem(
                 detail: impl Into<String>,
                 next_step: impl Into<String>,
@@ -27,7 +32,7 @@ macro_rules! problem_kinds {
             }
         }
 
-        /// The status and the slug, until [`crate::document`] has put those of one status together.
+        /// Keyed by status and slug, until [`crate::document`] merges the types of each status.
         impl IntoResponses for $kind {
             fn responses() -> BTreeMap<String, RefOr<Response>> {
                 let key = format!("{} {}", StatusCode::$status.as_str(), $slug);
@@ -38,36 +43,68 @@ macro_rules! problem_kinds {
 }
 
 problem_kinds! {
-    BadRequest: BAD_REQUEST "bad-request" "Malformed request";
-    TokenNeeded: UNAUTHORIZED "unauthorized" "Token needed";
-    ForbiddenToWebPages: FORBIDDEN "cross-origin" "Not for web pages";
-    RoleNeeded: FORBIDDEN "forbidden" "Not allowed";
-    HttpsNeeded: FORBIDDEN "https-required" "HTTPS needed";
+    /// A parameter, header or body is malformed or out of range.
+    BadRequest: BAD_REQUEST "bad-request" "Bad request";
+    /// The token or client certificate is missing, unknown, revoked or expired.
+    Unauthorized: UNAUTHORIZED "unauthorized" "Unauthorized";
+    /// An unauthenticated request for `/metrics` appears to come from a web page.
+    CrossOrigin: FORBIDDEN "cross-origin" "Cross-origin request";
+    /// The token's role or tenant does not permit the request.
+    Forbidden: FORBIDDEN "forbidden" "Forbidden";
+    /// The request used plain HTTP from another host.
+    HttpsRequired: FORBIDDEN "https-required" "HTTPS required";
+    /// The path or resource does not exist, or belongs to another tenant.
     NotFound: NOT_FOUND "not-found" "Not found";
+    /// The path does not support the method.
     MethodNotAllowed: METHOD_NOT_ALLOWED "method-not-allowed" "Method not allowed";
-    NoHeir: CONFLICT "no-successor" "Nobody to take over";
-    TrustedPeer: CONFLICT "trusted-peer" "A trusted peer is never banned";
+    /// The node cannot be drained, because no other node can take over its calls.
+    NoSuccessor: CONFLICT "no-successor" "No successor";
+    /// The ban would include a trusted peer.
+    TrustedPeer: CONFLICT "trusted-peer" "Trusted peer";
+    /// The ban list is full.
     TooManyBans: CONFLICT "too-many-bans" "Too many bans";
-    ExistsAlready: CONFLICT "already-exists" "Exists already";
-    ChangeRefused: CONFLICT "change-rejected" "Refused";
-    KeyNotExchanged: CONFLICT "key-rotation-failed" "Key not exchanged";
-    MembersNotChanged: CONFLICT "membership-change-rejected" "Members not changed";
-    CdrsHeld: CONFLICT "cdr-conflict" "Not as things stand";
-    StillNeeded: CONFLICT "in-use" "Still needed";
-    ConfigChanged: CONFLICT "version-conflict" "Changed meanwhile";
-    Lockout: CONFLICT "lockout" "This would cut you off";
-    PreconditionFailed: PRECONDITION_FAILED "precondition-failed" "Changed meanwhile";
-    KeyInUse: CONFLICT "idempotency-in-progress" "Begun already";
-    AnswerNotKept: CONFLICT "idempotency-response-not-stored" "Answered already";
-    KeyReused: UNPROCESSABLE_ENTITY "idempotency-key-reused" "Key of another request";
-    RecordsGone: GONE "cdrs-gone" "Call detail records are missing";
+    /// The resource exists, and the request did not allow replacing it.
+    AlreadyExists: CONFLICT "already-exists" "Already exists";
+    /// The change conflicts with the current state, or exceeds a quota.
+    ChangeRejected: CONFLICT "change-rejected" "Change rejected";
+    /// A key rotation is already in progress, or the new key cannot be stored.
+    KeyRotationFailed: CONFLICT "key-rotation-failed" "Key rotation failed";
+    /// The membership change is not possible now, for example because it would lose the quorum.
+    MembershipChangeRejected: CONFLICT "membership-change-rejected" "Membership change rejected";
+    /// The request would move a sink's cursor backwards, or conflicts with the sinks in another way.
+    CdrsHeld: CONFLICT "cdr-conflict" "CDR conflict";
+    /// The resource cannot be removed, because others refer to it.
+    InUse: CONFLICT "in-use" "Resource in use";
+    /// The active configuration version is not the one named in `version`.
+    ConfigChanged: CONFLICT "version-conflict" "Version conflict";
+    /// The change would lock the client out of the API. Use `confirm_within_s` or `force`.
+    Lockout: CONFLICT "lockout" "Lockout";
+    /// `If-Match` or `If-None-Match` does not hold.
+    PreconditionFailed: PRECONDITION_FAILED "precondition-failed" "Precondition failed";
+    /// A request with the same `Idempotency-Key` has started but has no response yet.
+    RequestInProgress: CONFLICT "idempotency-in-progress" "Request in progress";
+    /// A request with the same `Idempotency-Key` has completed, but its response was not stored.
+    ResponseNotStored: CONFLICT "idempotency-response-not-stored" "Response not stored";
+    /// The `Idempotency-Key` was already used for a different request.
+    KeyReused: UNPROCESSABLE_ENTITY "idempotency-key-reused" "Idempotency key reused";
+    /// CDRs after the cursor have been purged, or the cursor is beyond the end of the log.
+    RecordsGone: GONE "cdrs-gone" "CDRs gone";
+    /// The request body exceeds the size limit.
     BodyTooLarge: PAYLOAD_TOO_LARGE "body-too-large" "Body too large";
-    FaultyLimits: UNPROCESSABLE_ENTITY "invalid-limits" "Faulty limits";
-    FaultyConfig: UNPROCESSABLE_ENTITY "invalid-config" "Faulty configuration";
-    FaultyDeck: UNPROCESSABLE_ENTITY "invalid-deck" "Faulty rate deck";
+    /// The limits are invalid, or the named limit does not exist.
+    InvalidLimits: UNPROCESSABLE_ENTITY "invalid-limits" "Invalid limits";
+    /// The resulting configuration is invalid. Nothing was changed.
+    InvalidConfig: UNPROCESSABLE_ENTITY "invalid-config" "Invalid configuration";
+    /// The rate file cannot be parsed. Nothing was changed.
+    InvalidDeck: UNPROCESSABLE_ENTITY "invalid-deck" "Invalid rate deck";
+    /// A rate limit for API requests was exceeded. `Retry-After` gives the delay.
     TooManyRequests: TOO_MANY_REQUESTS "rate-limited" "Too many requests";
-    StateUnreadable: INTERNAL_SERVER_ERROR "storage-error" "State cannot be read";
-    NotAvailable: SERVICE_UNAVAILABLE "unavailable" "Not available now";
-    TookTooLong: GATEWAY_TIMEOUT "timeout" "Took too long";
+    /// The node cannot read the requested data. Try another node.
+    StateUnreadable: INTERNAL_SERVER_ERROR "storage-error" "Storage error";
+    /// The node has no quorum, is overloaded or is shutting down. Retry, or try another node.
+    Unavailable: SERVICE_UNAVAILABLE "unavailable" "Unavailable";
+    /// The request did not finish in time. A change may still take effect.
+    Timeout: GATEWAY_TIMEOUT "timeout" "Timeout";
+    /// The change was proposed but not confirmed in time. It may still take effect.
     OutcomeUnknown: GATEWAY_TIMEOUT "outcome-unknown" "Outcome unknown";
 }

@@ -1,4 +1,4 @@
-//! Who may ask, how much at a time, and what is not there.
+//! Authentication, request limits and unknown paths.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,16 +26,16 @@ const LIMIT: Duration = Duration::from_secs(10);
 async fn without_the_token_only_probes_are_open() {
     let fake = Fake::populated().shared();
     for path in ["/livez", "/readyz"] {
-        let answer = send_as_it_is(options(&fake), request(path, &[])).await;
-        assert_eq!(answer.status, 200, "{path}");
+        let response = send_without_token(options(&fake), request(path, &[])).await;
+        assert_eq!(response.status, 200, "{path}");
     }
     for path in document::paths().iter().filter(|path| !PROBES.contains(&path.as_str())) {
-        let refused = send_as_it_is(options(&fake), request(path, &[])).await;
-        assert_eq!(refused.status, 401, "{path}");
-        assert_eq!(refused.headers["www-authenticate"], "Bearer");
-        assert!(refused.problem().next_step.contains("HOLDLINE_TOKEN"));
+        let rejected = send_without_token(options(&fake), request(path, &[])).await;
+        assert_eq!(rejected.status, 401, "{path}");
+        assert_eq!(rejected.headers["www-authenticate"], "Bearer");
+        assert!(rejected.problem().next_step.contains("HOLDLINE_TOKEN"));
     }
-    for (shown, status) in [
+    for (authorization, status) in [
         ("Bearer 0123456789abcdef", 200),
         ("bearer 0123456789abcdef", 200),
         ("Bearer 0123456789abcdeX", 401),
@@ -44,14 +44,14 @@ async fn without_the_token_only_probes_are_open() {
         ("Basic 0123456789abcdef", 401),
         ("0123456789abcdef", 401),
     ] {
-        let headers = [("authorization", shown)];
-        let answer = send_as_it_is(options(&fake), request("/v1/nodes", &headers)).await;
-        assert_eq!(answer.status.as_u16(), status, "{shown}");
+        let headers = [("authorization", authorization)];
+        let response = send_without_token(options(&fake), request("/v1/nodes", &headers)).await;
+        assert_eq!(response.status.as_u16(), status, "{authorization}");
     }
 }
 
 #[tokio::test]
-async fn open_metrics_are_for_programs_and_not_for_web_pages() {
+async fn open_metrics_are_served_to_scrapers_but_not_to_web_pages() {
     let fake = Fake::populated().shared();
     for (headers, status) in [
         (vec![("host", "127.0.0.11:8060")], 200),
@@ -62,18 +62,18 @@ async fn open_metrics_are_for_programs_and_not_for_web_pages() {
         (vec![("host", "127.0.0.11:8060"), ("authorization", "Bearer 0123456789abcdeX")], 401),
     ] {
         let options = AdminOptions { metrics_are_open: true, ..options(&fake) };
-        let answer = send_as_it_is(options.clone(), request("/metrics", &headers)).await;
-        assert_eq!(answer.status.as_u16(), status, "{headers:?}");
+        let response = send_without_token(options.clone(), request("/metrics", &headers)).await;
+        assert_eq!(response.status.as_u16(), status, "{headers:?}");
         if status != 200 {
-            answer.problem();
+            response.problem();
         }
-        let answer = send_as_it_is(options, request("/v1/nodes", &headers)).await;
-        assert_eq!(answer.status, 401, "{headers:?}");
+        let response = send_without_token(options, request("/v1/nodes", &headers)).await;
+        assert_eq!(response.status, 401, "{headers:?}");
     }
 }
 
 #[tokio::test]
-async fn only_who_shows_the_token_keeps_a_place() {
+async fn only_an_authenticated_connection_is_protected_from_eviction() {
     let fake = Fake::populated().shared();
     let quota = QuotaOptions { name: "admin", total: 8, per_source: 8, unauthenticated_timeout: LIMIT };
     let quota = ConnectionQuota::new(quota, Vec::new());
@@ -90,27 +90,27 @@ async fn only_who_shows_the_token_keeps_a_place() {
         let mut request = request(path, &headers);
         request.extensions_mut().insert(Arc::clone(&permit));
         let options = AdminOptions { metrics_are_open: true, ..options(&fake) };
-        send_as_it_is(options, request).await;
+        send_without_token(options, request).await;
         assert_eq!(permit.is_trusted(), is_trusted, "{path} {headers:?}");
     }
 }
 
 #[tokio::test]
-async fn what_is_not_there_is_a_problem() {
+async fn unknown_paths_and_methods_return_problems() {
     let fake = Fake::populated().shared();
     let nowhere = get(&fake, "/v2/calls").await;
     assert_eq!(
         (nowhere.status.as_u16(), nowhere.problem().kind.as_str()),
         (404, "urn:holdline:problem:not-found")
     );
-    let method = ask(&fake, Method::PUT, "/v1/calls").await;
+    let method = send_empty(&fake, Method::PUT, "/v1/calls").await;
     assert_eq!(method.status, 405);
     assert_eq!(method.headers["allow"], "GET,HEAD");
     assert!(method.problem().detail.contains("PUT"));
 }
 
 #[tokio::test]
-async fn bodies_requests_and_time_are_bounded() {
+async fn body_size_concurrency_and_duration_are_limited() {
     let fake = Fake { delay: Duration::from_secs(3600), ..Fake::populated() }.shared();
     let large = request("/v1/nodes", &[("content-length", "1000000")]);
     assert_eq!(send(options(&fake), large).await.problem().status, 413);
@@ -121,11 +121,11 @@ async fn bodies_requests_and_time_are_bounded() {
         ..AdminLimits::default()
     };
     let service = router(AdminOptions { limits, ..options(&fake) });
-    let shown = [("authorization", "Bearer 0123456789abcdef")];
-    let slow = service.clone().oneshot(request("/v1/nodes", &shown));
+    let authorization = [("authorization", "Bearer 0123456789abcdef")];
+    let slow = service.clone().oneshot(request("/v1/nodes", &authorization));
     let busy = async {
         tokio::task::yield_now().await;
-        service.clone().oneshot(request("/v1/nodes", &shown)).await.unwrap()
+        service.clone().oneshot(request("/v1/nodes", &authorization)).await.unwrap()
     };
     let probe = async {
         tokio::task::yield_now().await;
@@ -141,7 +141,7 @@ async fn bodies_requests_and_time_are_bounded() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_named() {
+async fn an_address_in_use_is_reported() {
     let fake = Fake::populated().shared();
     let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
     let loopback: SocketAddr = "127.0.0.1:0".parse().unwrap();
@@ -156,7 +156,7 @@ async fn an_address_in_use_is_named() {
 }
 
 #[tokio::test]
-async fn padding_hides_no_filter_from_the_audit_log() {
+async fn padding_cannot_hide_a_filter_from_the_audit_log() {
     let path = format!("/v1/cdrs?{}tenant=acme", "&".repeat(1_024));
     assert!(get(&Fake::populated().shared(), &path).await.problem().detail.contains("audited"));
 }

@@ -5,23 +5,23 @@ use holdline_model::alarm::{AlarmCommand, AlarmReview, OperatorNote};
 use super::*;
 
 #[tokio::test]
-async fn what_cannot_be_acknowledged_or_silenced_says_why() {
+async fn invalid_acknowledgements_and_silences_are_explained() {
     let fake = Fake::populated().shared();
     let note = OperatorNote { by: "ann".into(), ..OperatorNote::default() };
     fake.alarms.apply(AlarmCommand::Acknowledge { id: 1, note });
     for (path, status, why) in [
-        ("/v1/alarms/1/ack", 409, "ann has acknowledged"),
-        ("/v1/alarms/2/ack", 404, "has ended"),
+        ("/v1/alarms/1/ack", 409, "ann has already acknowledged"),
+        ("/v1/alarms/2/ack", 404, "is not active"),
         ("/v1/alarms/1/ack?comment=%1B[2J", 400, "control characters"),
         ("/v1/silences?kind=trunk", 400, "trunk_down"),
     ] {
-        let answer = ask(&fake, Method::POST, path).await;
-        assert!(answer.problem().status == status && answer.body.contains(why), "{}", answer.body);
+        let response = send_empty(&fake, Method::POST, path).await;
+        assert!(response.problem().status == status && response.body.contains(why), "{}", response.body);
     }
 }
 
 #[tokio::test]
-async fn the_history_comes_in_pages() {
+async fn the_history_is_paged() {
     let fake = Fake::populated().shared();
     let end = vec![fake.alarms.table().active[0].finding.key.clone()];
     fake.alarms.apply(AlarmCommand::Review(AlarmReview { revision: 2, end, ..Default::default() }));

@@ -1,4 +1,4 @@
-//! How call detail records are kept, found and purged.
+//! CDR search, retention and purging.
 
 use serde_json::json;
 
@@ -24,7 +24,7 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
         let page = get(&fake, &format!("/v1/cdrs?{query}")).await.json();
         assert!(page["items"].as_array().unwrap().contains(first), "{query}: {page}");
     }
-    for query in ["caller=999*", "callee=nobody", "call_id=other"] {
+    for query in ["caller=999*", "callee=missing", "call_id=other"] {
         let page = get(&fake, &format!("/v1/cdrs?{query}")).await.json();
         assert_eq!(page["items"], json!([]), "{query}");
     }
@@ -36,7 +36,7 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
 #[tokio::test]
 async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
     let fake = Fake::populated().shared();
-    let keep_s = async || get(&fake, "/v1/cdrs/retention").await.json()["keep_s"].clone();
+    let keep_s = async || get(&fake, "/v1/cdrs/retention").await.json()["retention_s"].clone();
     let shown = get(&fake, "/v1/cdrs/retention").await.json();
     assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("billing"), &json!(0)));
     assert_eq!(keep_s().await, 7_776_000);
@@ -51,26 +51,26 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
         let response = put(&fake, &format!("/v1/cdrs/retention?{query}"), body).await;
         assert_eq!(response.status, status, "{}", response.body);
     }
-    let back = put(&fake, "/v1/config?force=true", r#"{"back_to": 1}"#).await.json();
+    let back = put(&fake, "/v1/config?force=true", r#"{"rollback_to": 1}"#).await.json();
     assert_eq!((&back["version"], keep_s().await), (&json!(3), json!(7_776_000)));
 }
 
 #[tokio::test]
-async fn sinks_come_go_forward_and_are_removed() {
+async fn sinks_are_created_advanced_and_removed() {
     let fake = Fake::populated().shared();
     let sink = "/v1/cdrs/sinks/billing";
     assert_eq!(get(&fake, sink).await.json()["cursor"], "4700.0");
-    let moved = ask(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4701.0").await;
+    let moved = send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4701.0").await;
     assert_eq!(moved.json()["cursor"], "4701.0");
-    let back = ask(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4700.0").await;
+    let back = send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/billing?cursor=4700.0").await;
     assert_eq!(back.status, 409);
     assert!(back.problem().detail.contains("cannot move back"), "{}", back.body);
-    assert_eq!(ask(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=x").await.status, 400);
-    assert_eq!(ask(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
+    assert_eq!(send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=x").await.status, 400);
+    assert_eq!(send_empty(&fake, Method::PUT, "/v1/cdrs/sinks/new?cursor=1.0").await.status, 200);
     let long = format!("/v1/cdrs/sinks/{}?cursor=1.0", "x".repeat(65));
-    assert_eq!(ask(&fake, Method::PUT, &long).await.status, 400);
-    assert_eq!(ask(&fake, Method::DELETE, sink).await.status, 204);
-    assert_eq!(ask(&fake, Method::DELETE, sink).await.problem().status, 404);
+    assert_eq!(send_empty(&fake, Method::PUT, &long).await.status, 400);
+    assert_eq!(send_empty(&fake, Method::DELETE, sink).await.status, 204);
+    assert_eq!(send_empty(&fake, Method::DELETE, sink).await.problem().status, 404);
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn a_purge_stops_at_the_slowest_sink_unless_forced() {
     let fake = Fake::populated().shared();
     let purge = |query: &'static str| {
         let fake = &fake;
-        async move { ask(fake, Method::POST, &format!("/v1/cdrs/purge?{query}")).await }
+        async move { send_empty(fake, Method::POST, &format!("/v1/cdrs/purge?{query}")).await }
     };
     assert_eq!(purge("before=2026-11-24T00:00:00Z").await.json()["purged"], 1);
     assert_eq!(purge("before=2026-11-24T00:00:00Z&force=true").await.json()["purged"], 3);

@@ -1,4 +1,4 @@
-//! Things of the configuration, one by one.
+//! Changes to the configuration and its resources.
 
 use serde_json::json;
 
@@ -6,13 +6,13 @@ use super::*;
 
 const PATH: &str = "/v1/trunks/carrier-a";
 
-async fn only_if(fake: &Arc<Fake>, method: Method, header: (&str, &str), body: &Value) -> Answer {
+async fn only_if(fake: &Arc<Fake>, method: Method, header: (&str, &str), body: &Value) -> TestResponse {
     let request = Request::builder().method(method).uri(PATH).header(header.0, header.1);
     send(options(fake), request.body(Body::from(body.to_string())).unwrap()).await
 }
 
 #[tokio::test]
-async fn of_two_administrators_the_later_hears_both_versions_and_the_difference() {
+async fn a_conflicting_change_reports_both_versions_and_their_difference() {
     let fake = Fake::populated().shared();
     let seen = get(&fake, PATH).await;
     let tag = ("if-match", seen.headers["etag"].to_str().unwrap());
@@ -20,12 +20,12 @@ async fn of_two_administrators_the_later_hears_both_versions_and_the_difference(
     assert_eq!(first.headers["etag"], "\"2\"");
     for method in [Method::PUT, Method::PATCH, Method::DELETE] {
         let late = only_if(&fake, method, tag, &seen.json()["config"]).await.problem();
-        let expected = "the configuration is at version 2, and this change was made for version 1; since then:\n  \
-            changed: trunk \"carrier-a\": probe (not set) → true";
+        let expected = "the configuration is at version 2, but this change was made for version 1; since \
+         then:\n  changed: trunk \"carrier-a\": probe (not set) → true";
         assert_eq!((late.status, late.detail.as_str()), (412, expected));
     }
     assert_eq!(only_if(&fake, Method::PUT, ("if-none-match", "*"), &json!({})).await.status, 412);
-    let trial = ask(&fake, Method::DELETE, &format!("{PATH}?dry_run=true")).await.json();
+    let trial = send_empty(&fake, Method::DELETE, &format!("{PATH}?dry_run=true")).await.json();
     assert!(trial["changes"][0].as_str().unwrap().starts_with("gone: trunk"), "{trial}");
     assert_eq!(get(&fake, "/v1/config").await.json()["version"], 2);
 }
@@ -33,47 +33,47 @@ async fn of_two_administrators_the_later_hears_both_versions_and_the_difference(
 #[tokio::test]
 async fn a_secret_is_written_and_replaced_and_never_read_back() {
     let fake = Fake::populated().shared();
-    let mut told = String::new();
+    let mut output = String::new();
     for keys in [json!({"username": "u", "password": "hunter2"}), json!({"password": "hunter3"})] {
-        told += &only_if(&fake, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
+        output += &only_if(&fake, Method::PATCH, ("if-match", "*"), &json!({"credentials": keys}))
             .await
             .body;
     }
     for path in [PATH, "/v1/config", "/v1/config/versions", "/v1/config/diff?from=0"] {
-        told += &get(&fake, path).await.body;
+        output += &get(&fake, path).await.body;
     }
-    assert!(told.contains("credentials.password is replaced"), "{told}");
-    assert!(!told.contains("hunter") && !told.contains("sealed:"), "{told}");
+    assert!(output.contains("credentials.password is replaced"), "{output}");
+    assert!(!output.contains("hunter") && !output.contains("sealed:"), "{output}");
     let shown = get(&fake, PATH).await.json()["config"].to_string();
     assert_eq!(put(&fake, PATH, &shown).await.json()["changes"], json!([]));
 }
 
 #[tokio::test]
-async fn a_document_removes_records_only_for_whoever_insists() {
+async fn a_configuration_that_purges_cdrs_needs_force() {
     let fake = Fake::populated().shared();
     let body = json!({"text": "[retention]\ncdrs = \"1d\"\n"}).to_string();
     for (query, is_done) in [("", false), ("?dry_run=true", true), ("?force=true", true)] {
         let source = crate::metered::RequestSource(std::net::Ipv4Addr::LOCALHOST.into());
         let request = Request::put(format!("/v1/config{query}")).extension(source);
-        let answer = send(options(&fake), request.body(Body::from(body.clone())).unwrap()).await;
-        assert_eq!(answer.status.is_success(), is_done, "{}", answer.body);
-        assert!(answer.body.contains("older than 1d"), "{}", answer.body);
+        let response = send(options(&fake), request.body(Body::from(body.clone())).unwrap()).await;
+        assert_eq!(response.status.is_success(), is_done, "{}", response.body);
+        assert!(response.body.contains("older than 1d"), "{}", response.body);
     }
 }
 
 #[tokio::test]
-async fn what_waits_for_its_confirmation_keeps_its_way_back() {
+async fn an_unconfirmed_version_can_always_be_rolled_back() {
     let fake = Fake::populated().shared();
-    assert_eq!(ask(&fake, Method::POST, "/v1/config/confirm?version=1").await.status, 200);
+    assert_eq!(send_empty(&fake, Method::POST, "/v1/config/confirm?version=1").await.status, 200);
     for number in 1..holdline_model::limits::MAX_CONFIG_VERSIONS {
-        let answer = put(&fake, &format!("/v1/tenants/t{number}?confirm_within_s=60"), "{}").await;
-        assert_eq!(answer.status, 200, "{}", answer.body);
+        let response = put(&fake, &format!("/v1/tenants/t{number}?confirm_within_s=60"), "{}").await;
+        assert_eq!(response.status, 200, "{}", response.body);
     }
-    let refused = put(&fake, "/v1/tenants/last", "{}").await.problem();
-    assert!(refused.detail.contains("too many versions"), "{refused:?}");
+    let rejected = put(&fake, "/v1/tenants/last", "{}").await.problem();
+    assert!(rejected.detail.contains("too many versions"), "{rejected:?}");
     // Version 1 cannot await confirmation, because there is no version to roll back to.
     fake.configs.lock().clear();
     let body = json!({"text": "[retention]\ncdrs = \"1d\"\n", "confirm_within_s": 60});
-    let refused = put(&fake, "/v1/config", &body.to_string()).await.problem();
-    assert!(refused.detail.contains("has no configuration yet"), "{refused:?}");
+    let rejected = put(&fake, "/v1/config", &body.to_string()).await.problem();
+    assert!(rejected.detail.contains("has no configuration yet"), "{rejected:?}");
 }

@@ -1,4 +1,4 @@
-//! Linearizable and stale answers.
+//! Linearizable and stale reads.
 
 use super::*;
 use crate::ClusterApi;
@@ -19,7 +19,7 @@ fn stale(path: &str) -> String {
 }
 
 #[tokio::test]
-async fn answers_are_linearizable_unless_said_otherwise() {
+async fn reads_are_linearizable_by_default() {
     let fake = Fake::populated().shared();
     for path in READS {
         let plain = get(&fake, path).await;
@@ -36,27 +36,27 @@ async fn answers_are_linearizable_unless_said_otherwise() {
     let twice = "/v1/calls?consistency=stale&consistency=stale";
     assert_eq!(get(&fake, twice).await.problem().status, 400);
     let limited = get(&fake, "/v1/cdrs?consistency=stale&limit=1&tenant=acme").await.json();
-    assert_eq!(limited["items"].as_array().unwrap().len(), 1, "the others are kept");
+    assert_eq!(limited["items"].as_array().unwrap().len(), 1, "other parameters still apply");
 }
 
 #[tokio::test]
-async fn without_a_majority_only_stale_answers_are_given() {
-    let fake = Fake { no_majority: true, ..Fake::populated() }.shared();
+async fn without_a_quorum_only_stale_reads_succeed() {
+    let fake = Fake { no_quorum: true, ..Fake::populated() }.shared();
     for path in READS {
-        let refused = get(&fake, path).await;
-        assert_eq!(refused.status, 503, "{path}");
-        assert_eq!(refused.headers["retry-after"], "1", "{path}");
-        assert!(refused.problem().next_step.contains("consistency=stale"), "{}", refused.body);
+        let rejected = get(&fake, path).await;
+        assert_eq!(rejected.status, 503, "{path}");
+        assert_eq!(rejected.headers["retry-after"], "1", "{path}");
+        assert!(rejected.problem().next_step.contains("consistency=stale"), "{}", rejected.body);
         assert_eq!(get(&fake, &stale(path)).await.status, 200, "{path}");
     }
     for path in ["/livez", "/v1/cluster/health", "/v1/nodes"] {
-        assert_eq!(get(&fake, path).await.status, 200, "{path} is answered by whoever is asked");
+        assert_eq!(get(&fake, path).await.status, 200, "{path} needs no quorum");
     }
 }
 
 #[tokio::test]
-async fn every_change_goes_by_what_was_committed_before() {
-    // The leader or the named node looks for itself, or it is gossip.
+async fn every_change_catches_up_before_it_reads() {
+    // These are forwarded to the leader or the named node, or spread by gossip.
     let passed_on = ["/v1/members", "/v1/leader", "/v1/key", "/v1/bans", "/v1/nodes/{id}/test"];
     for operation in document::operations().iter().filter(|it| it.0 != Method::GET) {
         let fake = document::populated(false).await;

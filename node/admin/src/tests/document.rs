@@ -1,15 +1,15 @@
-//! The OpenAPI document against the answers. That it has every endpoint and every field is the
-//! compiler's to see; here it is held against what is served.
+//! Checks the OpenAPI document against real responses. The compiler already ensures that it covers
+//! every endpoint and field.
 
 use std::sync::LazyLock;
 
 use super::*;
 use crate::document::DOCUMENT;
 
-/// One operation: its method, its path as documented, and what the document says of it.
+/// An operation's method, path template and OpenAPI description.
 pub(super) type Documented = (Method, String, Value);
 
-static PARSED: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(&DOCUMENT).unwrap());
+pub(super) static PARSED: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(&DOCUMENT).unwrap());
 
 pub(super) fn operations() -> Vec<Documented> {
     let paths = PARSED["paths"].as_object().unwrap();
@@ -26,7 +26,7 @@ pub(super) fn paths() -> Vec<String> {
     PARSED["paths"].as_object().unwrap().keys().cloned().collect()
 }
 
-/// The request that the document's examples make; `and` is one more parameter.
+/// Builds a request from the document's examples. `and` adds a query parameter.
 pub(super) fn example(
     (method, path, operation): &Documented,
     and: Option<(&str, &str)>,
@@ -54,7 +54,7 @@ pub(super) fn example(
     request.body(Body::from(body)).unwrap()
 }
 
-/// A cluster with one of everything.
+/// Returns a cluster with one resource of every kind.
 pub(super) async fn populated(dead: bool) -> Arc<Fake> {
     let dead = dead.then_some(holdline_model::NodeId(3)).into_iter().collect();
     let fake = Fake { dead, ..Fake::populated() }.shared();
@@ -68,7 +68,7 @@ pub(super) async fn populated(dead: bool) -> Arc<Fake> {
 }
 
 #[tokio::test]
-async fn every_example_is_answered_as_documented() {
+async fn every_example_gets_the_documented_response() {
     assert_eq!(PARSED["openapi"], "3.1.0");
     for operation in operations() {
         let (method, path, documented) = &operation;
@@ -76,25 +76,25 @@ async fn every_example_is_answered_as_documented() {
         for text in ["summary", "operationId"] {
             assert!(documented[text].is_string(), "{at} has no {text}");
         }
-        // A cluster that is not well has something to tell of each kind.
+        // A dead node ensures that lists of problems are not empty.
         let fake = populated(method == Method::GET && path != "/readyz").await;
-        let answer = send(options(&fake), example(&operation, None)).await;
-        assert!(answer.status.is_success(), "{at}: {} {}", answer.status, answer.body);
-        let content = &documented["responses"][answer.status.as_str()]["content"];
-        let Some(kind) = answer.headers.get("content-type") else {
+        let response = send(options(&fake), example(&operation, None)).await;
+        assert!(response.status.is_success(), "{at}: {} {}", response.status, response.body);
+        let content = &documented["responses"][response.status.as_str()]["content"];
+        let Some(kind) = response.headers.get("content-type") else {
             assert!(content.is_null(), "{at}: there is no body");
             continue;
         };
         let kind = kind.to_str().unwrap().split(';').next().unwrap();
         assert!(content[kind].is_object(), "{at}: {kind} is not documented");
         if kind == "application/json" && path != "/v1/openapi.json" {
-            conforms(&content[kind]["schema"], &answer.json(), &at);
+            conforms(&content[kind]["schema"], &response.json(), &at);
         }
     }
 }
 
 #[tokio::test]
-async fn what_is_out_of_a_parameter_s_bounds_is_refused() {
+async fn values_outside_a_parameters_bounds_are_rejected() {
     let mut bounds = 0;
     for operation in operations() {
         let none = Vec::new();
@@ -108,8 +108,8 @@ async fn what_is_out_of_a_parameter_s_bounds_is_refused() {
             if parameter["in"] == "query" {
                 let fake = populated(false).await;
                 let request = example(&operation, Some((name, &beyond)));
-                let refused = send(options(&fake), request).await;
-                assert_eq!(refused.problem().status, 400, "{} {name}={beyond}", operation.1);
+                let rejected = send(options(&fake), request).await;
+                assert_eq!(rejected.problem().status, 400, "{} {name}={beyond}", operation.1);
                 bounds += 1;
             }
         }
@@ -117,9 +117,9 @@ async fn what_is_out_of_a_parameter_s_bounds_is_refused() {
     assert!(bounds > 20, "{bounds}");
 }
 
-/// Whatever a test is answered: its status is documented for what it asked, and so is the kind of
-/// problem.
-pub(super) fn knows(method: &Method, path: &str, answer: &Answer) {
+/// Asserts that a response's status and problem type are documented for the request. Every test
+/// response goes through this.
+pub(super) fn assert_documented(method: &Method, path: &str, response: &TestResponse) {
     let fits = |documented: &str| {
         let (mut given, mut known) = (path.split('/'), documented.split('/'));
         let alike = known.by_ref().zip(given.by_ref()).all(|(a, b)| a == b || a.starts_with('{'));
@@ -127,21 +127,21 @@ pub(super) fn knows(method: &Method, path: &str, answer: &Answer) {
     };
     static ALL: LazyLock<Vec<Documented>> = LazyLock::new(operations);
     let mut all = ALL.iter().filter(|it| it.0 == *method && fits(&it.1));
-    // A fixed segment is before one that is not.
+    // A literal segment takes precedence over a parameter.
     let Some((_, path, operation)) = all.by_ref().min_by_key(|it| it.1.matches('{').count()) else {
         return;
     };
-    let response = resolved(&operation["responses"][answer.status.as_str()]);
-    assert!(response.is_object(), "{method} {path} is not documented to answer {}", answer.status);
-    if let Some(problem) = response["content"].get("application/problem+json")
-        && answer.headers["content-type"] == "application/problem+json"
+    let documented = resolved(&operation["responses"][response.status.as_str()]);
+    assert!(documented.is_object(), "{method} {path} is not documented to return {}", response.status);
+    if let Some(problem) = documented["content"].get("application/problem+json")
+        && response.headers["content-type"] == "application/problem+json"
     {
-        conforms(&problem["schema"], &answer.json(), &format!("{method} {path}"));
+        conforms(&problem["schema"], &response.json(), &format!("{method} {path}"));
     }
 }
 
-/// What a reference leads to; the parts of one schema as one.
-fn resolved(schema: &Value) -> Value {
+/// Resolves a reference, and merges the parts of an `allOf`.
+pub(super) fn resolved(schema: &Value) -> Value {
     if let Some(reference) = schema["$ref"].as_str() {
         let found = PARSED.pointer(reference.trim_start_matches('#')).expect(reference);
         return resolved(found);
@@ -155,7 +155,8 @@ fn resolved(schema: &Value) -> Value {
     serde_json::json!({"type": "object", "properties": properties, "required": required})
 }
 
-/// The part of JSON Schema that the document uses. Keys that are not documented are faults, too.
+/// Validates a value against the subset of JSON Schema that the document uses. Undocumented keys
+/// are errors too.
 fn conforms(schema: &Value, value: &Value, at: &str) {
     let schema = &resolved(schema);
     if let Some(choices) = schema["oneOf"].as_array() {
@@ -188,12 +189,12 @@ fn conforms(schema: &Value, value: &Value, at: &str) {
         (Value::Object(fields), Value::Object(documented)) => {
             assert!(fields.keys().eq(documented.keys()), "{at}: {fields:?}");
             let required = schema["required"].as_array().expect(at);
-            assert_eq!(required.len(), documented.len(), "{at}: every field is always there");
+            assert_eq!(required.len(), documented.len(), "{at}: every field is required");
             for (key, field) in fields {
                 conforms(&documented[key], field, &format!("{at}.{key}"));
             }
         }
-        // Any key may be there, as with names of sites; or it is documented elsewhere.
+        // A map with arbitrary keys, such as PoP names, or an object documented elsewhere.
         (Value::Object(fields), _) => match &schema["additionalProperties"] {
             Value::Null => assert!(schema["description"].is_string(), "{at}"),
             each => fields.values().for_each(|field| conforms(each, field, at)),

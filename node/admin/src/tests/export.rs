@@ -1,10 +1,10 @@
-//! The export of call detail records.
+//! CDR export.
 
 use super::*;
 use crate::fake;
 
 #[tokio::test]
-async fn an_export_is_every_record_a_line() {
+async fn an_export_has_one_line_per_cdr() {
     let fake = Fake::populated().shared();
     let list = get(&fake, "/v1/cdrs").await.json();
     let export = get(&fake, "/v1/cdrs/export").await;
@@ -19,7 +19,7 @@ async fn an_export_is_every_record_a_line() {
 }
 
 #[tokio::test]
-async fn an_export_is_resumed_after_a_record_and_has_the_list_s_filters() {
+async fn an_export_can_be_resumed_and_filtered() {
     let fake = Fake::populated().shared();
     for (query, expected) in [
         ("after=4700.0", &["4701.0", "4702.0"][..]),
@@ -40,37 +40,37 @@ async fn an_export_is_resumed_after_a_record_and_has_the_list_s_filters() {
         ("after=x", "after \"x\""),
         ("from=2000&to=1000", "from (2000) is not before to (1000)"),
     ] {
-        let answer = get(&fake, &format!("/v1/cdrs/export?{query}")).await;
-        assert!(answer.problem().detail.contains(detail), "{query}: {}", answer.body);
+        let response = get(&fake, &format!("/v1/cdrs/export?{query}")).await;
+        assert!(response.problem().detail.contains(detail), "{query}: {}", response.body);
     }
 }
 
 #[tokio::test]
-async fn there_are_few_exports_at_a_time() {
+async fn concurrent_exports_are_limited() {
     let fake = Fake::populated().shared();
     let limits = AdminLimits { exports: 1, ..AdminLimits::default() };
     let router = router(AdminOptions { limits, ..options(&fake) });
-    let running = router.clone().oneshot(ask()).await.unwrap();
+    let running = router.clone().oneshot(export_request()).await.unwrap();
     assert_eq!(running.status(), StatusCode::OK);
-    let refused = router.clone().oneshot(ask()).await.unwrap();
-    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
+    let rejected = router.clone().oneshot(export_request()).await.unwrap();
+    assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
     drop(running);
-    let next = router.oneshot(ask()).await.unwrap();
+    let next = router.oneshot(export_request()).await.unwrap();
     assert_eq!(next.status(), StatusCode::OK);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_takes_nothing_loses_its_place_and_is_told() {
+async fn a_stalled_export_is_evicted_and_aborted() {
     let cdrs = (0..500).map(fake::cdr).map(|cdr| (cdr.id, cdr)).collect();
     let fake = Fake { cdrs, ..Fake::populated() }.shared();
     let limits = AdminLimits { exports: 1, ..AdminLimits::default() };
     let router = router(AdminOptions { limits, ..options(&fake) });
-    let asleep = router.clone().oneshot(ask()).await.unwrap();
+    let asleep = router.clone().oneshot(export_request()).await.unwrap();
     tokio::time::advance(std::time::Duration::from_secs(59)).await;
-    let refused = router.clone().oneshot(ask()).await.unwrap();
-    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
+    let rejected = router.clone().oneshot(export_request()).await.unwrap();
+    assert_eq!(rejected.status(), StatusCode::SERVICE_UNAVAILABLE);
     tokio::time::advance(std::time::Duration::from_secs(1)).await;
-    let next = router.clone().oneshot(ask()).await.unwrap();
+    let next = router.clone().oneshot(export_request()).await.unwrap();
     assert_eq!(next.status(), StatusCode::OK);
     let broken = axum::body::to_bytes(asleep.into_body(), usize::MAX).await;
     assert!(broken.is_err(), "it must not look complete");
@@ -79,14 +79,14 @@ async fn a_client_that_takes_nothing_loses_its_place_and_is_told() {
 }
 
 #[tokio::test]
-async fn an_export_is_paced_and_reads_no_further_than_the_client_takes() {
+async fn an_export_is_rate_limited_and_sent_page_by_page() {
     use futures::StreamExt;
     let cdrs = (0..1000).map(fake::cdr).map(|cdr| (cdr.id, cdr)).collect();
     let fake = Fake { cdrs, ..Fake::populated() }.shared();
     let limits = AdminLimits { export_bytes_per_s: 2_000_000, ..AdminLimits::default() };
     let router = router(AdminOptions { limits, ..options(&fake) });
     let began = tokio::time::Instant::now();
-    let mut body = router.oneshot(ask()).await.unwrap().into_body().into_data_stream();
+    let mut body = router.oneshot(export_request()).await.unwrap().into_body().into_data_stream();
     let (mut bytes, mut lines) = (0, 0);
     while let Some(chunk) = body.next().await {
         let chunk = chunk.unwrap();
@@ -100,7 +100,7 @@ async fn an_export_is_paced_and_reads_no_further_than_the_client_takes() {
     assert!(rate < 2_600_000.0, "{rate} bytes/s");
 }
 
-fn ask() -> Request<Body> {
-    let shown = ("authorization", format!("Bearer {TOKEN}"));
-    Request::get("/v1/cdrs/export").header(shown.0, shown.1).body(Body::empty()).unwrap()
+fn export_request() -> Request<Body> {
+    let authorization = ("authorization", format!("Bearer {TOKEN}"));
+    Request::get("/v1/cdrs/export").header(authorization.0, authorization.1).body(Body::empty()).unwrap()
 }

@@ -1,4 +1,4 @@
-//! Requests that are repeated with their `Idempotency-Key`.
+//! Retries with an `Idempotency-Key`.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use super::*;
 
 const DRAIN: &str = "/v1/nodes/2/drain";
 
-async fn post(fake: &Arc<Fake>, token: &str, path: &str, body: &'static str) -> Answer {
+async fn post(fake: &Arc<Fake>, token: &str, path: &str, body: &'static str) -> TestResponse {
     let request = Request::post(path).header("idempotency-key", "k");
     let request = request.header("authorization", format!("Bearer {token}"));
-    send_as_it_is(options(fake), request.body(body.into()).unwrap()).await
+    send_without_token(options(fake), request.body(body.into()).unwrap()).await
 }
 
 #[tokio::test]
-async fn a_repetition_does_nothing_and_gets_the_first_answer() {
+async fn a_retry_has_no_effect_and_gets_the_first_response() {
     let fake = Fake::populated().shared();
     let first = post(&fake, TOKEN, DRAIN, "").await;
     assert_eq!(first.headers["holdline-version"], env!("CARGO_PKG_VERSION"));
@@ -29,11 +29,11 @@ async fn a_repetition_does_nothing_and_gets_the_first_answer() {
     assert_eq!(post(&fake, TOKEN, "/v1/nodes/3/drain", "").await.problem().status, 422);
     assert!(fake.draining.lock().is_empty());
     post(&fake, &fake.access.grant("ann", AccessRole::Admin, None), DRAIN, "").await;
-    assert_eq!(fake.draining.lock().len(), 1, "each token has keys of its own");
+    assert_eq!(fake.draining.lock().len(), 1, "keys are scoped to the token");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_whose_connection_broke_finds_its_answer() {
+async fn a_retry_after_a_disconnect_gets_the_response() {
     let second = Duration::from_secs(1);
     let fake = Fake { delay: second, ..Fake::populated() }.shared();
     assert!(tokio::time::timeout(second / 2, post(&fake, TOKEN, DRAIN, "")).await.is_err());
@@ -47,7 +47,7 @@ async fn a_secret_is_neither_stored_nor_shown_again() {
     let fake = Fake::populated().shared();
     let make = || post(&fake, TOKEN, "/v1/tokens", r#"{"name": "ann", "role": "viewer"}"#);
     assert!(make().await.body.contains("hlt_"));
-    assert!(make().await.problem().detail.contains("was answered 201"));
+    assert!(make().await.problem().detail.contains("completed with status 201"));
     let state = fake.access.0.lock();
     assert!(!state.keyed.values().any(|value| String::from_utf8_lossy(value).contains("hlt_")));
 }

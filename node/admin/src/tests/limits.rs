@@ -62,16 +62,16 @@ async fn each_change_of_the_limits_creates_a_version_that_can_be_rolled_back() {
     assert_eq!(shown["classes"].as_array().unwrap().len(), 2);
     assert_eq!(shown["concurrent"][0]["fullest"][0]["calls"], 1);
     let lines = format!("{CONCURRENT}/lines");
-    assert_eq!(ask(&fake, Method::DELETE, &lines).await.json()["version"], 5);
+    assert_eq!(send_empty(&fake, Method::DELETE, &lines).await.json()["version"], 5);
     assert_eq!(active(), [("acme".into(), 30)]);
-    let gone = ask(&fake, Method::DELETE, &lines).await.problem();
+    let gone = send_empty(&fake, Method::DELETE, &lines).await.problem();
     assert!(gone.status == 404 && gone.detail.contains("lines"), "{gone:?}");
 
     let history = get(&fake, "/v1/config/versions").await.json();
     assert_eq!(history["items"][2]["changes"], set["changes"]);
-    put(&fake, "/v1/config", r#"{"back_to": 2}"#).await;
+    put(&fake, "/v1/config", r#"{"rollback_to": 2}"#).await;
     assert_eq!(active(), [("lines".into(), 480)]);
-    put(&fake, "/v1/config", r#"{"back_to": 1}"#).await;
+    put(&fake, "/v1/config", r#"{"rollback_to": 1}"#).await;
     assert_eq!(active(), []);
 }
 
@@ -131,8 +131,8 @@ async fn the_largest_trees_fit_and_what_is_larger_still_is_413() {
     let fake = Fake::populated().shared();
     let body = large();
     assert!(body.len() > 200_000, "{}", body.len());
-    let answer = put(&fake, "/v1/limits", &body).await;
-    assert_eq!(answer.status, 200, "{}", &answer.body[..200.min(answer.body.len())]);
+    let response = put(&fake, "/v1/limits", &body).await;
+    assert_eq!(response.status, 200, "{}", &response.body[..200.min(response.body.len())]);
     let shown = get(&fake, "/v1/limits").await.json();
     assert_eq!(shown["classes"].as_array().unwrap().len(), 1_024);
     let too_large = " ".repeat((2 << 20) + 1);
@@ -153,37 +153,37 @@ async fn the_largest_trees_fit_and_what_is_larger_still_is_413() {
 }
 
 #[tokio::test]
-async fn a_request_without_a_token_is_429_with_retry_after() {
+async fn a_rate_limited_request_gets_429_with_retry_after() {
     let fake = Fake::default().shared();
     fake.tokens.lock().push_back(FakeTokens::Spent);
-    let answer = get(&fake, "/v1/nodes").await;
-    assert_eq!(answer.headers["retry-after"], "3");
-    let problem = answer.problem();
+    let response = get(&fake, "/v1/nodes").await;
+    assert_eq!(response.headers["retry-after"], "3");
+    let problem = response.problem();
     assert!(problem.status == 429 && problem.detail.contains("\"operators\""), "{problem:?}");
     assert_eq!(get(&fake, "/v1/nodes").await.status, 200);
 }
 
 #[tokio::test]
-async fn a_token_that_is_being_leased_is_waited_for_but_not_for_ever() {
+async fn a_request_waits_a_bounded_time_for_a_token_lease() {
     let fake = Fake::default().shared();
-    fake.tokens.lock().extend([FakeTokens::Asked, FakeTokens::Asked, FakeTokens::Here]);
+    fake.tokens.lock().extend([FakeTokens::Pending, FakeTokens::Pending, FakeTokens::Here]);
     assert_eq!(get(&fake, "/v1/nodes").await.status, 200);
     assert!(fake.tokens.lock().is_empty());
-    fake.tokens.lock().extend(std::iter::repeat_n(FakeTokens::Asked, 100));
-    let answer = get(&fake, "/v1/nodes").await;
+    fake.tokens.lock().extend(std::iter::repeat_n(FakeTokens::Pending, 100));
+    let response = get(&fake, "/v1/nodes").await;
     assert_eq!(
-        (answer.status.as_u16(), &answer.headers["retry-after"]),
+        (response.status.as_u16(), &response.headers["retry-after"]),
         (429, &"1".parse().unwrap())
     );
 }
 
 #[tokio::test]
-async fn what_shows_and_mends_the_limits_costs_nothing() {
+async fn endpoints_that_show_and_fix_the_limits_are_exempt_from_them() {
     let fake = Fake::populated().shared();
     for path in ["/livez", "/metrics", "/v1/limits", "/v1/config", "/v1/protection"] {
         fake.tokens.lock().push_back(FakeTokens::Spent);
         assert_eq!(get(&fake, path).await.status, 200, "{path}");
     }
     assert_eq!(put(&fake, "/v1/limits", &LIMITS.to_string()).await.status, 200);
-    assert_eq!(fake.tokens.lock().len(), 5, "none was taken");
+    assert_eq!(fake.tokens.lock().len(), 5, "no token was spent");
 }

@@ -1,4 +1,5 @@
-//! Routes against a cluster of maps: status codes, problems, authentication, pages, the document.
+//! Tests of the API against the in-memory cluster: status codes, problems, authentication, paging
+//! and the OpenAPI document.
 
 mod access;
 mod alarms;
@@ -11,6 +12,7 @@ mod idempotency;
 mod limits;
 mod protection;
 mod reads;
+mod reference;
 mod roles;
 mod writes;
 
@@ -26,19 +28,19 @@ use tower::ServiceExt;
 use super::fake::Fake;
 use super::{AdminLimits, AdminOptions, Problem, router};
 
-/// An answer, read to the end.
-struct Answer {
+/// A fully buffered response.
+struct TestResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: String,
 }
 
-impl Answer {
+impl TestResponse {
     fn json(&self) -> Value {
         serde_json::from_str(&self.body).expect(&self.body)
     }
 
-    /// The problem in it; checks what every problem has.
+    /// Parses the body as a problem, and checks the invariants of all problems.
     fn problem(&self) -> Problem {
         assert_eq!(self.headers["content-type"], "application/problem+json", "{}", self.body);
         let problem: Problem = serde_json::from_str(&self.body).expect(&self.body);
@@ -65,32 +67,32 @@ fn options(fake: &Arc<Fake>) -> AdminOptions {
 const TOKEN: &str = "0123456789abcdef";
 
 /// Sends a request with the token.
-async fn send(options: AdminOptions, mut request: Request<Body>) -> Answer {
-    let shown = format!("Bearer {TOKEN}").parse().unwrap();
-    request.headers_mut().insert("authorization", shown);
-    send_as_it_is(options, request).await
+async fn send(options: AdminOptions, mut request: Request<Body>) -> TestResponse {
+    let authorization = format!("Bearer {TOKEN}").parse().unwrap();
+    request.headers_mut().insert("authorization", authorization);
+    send_without_token(options, request).await
 }
 
-async fn send_as_it_is(options: AdminOptions, request: Request<Body>) -> Answer {
+async fn send_without_token(options: AdminOptions, request: Request<Body>) -> TestResponse {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let response = router(options).oneshot(request).await.unwrap();
     let (status, headers) = (response.status(), response.headers().clone());
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-    let answer = Answer { status, headers, body: String::from_utf8_lossy(&body).into_owned() };
-    document::knows(&method, &path, &answer);
-    answer
+    let response = TestResponse { status, headers, body: String::from_utf8_lossy(&body).into_owned() };
+    document::assert_documented(&method, &path, &response);
+    response
 }
 
-async fn ask(fake: &Arc<Fake>, method: Method, path: &str) -> Answer {
+async fn send_empty(fake: &Arc<Fake>, method: Method, path: &str) -> TestResponse {
     let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
     send(options(fake), request).await
 }
 
-async fn put(fake: &Arc<Fake>, path: &str, body: &str) -> Answer {
+async fn put(fake: &Arc<Fake>, path: &str, body: &str) -> TestResponse {
     let request = Request::builder().method(Method::PUT).uri(path);
     send(options(fake), request.body(Body::from(body.to_owned())).unwrap()).await
 }
 
-async fn get(fake: &Arc<Fake>, path: &str) -> Answer {
-    ask(fake, Method::GET, path).await
+async fn get(fake: &Arc<Fake>, path: &str) -> TestResponse {
+    send_empty(fake, Method::GET, path).await
 }

@@ -4,9 +4,9 @@ use super::*;
 use crate::fake::TRUSTED;
 
 #[tokio::test]
-async fn a_block_is_banned_listed_and_lifted() {
+async fn a_prefix_is_banned_listed_and_unbanned() {
     let fake = Fake::default().shared();
-    let added = ask(&fake, Method::POST, "/v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
+    let added = send_empty(&fake, Method::POST, "/v1/bans/10.0.0.0%2F8?duration_s=60&scope=all").await;
     assert_eq!(added.status, 201);
     let ban = added.json();
     assert_eq!(
@@ -15,21 +15,21 @@ async fn a_block_is_banned_listed_and_lifted() {
     );
     let list = get(&fake, "/v1/bans").await.json();
     assert_eq!(list["items"][0]["cidr"], "10.0.0.0/8");
-    assert_eq!(ask(&fake, Method::DELETE, "/v1/bans/10.0.0.0%2F8").await.status, 204);
-    let again = ask(&fake, Method::DELETE, "/v1/bans/10.0.0.0%2F8").await.problem();
+    assert_eq!(send_empty(&fake, Method::DELETE, "/v1/bans/10.0.0.0%2F8").await.status, 204);
+    let again = send_empty(&fake, Method::DELETE, "/v1/bans/10.0.0.0%2F8").await.problem();
     assert_eq!((again.status, again.detail.as_str()), (404, "10.0.0.0/8 is not banned"));
 }
 
 #[tokio::test]
-async fn a_trusted_peer_is_not_banned_and_both_blocks_are_named() {
+async fn banning_a_trusted_peer_is_rejected_and_both_prefixes_are_reported() {
     let fake = Fake::default().shared();
-    let refused = ask(&fake, Method::POST, "/v1/bans/192.0.0.0%2F16").await.problem();
-    assert_eq!(refused.status, 409);
-    assert!(refused.detail.contains("192.0.0.0/16") && refused.detail.contains(TRUSTED));
+    let rejected = send_empty(&fake, Method::POST, "/v1/bans/192.0.0.0%2F16").await.problem();
+    assert_eq!(rejected.status, 409);
+    assert!(rejected.detail.contains("192.0.0.0/16") && rejected.detail.contains(TRUSTED));
 }
 
 #[tokio::test]
-async fn mistakes_in_bans_are_named() {
+async fn invalid_bans_are_explained() {
     let fake = Fake::default().shared();
     for (path, part) in [
         ("/v1/bans/carrier", "expected an IP address"),
@@ -38,14 +38,14 @@ async fn mistakes_in_bans_are_named() {
         ("/v1/bans/10.0.0.1?scope=some", "scope: unknown variant `some`"),
         ("/v1/bans/10.0.0.1?for=60", "query string"),
     ] {
-        let problem = ask(&fake, Method::POST, path).await.problem();
+        let problem = send_empty(&fake, Method::POST, path).await.problem();
         assert!(problem.status == 400 && problem.detail.contains(part), "{path}: {problem:?}");
     }
     assert!(fake.banned.lock().is_empty());
 }
 
 #[tokio::test]
-async fn the_heaviest_are_shown_by_dimension() {
+async fn heavy_hitters_are_listed_by_dimension() {
     let fake = Fake::default().shared();
     let top = get(&fake, "/v1/top/callers?limit=1").await.json();
     assert_eq!((&top["nodes"], &top["items"][0]["count"]), (&3.into(), &90.into()));

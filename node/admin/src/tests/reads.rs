@@ -1,4 +1,4 @@
-//! What can be read.
+//! Read-only endpoints.
 
 use serde_json::json;
 
@@ -10,7 +10,7 @@ fn ids(page: &Value) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn probes_say_what_is_wrong() {
+async fn probes_report_failed_checks() {
     let well = Fake::populated().shared();
     assert_eq!(get(&well, "/livez").await.body, "alive\n");
     assert_eq!(get(&well, "/readyz").await.body, "ready\n");
@@ -18,10 +18,10 @@ async fn probes_say_what_is_wrong() {
     assert!(
         verbose.starts_with("[+] formed: ok\n[+] leader: ok\n") && verbose.ends_with("\nready\n")
     );
-    let ill = Fake { no_majority: true, ..Fake::populated() }.shared();
-    let answer = get(&ill, "/readyz").await;
-    assert_eq!(answer.status, 503);
-    assert!(answer.problem().detail.contains("no leader is known"), "{}", answer.body);
+    let ill = Fake { no_quorum: true, ..Fake::populated() }.shared();
+    let response = get(&ill, "/readyz").await;
+    assert_eq!(response.status, 503);
+    assert!(response.problem().detail.contains("no leader is known"), "{}", response.body);
     let verbose = get(&ill, "/readyz?verbose").await;
     assert_eq!(verbose.status, 503);
     assert!(verbose.body.contains("[-] lease: no lease is held"), "{}", verbose.body);
@@ -31,17 +31,17 @@ async fn probes_say_what_is_wrong() {
 
 #[tokio::test]
 async fn metrics_are_prometheus_text() {
-    let answer = get(&Fake::populated().shared(), "/metrics").await;
-    assert_eq!(answer.headers["content-type"], "text/plain; version=0.0.4; charset=utf-8");
+    let response = get(&Fake::populated().shared(), "/metrics").await;
+    assert_eq!(response.headers["content-type"], "text/plain; version=0.0.4; charset=utf-8");
     assert!(
-        answer.body.contains("# TYPE process_resident_memory_bytes gauge\n"),
+        response.body.contains("# TYPE process_resident_memory_bytes gauge\n"),
         "{}",
-        answer.body
+        response.body
     );
 }
 
 #[tokio::test]
-async fn health_has_verdict_members_and_numbers() {
+async fn health_has_a_status_members_and_counts() {
     let health = get(&Fake::populated().shared(), "/v1/cluster/health").await.json();
     for (key, value) in [
         ("status", json!("green")),
@@ -75,7 +75,7 @@ async fn calls_are_filtered_and_paged() {
         ("?trunk=office", 5),
         ("?trunk=carrier-b", 2),
         ("?trunk=carrier-b&state=any&tenant=default", 3),
-        ("?tenant=nobody", 0),
+        ("?tenant=missing", 0),
     ] {
         let page = get(&fake, &format!("/v1/calls{query}")).await.json();
         assert_eq!(ids(&page).len(), count, "{query}");
@@ -109,11 +109,11 @@ async fn a_call_has_both_legs_owners_and_deadlines() {
     let over = get(&fake, "/v1/calls/000500c0ffee00000005").await.json();
     assert_eq!(over["end"]["hangup_by"], "caller");
     assert_eq!(over["end"]["expires_at"], "2026-11-23T00:01:39.000Z");
-    assert_eq!(over["owners"].as_array().unwrap().len(), 2, "owners after its end are not its own");
+    assert_eq!(over["owners"].as_array().unwrap().len(), 2, "later owners of the slot are excluded");
 }
 
 #[tokio::test]
-async fn malformed_questions_are_problems_with_an_example() {
+async fn malformed_requests_are_explained() {
     let fake = Fake::populated().shared();
     for (path, detail) in [
         ("/v1/calls?state=loud", "state: unknown variant `loud`"),
@@ -130,9 +130,9 @@ async fn malformed_questions_are_problems_with_an_example() {
         ("/v1/cdrs?since=1h&from=2026-11-23", "cannot be combined"),
         ("/v1/cdrs?cursor=x", "cursor \"x\""),
     ] {
-        let answer = get(&fake, path).await;
-        assert_eq!(answer.status, 400, "{path}");
-        assert!(answer.problem().detail.contains(detail), "{path}: {}", answer.body);
+        let response = get(&fake, path).await;
+        assert_eq!(response.status, 400, "{path}");
+        assert!(response.problem().detail.contains(detail), "{path}: {}", response.body);
     }
     let gone = get(&fake, "/v1/calls/0001000000000000dead").await;
     assert_eq!(gone.status, 404);
@@ -140,7 +140,7 @@ async fn malformed_questions_are_problems_with_an_example() {
 }
 
 #[tokio::test]
-async fn cdrs_are_selected_paged_and_also_lines() {
+async fn cdrs_are_filtered_paged_and_served_as_ndjson() {
     let fake = Fake::populated().shared();
     for (query, count) in [
         ("", 3),

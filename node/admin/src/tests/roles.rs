@@ -1,22 +1,22 @@
-//! Roles, tenants and tokens, and what the audit log says of them.
+//! Roles, tenants, tokens and their audit entries.
 
 use holdline_model::access::AccessRole::{self, Admin, Billing, Operator, Viewer};
 use serde_json::json;
 
 use super::*;
 use crate::auth::rights::{AuditRule, RIGHTS, Right, TenantScope};
-use crate::server::in_clear;
+use crate::server::plaintext_security;
 
-/// `line`: the method, the path, and perhaps a body.
+/// Builds a request from `METHOD PATH [BODY]`.
 fn request(line: &str) -> Request<Body> {
     let mut words = line.splitn(3, ' ');
     let request = Request::builder().method(words.next().unwrap()).uri(words.next().unwrap());
     request.body(Body::from(words.next().unwrap_or_default().to_owned())).unwrap()
 }
 
-async fn send_as(fake: &Arc<Fake>, secret: &str, mut request: Request<Body>) -> Answer {
+async fn send_as(fake: &Arc<Fake>, secret: &str, mut request: Request<Body>) -> TestResponse {
     request.headers_mut().insert("authorization", format!("Bearer {secret}").parse().unwrap());
-    send_as_it_is(options(fake), request).await
+    send_without_token(options(fake), request).await
 }
 
 async fn status(fake: &Arc<Fake>, secret: &str, line: &str) -> u16 {
@@ -28,7 +28,7 @@ async fn entries(fake: &Arc<Fake>, query: &str) -> Vec<Value> {
 }
 
 #[test]
-fn what_nobody_has_classified_is_closed_and_the_table_names_nothing_that_is_not_there() {
+fn unlisted_endpoints_need_an_admin_and_every_listed_endpoint_exists() {
     let closed =
         Right { roles: &[Admin], scope: TenantScope::AllTenants, audit: AuditRule::Change };
     assert_eq!(Right::of(&Method::POST, "/v1/new"), closed);
@@ -44,7 +44,7 @@ fn what_nobody_has_classified_is_closed_and_the_table_names_nothing_that_is_not_
 }
 
 #[tokio::test]
-async fn every_operation_is_for_whom_the_document_says_and_shows_no_other_tenant() {
+async fn every_operation_enforces_its_documented_roles_and_isolates_tenants() {
     for operation in document::operations().iter().filter(|it| it.1.starts_with("/v1")) {
         let (fake, access) = (document::populated(false).await, &operation.2["x-access"]);
         for (role, tenant) in
@@ -52,18 +52,18 @@ async fn every_operation_is_for_whom_the_document_says_and_shows_no_other_tenant
         {
             let name = format!("{}-{}", role.as_str(), tenant.unwrap_or("all"));
             let secret = fake.access.grant(&name, role, tenant);
-            let answer = send_as(&fake, &secret, document::example(operation, None)).await;
-            let at = format!("{name}: {} {}: {}", operation.0, operation.1, answer.body);
+            let response = send_as(&fake, &secret, document::example(operation, None)).await;
+            let at = format!("{name}: {} {}: {}", operation.0, operation.1, response.body);
             let may = access["roles"].as_array().unwrap().contains(&json!(role))
                 && (tenant.is_none() || access["one_tenant"] == true);
-            assert_eq!(answer.body.contains("holdline token create NAME"), !may, "{at}");
-            assert!(may || answer.status == 403, "{at}");
-            if tenant.is_some() && answer.status.is_success() && operation.1 != "/v1/openapi.json" {
+            assert_eq!(response.body.contains("holdline token create NAME"), !may, "{at}");
+            assert!(may || response.status == 403, "{at}");
+            if tenant.is_some() && response.status.is_success() && operation.1 != "/v1/openapi.json" {
                 let others = ["acme", "default", "alice", "carrier", "grafana", "root\",\"tenant"];
-                assert!(!others.iter().any(|word| answer.body.contains(word)), "{at}");
+                assert!(!others.iter().any(|word| response.body.contains(word)), "{at}");
                 assert!(
                     operation.0 == "GET" || operation.1 == "/v1/tokens",
-                    "it has nothing: {at}"
+                    "the tenant owns nothing to change: {at}"
                 );
             }
         }
@@ -71,17 +71,17 @@ async fn every_operation_is_for_whom_the_document_says_and_shows_no_other_tenant
 }
 
 #[tokio::test]
-async fn every_change_leaves_its_intent_and_then_its_difference() {
+async fn every_change_logs_its_intent_and_then_its_effects() {
     let is_change = |it: &&document::Documented| {
         matches!(Right::of(&it.0, &it.1).audit, AuditRule::Change | AuditRule::Urgent)
     };
     let mut silent = Vec::new();
     for operation in document::operations().iter().filter(is_change) {
         let fake = document::populated(false).await;
-        let answer = send(options(&fake), document::example(operation, None)).await;
+        let response = send(options(&fake), document::example(operation, None)).await;
         let [result, intent] = &entries(&fake, "reverse=true&limit=2").await[..] else { panic!() };
         assert_eq!((&intent["status"], &intent["request"]), (&Value::Null, &result["request"]));
-        assert_eq!(result["status"], answer.status.as_u16());
+        assert_eq!(result["status"], response.status.as_u16());
         if result["details"] == json!([]) {
             silent.push(operation.2["operationId"].clone());
         }
@@ -89,15 +89,16 @@ async fn every_change_leaves_its_intent_and_then_its_difference() {
     assert_eq!(
         silent,
         ["setAuditRetention", "rotateKey", "undrainNode", "enableTrunk"],
-        "all but what changes nothing"
+        "only requests that change nothing have no details"
     );
 }
 
 #[tokio::test]
-async fn a_refusal_names_the_role_and_is_audited() {
+async fn a_rejection_names_the_required_role_and_is_audited() {
     let fake = Fake::populated().shared();
     let secret = fake.access.grant("bill", Billing, Some("acme"));
-    let detail = "this needs the role operator or admin for all tenants; token \"bill\" has the role billing for tenant \"acme\"";
+    let detail = "this request requires the role operator or admin for all tenants; token \"bill\" has \
+     the role billing for tenant \"acme\"";
     assert_eq!(
         send_as(&fake, &secret, request("POST /v1/nodes/2/drain")).await.problem().detail,
         detail
@@ -106,7 +107,7 @@ async fn a_refusal_names_the_role_and_is_audited() {
     assert_eq!(status(&fake, "hlt_guess", "GET /v1/users?x=1").await, 401);
     let own = send_as(&fake, &secret, request("GET /v1/cdrs/export")).await.body;
     assert!(own.lines().count() == 1 && own.contains("acme"), "{own}");
-    let told: Vec<_> = entries(&fake, "")
+    let output: Vec<_> = entries(&fake, "")
         .await
         .iter()
         .map(|it| json!([it["kind"], it["actor"], it["action"]]))
@@ -117,11 +118,11 @@ async fn a_refusal_names_the_role_and_is_audited() {
         ["rejection", null, "GET /v1/users"],
         ["read", "bill", "GET /v1/cdrs/export"],
     ]);
-    assert_eq!(json!(told), expected);
+    assert_eq!(json!(output), expected);
 }
 
 #[tokio::test]
-async fn a_tenant_s_admin_gives_no_more_than_he_has_and_no_secret_is_audited() {
+async fn a_tenant_admin_cannot_escalate_and_no_secret_is_audited() {
     let fake = Fake::populated().shared();
     let boss = fake.access.grant("boss", Admin, Some("acme"));
     let other = r#"POST /v1/tokens {"name": "x", "role": "admin", "tenant": "default"}"#;
@@ -143,39 +144,39 @@ async fn a_tenant_s_admin_gives_no_more_than_he_has_and_no_secret_is_audited() {
     let new = new["secret"].as_str().unwrap();
     assert_eq!(status(&fake, old, "GET /v1/whoami").await, 401);
     assert_eq!(status(&fake, new, "GET /v1/whoami").await, 200);
-    let told = get(&fake, "/v1/audit").await.body + &get(&fake, "/v1/tokens").await.body;
+    let output = get(&fake, "/v1/audit").await.body + &get(&fake, "/v1/tokens").await.body;
     assert!(
-        told.contains("it has a new password") && told.contains(r#"token.role: none -> \"admin\""#)
+        output.contains("password changed") && output.contains(r#"token.role: none -> \"admin\""#)
     );
-    assert!(![&old[4..], &new[4..], "horse"].iter().any(|secret| told.contains(secret)), "{told}");
+    assert!(![&old[4..], &new[4..], "horse"].iter().any(|secret| output.contains(secret)), "{output}");
 }
 
 #[tokio::test]
-async fn a_tenant_s_admin_gives_no_more_time_than_he_has() {
+async fn a_tenant_admin_cannot_create_tokens_that_outlive_its_own() {
     let fake = Fake::populated().shared();
     let line =
         r#"POST /v1/tokens {"name": "boss", "role": "admin", "tenant": "acme", "ttl_s": 60}"#;
     let boss = send_as(&fake, TOKEN, request(line)).await.json();
-    let heir = r#"POST /v1/tokens {"name": "heir", "role": "admin"}"#;
-    for line in ["POST /v1/tokens/boss/renew?ttl_s=0", heir] {
+    let deputy = r#"POST /v1/tokens {"name": "deputy", "role": "admin"}"#;
+    for line in ["POST /v1/tokens/boss/renew?ttl_s=0", deputy] {
         let made = send_as(&fake, boss["secret"].as_str().unwrap(), request(line)).await.json();
         assert_eq!(made["expires_at"], boss["expires_at"], "{line}");
     }
 }
 
 #[tokio::test]
-async fn a_tenant_leaves_room_for_the_tokens_of_others() {
+async fn a_tenant_has_a_quota_of_tokens() {
     let fake = Fake::populated().shared();
     let secrets: Vec<_> =
         (0..64).map(|n| fake.access.grant(&format!("t{n}"), Admin, Some("acme"))).collect();
     let line = r#"POST /v1/tokens {"name": "x", "role": "viewer", "tenant": "acme"}"#;
-    assert!(send_as(&fake, &secrets[0], request(line)).await.body.contains("may make 64"));
+    assert!(send_as(&fake, &secrets[0], request(line)).await.body.contains("limit of 64 tokens"));
     assert_eq!(status(&fake, TOKEN, line).await, 201);
 }
 
 #[tokio::test]
-async fn without_a_majority_an_operator_looks_and_bans_and_changes_nothing_else() {
-    let fake = Fake { no_majority: true, ..Fake::populated() }.shared();
+async fn without_a_quorum_an_operator_can_only_read_and_ban() {
+    let fake = Fake { no_quorum: true, ..Fake::populated() }.shared();
     let secret = fake.access.grant("ops", Operator, None);
     for (secret, line, expected) in [
         (&*secret, "GET /v1/cluster/health", 200),
@@ -190,7 +191,7 @@ async fn without_a_majority_an_operator_looks_and_bans_and_changes_nothing_else(
 }
 
 #[tokio::test]
-async fn pages_have_each_entry_of_all_chains_once_in_either_order() {
+async fn audit_pages_contain_each_entry_once_in_either_order() {
     use crate::cluster_api::AccessApi as _;
     use holdline_model::access::{AuditEvent, AuditKind};
     let fake = Fake::populated().shared();
@@ -217,7 +218,7 @@ async fn pages_have_each_entry_of_all_chains_once_in_either_order() {
 }
 
 #[tokio::test]
-async fn plain_http_of_other_hosts_gets_probes_only() {
+async fn plain_http_from_other_hosts_reaches_only_the_probes() {
     let fake = Fake::populated().shared();
     for (peer, line, expected) in [
         ("10.0.0.2", "GET /v1/nodes", 403),
@@ -226,13 +227,13 @@ async fn plain_http_of_other_hosts_gets_probes_only() {
         ("::ffff:127.0.0.1", "GET /v1/nodes", 200),
     ] {
         let mut request = request(line);
-        request.extensions_mut().insert(in_clear(peer.parse().unwrap(), [10, 0, 0, 1].into()));
+        request.extensions_mut().insert(plaintext_security(peer.parse().unwrap(), [10, 0, 0, 1].into()));
         assert_eq!(send(options(&fake), request).await.status, expected, "{peer}: {line}");
     }
 }
 
 #[tokio::test]
-async fn a_tenant_has_its_own_figures_and_none_of_carriers() {
+async fn a_tenant_sees_its_own_statistics_but_none_by_carrier() {
     let fake = Fake::populated().shared();
     let secret = fake.access.grant("look", Viewer, Some("acme"));
     let own = send_as(&fake, &secret, request("GET /v1/stats?by=tenant")).await.json();

@@ -6,90 +6,91 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::words;
+use super::enums;
 
-/// The alarms that have not ended.
+/// The active alarms, with silences and receivers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlarmsView {
-    /// Critical ones first, then the newest.
+    /// The alarms: critical ones first, then newest first.
     pub items: Vec<AlarmView>,
-    /// Always `null`: it is one page.
+    /// Always `null`, because the list is not paged.
     pub next: Option<String>,
-    /// Why no alarm can begin or end now, if so. Then `items` has what the node knew last, and what it finds itself.
+    /// Set if alarms cannot currently be raised or cleared. `items` then holds the last known
+    /// alarms plus this node's own findings.
     pub warning: Option<String>,
-    /// The silences in force.
+    /// The active silences.
     pub silences: Vec<SilenceView>,
-    /// Who is notified.
+    /// The notification receivers.
     pub receivers: Vec<AlarmReceiverView>,
 }
 
 /// An alarm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlarmView {
-    /// Its number; `null`: the node that answers finds it, and it cannot be committed.
+    /// The alarm's id; `null` for a finding of the responding node that could not be committed.
     pub id: Option<u64>,
-    /// Such as `trunk_down`; docs/alarms.md lists them, and there will be more.
+    /// The kind, such as `trunk_down` (docs/reference/alarms.md). New kinds may be added.
     pub kind: String,
-    /// What it is about: `cluster`, `node-2`, the name of a trunk.
+    /// The affected object: `cluster`, `node-2`, or a trunk's name.
     pub subject: String,
     /// `warning` or `critical`.
-    #[schema(value_type = words::AlarmSeverity)]
+    #[schema(value_type = enums::AlarmSeverity)]
     pub severity: String,
-    /// What was the case when it began.
+    /// What was wrong when the alarm was raised.
     pub cause: String,
-    /// What to do about it.
+    /// How to fix it.
     pub next_step: String,
-    /// When it was committed; `null` without an id.
+    /// When the alarm was raised; `null` if it has no id.
     pub started_at: Option<Timestamp>,
-    /// `null` while it lasts.
+    /// When the alarm was cleared; `null` while it is active.
     pub ended_at: Option<Timestamp>,
-    /// Who sees to it.
+    /// The acknowledgement, if any.
     pub acknowledged: Option<AcknowledgementView>,
-    /// Until when a silence covers it.
+    /// The end of the silence that covers the alarm, if any.
     pub silenced_until: Option<Timestamp>,
 }
 
-/// Who sees to an alarm.
+/// The acknowledgement of an alarm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AcknowledgementView {
-    /// The name of a token.
+    /// The name of the acknowledging token.
     pub by: String,
-    /// Since when.
+    /// When the alarm was acknowledged.
     pub at: Timestamp,
-    /// May be empty.
+    /// The operator's comment; may be empty.
     pub comment: String,
 }
 
-/// Alarms of which nobody is notified for a time.
+/// A silence, which suppresses notifications for matching alarms.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SilenceView {
-    /// Its number.
+    /// The silence's id.
     pub id: u64,
-    /// `null`: any.
+    /// The alarm kind to match; `null` matches all.
     pub kind: Option<String>,
-    /// `null`: any.
+    /// The subject to match; `null` matches all.
     pub subject: Option<String>,
-    /// When it ends.
+    /// When the silence ends.
     pub until: Timestamp,
-    /// The name of a token.
+    /// The name of the token that created it.
     pub by: String,
-    /// May be empty.
+    /// The operator's comment; may be empty.
     pub comment: String,
 }
 
 /// A receiver of notifications.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlarmReceiverView {
-    /// Its name in the configuration.
+    /// The receiver's name in the configuration.
     pub name: String,
-    /// Events that wait for it.
+    /// The number of events waiting to be delivered.
     pub pending: u64,
-    /// Events that left the history while they waited for it.
+    /// The number of events that expired from the history before they were delivered.
     pub dropped: u64,
 }
 
 impl AlarmView {
-    /// One that is committed.
+    /// Returns the view of a committed alarm.
     #[must_use]
     pub fn new(alarm: &Alarm, silenced_until: Option<Millis>) -> Self {
         Self {
@@ -125,7 +126,7 @@ impl From<&Finding> for AlarmView {
 }
 
 impl SilenceView {
-    /// The silence of that number.
+    /// Returns the view of a silence.
     #[must_use]
     pub fn new(id: u64, silence: &Silence) -> Self {
         Self {

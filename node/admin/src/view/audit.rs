@@ -1,4 +1,5 @@
-//! The audit log. An entry has all that its hash is made of, so that an export can be verified elsewhere.
+//! The audit log. An entry includes every input of its hash, so that an export can be verified
+//! offline.
 
 use hex::FromHex;
 use holdline_model::NodeId;
@@ -7,44 +8,44 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::words;
+use super::enums;
 
-/// Who did what, from where, when, and with which result.
+/// An entry of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditEntryView {
-    /// Its number in the log.
+    /// The sequence number.
     pub seq: u64,
-    /// When it happened; that may be long before it could be committed.
+    /// When the request was made, which may be long before the entry was committed.
     pub at: Timestamp,
-    /// Each kind is a hash chain of its own.
-    #[schema(value_type = words::AuditEntryKind)]
+    /// The kind of entry. Each kind has its own hash chain.
+    #[schema(value_type = enums::AuditEntryKind)]
     pub kind: AuditKind,
-    /// The token's name; `null`: a stranger.
+    /// The token's name; `null` for an unauthenticated request.
     pub actor: Option<String>,
     /// The token's tenant.
     pub tenant: Option<String>,
     /// The client's IP address.
     pub source: Option<String>,
-    /// The node that was asked; `null`: the cluster did it by itself.
+    /// The node that handled the request; `null` for an action of the cluster itself.
     pub node: Option<u64>,
-    /// Method, path and query.
+    /// The method, path and query.
     pub action: String,
-    /// The HTTP status; `null`: the intent, which is written before a change is made.
+    /// The HTTP status; `null` for the intent that is logged before a change.
     pub status: Option<u16>,
-    /// For how many requests it stands.
+    /// The number of requests that the entry represents.
     pub count: u64,
-    /// The difference, a line each; or why it was refused.
+    /// The changes made, or the reason for a rejection.
     pub details: Vec<String>,
-    /// What the intent and the result of a change share.
+    /// The request id, which links the intent and the result of a change.
     pub request: String,
-    /// The hash of the entry of its kind before it.
+    /// The hash of the previous entry of the same kind.
     pub previous: String,
-    /// SHA-256 of all this.
+    /// The SHA-256 hash of all other fields.
     pub hash: String,
 }
 
 impl AuditEntryView {
-    /// The hash of what it says; `None` if that cannot be read.
+    /// Recomputes the entry's hash. Returns `None` if a field is malformed.
     #[must_use]
     pub fn computed_hash(&self) -> Option<String> {
         let event = AuditEvent {
@@ -86,36 +87,36 @@ impl From<AuditEntry> for AuditEntryView {
     }
 }
 
-/// What is kept of the audit log.
+/// The retention settings and hash chains of the audit log.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AuditLogView {
-    /// For how many seconds.
+    /// How long entries are retained, in seconds.
     pub retention_s: u64,
-    /// How many MiB of each kind, at most.
+    /// The maximum size per kind of entry, in MiB.
     pub max_mib: u64,
-    /// The number of the newest entry.
+    /// The sequence number of the newest entry.
     pub last_seq: u64,
-    /// One for each kind.
+    /// One chain per kind of entry.
     pub chains: Vec<AuditChainView>,
 }
 
-/// The entries of one kind.
+/// The hash chain of one kind of entry.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct AuditChainView {
-    /// Which.
-    #[schema(value_type = words::AuditEntryKind)]
+    /// The kind of entry.
+    #[schema(value_type = enums::AuditEntryKind)]
     pub kind: AuditKind,
-    /// How many are kept.
+    /// The number of retained entries.
     pub entries: u64,
-    /// Their size.
+    /// Their total size.
     pub bytes: u64,
-    /// How many were purged before their time, for lack of room.
+    /// The number of entries purged early because of the size limit.
     pub evicted: u64,
-    /// The number of the last one that was purged; 0 if none was.
+    /// The sequence number of the last purged entry; 0 if there is none.
     pub last_purged_seq: u64,
-    /// Its hash: the `previous` of the oldest one.
+    /// The hash of the last purged entry, which is the `previous` of the oldest retained one.
     pub anchor: String,
-    /// The hash of the newest one.
+    /// The hash of the newest entry.
     pub head: String,
 }
 

@@ -1,4 +1,4 @@
-//! A call that is up, or has just ended.
+//! Active and recently ended calls.
 
 use std::net::SocketAddr;
 
@@ -10,139 +10,139 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::{OwnerView, words};
+use super::{OwnerView, enums};
 
-/// A call in a list.
+/// The summary of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CallView {
-    /// Its id.
+    /// The call's id.
     pub id: String,
     /// `inviting`, `answered`, `confirmed` or `finished`.
-    #[schema(value_type = words::CallPhase)]
+    #[schema(value_type = enums::CallPhase)]
     pub state: String,
-    /// The slot it belongs to.
+    /// The call's slot.
     pub slot: u16,
-    /// Who acts for it now; `null` if its slot is not known here.
+    /// The node that owns the call; `null` if its slot is unknown to the responding node.
     pub owner: Option<u64>,
-    /// Whose call it is.
+    /// The call's tenant.
     pub tenant: String,
-    /// The trunk it came from.
+    /// The inbound trunk.
     pub trunk_in: String,
-    /// The trunk being tried, or that answered.
+    /// The outbound trunk that is being tried, or that answered.
     pub trunk_out: Option<String>,
     /// The caller's URI.
     pub from: String,
-    /// The dialled URI.
+    /// The called URI.
     pub to: String,
     /// When the INVITE was admitted.
     pub started_at: Timestamp,
-    /// When it was answered.
+    /// When the call was answered.
     pub answered_at: Option<Timestamp>,
-    /// When it ended.
+    /// When the call ended.
     pub ended_at: Option<Timestamp>,
 }
 
-/// A call with all that is known of it.
+/// The details of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CallDetailView {
-    /// What the list shows.
+    /// The summary.
     #[serde(flatten)]
     pub call: CallView,
-    /// The last committed step; `null` if only its record is left.
+    /// The last committed step; `null` if only the CDR remains.
     pub step: Option<u32>,
-    /// The epoch of the slot when that step was committed; `null` if only its record is left.
+    /// The slot's epoch when that step was committed; `null` if only the CDR remains.
     pub epoch: Option<u64>,
-    /// Every owner of the call, in order, the present one last.
+    /// Every owner of the call, oldest first.
     pub owners: Vec<OwnerView>,
-    /// The version of the configuration that decided it.
+    /// The configuration version that routed the call.
     pub config_version: Option<u64>,
-    /// The name of its route, or its prefix; `null` if it took none.
+    /// The route's name or prefix; `null` if no route was used.
     pub route: Option<String>,
-    /// The leg of the caller.
+    /// The caller's leg.
     pub caller: LegView,
-    /// The leg of the callee.
+    /// The callee's leg.
     pub callee: LegView,
-    /// Where the call may go, in order.
+    /// The targets, in the order in which they are tried.
     pub targets: Vec<TargetView>,
-    /// The status of the last provisional answer.
+    /// The status of the last provisional response.
     pub early_status: Option<u16>,
-    /// Why it is being given up before an answer: `caller`, `no_answer` or `admin`.
-    #[schema(value_type = Option<words::CancelReason>)]
+    /// Why the unanswered call is being canceled: `caller`, `no_answer` or `admin`.
+    #[schema(value_type = Option<enums::CancelReason>)]
     pub cancel_reason: Option<String>,
-    /// When it is given up if nobody answers; `null` if only its record is left.
+    /// When the call is canceled if it is still unanswered; `null` if only the CDR remains.
     pub answer_deadline: Option<Timestamp>,
-    /// When the switch ends it; `null` without a limit.
+    /// When the call reaches its maximum duration; `null` if it has none.
     pub end_deadline: Option<Timestamp>,
-    /// How it ended.
+    /// How the call ended; `null` while it is active.
     pub end: Option<CallEndView>,
 }
 
-/// One side of a call.
+/// One leg of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LegView {
-    /// Its Call-ID.
+    /// The leg's Call-ID.
     pub call_id: String,
-    /// Where the peer is.
+    /// The peer's address.
     #[schema(value_type = Option<String>)]
     pub peer: Option<SocketAddr>,
-    /// The address of ours that the peer knows; `null` if only the call's record is left.
+    /// The local address that the peer uses; `null` if only the CDR remains.
     #[schema(value_type = Option<String>)]
     pub local: Option<SocketAddr>,
-    /// Its dialog; `null` before the answer.
+    /// The dialog; `null` until the call is answered.
     pub dialog: Option<DialogView>,
 }
 
-/// A dialog, as our side sees it.
+/// Holdline's state for a dialog (RFC 3261, section 12).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DialogView {
-    /// Our identity, with our tag.
+    /// The local URI and tag.
     pub local: String,
-    /// The peer's identity, with its tag.
+    /// The remote URI and tag.
     pub remote: String,
-    /// CSeq number of our last request.
+    /// The CSeq number of the last request sent.
     pub local_cseq: u32,
-    /// CSeq number of the peer's last request.
+    /// The CSeq number of the last request received.
     pub remote_cseq: u32,
     /// The peer's Contact.
     pub remote_target: String,
-    /// Where requests go through.
+    /// The route set.
     pub route_set: Vec<String>,
 }
 
-/// A place to try.
+/// A destination that the call may be sent to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TargetView {
-    /// Its trunk.
+    /// The outbound trunk.
     pub trunk: String,
-    /// Where the INVITE goes.
+    /// The address that the INVITE is sent to.
     #[schema(value_type = String)]
     pub address: SocketAddr,
-    /// Its Request-URI.
+    /// The Request-URI.
     pub uri: String,
-    /// Whether it is the one being tried, or that answered.
+    /// Whether this target is being tried, or answered the call.
     pub current: bool,
 }
 
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CallEndView {
-    /// When.
+    /// When the call ended.
     pub at: Timestamp,
     /// `caller`, `callee`, `admin`, `timer` or `switch`.
-    #[schema(value_type = words::HangupSide)]
+    #[schema(value_type = enums::HangupSide)]
     pub hangup_by: String,
-    /// The SIP status that says best why.
+    /// The SIP status that best describes the end.
     pub status: u16,
-    /// The same in words.
+    /// The end reason (docs/reference/cdr.md).
     pub cause: String,
-    /// Its call detail record.
+    /// The id of the CDR.
     pub cdr: String,
-    /// When this tombstone may go.
+    /// When the call's tombstone expires, after which only the CDR remains.
     pub expires_at: Timestamp,
 }
 
 impl CallView {
-    /// A call, and its slot if it is known.
+    /// Returns the summary of a call. `slot` supplies its owner.
     #[must_use]
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let admission = &record.admission;
@@ -165,7 +165,7 @@ impl CallView {
 }
 
 impl CallDetailView {
-    /// A call, and its slot if it is known.
+    /// Returns the details of a call. `slot` supplies its owners.
     #[must_use]
     pub fn new(record: &CallRecord, slot: Option<&SlotRecord>) -> Self {
         let answer = record.answer.as_deref();
@@ -294,14 +294,14 @@ fn targets(record: &CallRecord) -> Vec<TargetView> {
         .collect()
 }
 
-/// The part of a SIP URI that people look for: the user, or else the host.
+/// Returns the user part of a SIP URI, or the host if there is none.
 #[must_use]
 pub fn number_of(uri: &str) -> &str {
     let rest = uri.split_once(':').map_or(uri, |(_, rest)| rest);
     rest.split(['@', ';', '?']).next().unwrap_or(rest)
 }
 
-/// The owners from the one that admitted the call to the last one that could change it.
+/// Returns the slot's owners from the call's admission to its end.
 fn owners(record: &CallRecord, slot: Option<&SlotRecord>) -> Vec<OwnerView> {
     let last = if record.phase == Phase::Finished { record.epoch } else { Epoch(u64::MAX) };
     let history = slot.map(|slot| slot.history.as_slice()).unwrap_or_default();
@@ -309,7 +309,7 @@ fn owners(record: &CallRecord, slot: Option<&SlotRecord>) -> Vec<OwnerView> {
     owners.map(OwnerView::from).collect()
 }
 
-/// The word for a phase.
+/// Returns the API's name for a phase.
 pub(super) const fn phase(phase: Phase) -> &'static str {
     match phase {
         Phase::Inviting => "inviting",

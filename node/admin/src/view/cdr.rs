@@ -1,80 +1,84 @@
-//! A call detail record.
+//! Call detail records. The field comments are the source of `docs/reference/cdr.md`.
 
 use holdline_model::{Cdr, TrunkAttempt};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::{OwnerView, words};
+use super::{OwnerView, enums};
 
-/// Of an export that goes on into a later generation: that generation.
+/// The response header that carries the current generation of CDR ids when an export continues
+/// across a restore.
 pub const RESTORED_HEADER: &str = "holdline-restored";
 
-/// One finished call, as it is billed.
+/// The call detail record (CDR) of one ended call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CdrView {
-    /// Its place in the log: the same on every node. A restore begins a new generation of ids.
+    /// The CDR's unique id: its position in the replicated log, identical on every node. A restore
+    /// starts a new generation of ids.
     pub id: String,
-    /// The call.
+    /// Holdline's id of the call, as used by `holdline call show` and `holdline call trace`.
     pub call: String,
-    /// Whose call it was: what `tenant` selects.
+    /// The tenant that the call is billed to.
     pub tenant: String,
-    /// The trunk it came from.
+    /// The inbound trunk, or `users` for a call from a user.
     pub trunk_in: String,
-    /// The trunk it went to, or was last tried at.
+    /// The outbound trunk that answered or was tried last; `null` if there was none.
     pub trunk_out: Option<String>,
     /// The caller's URI.
     pub from: String,
-    /// The dialled URI.
+    /// The called URI.
     pub to: String,
-    /// Call-ID of the caller's leg.
+    /// The Call-ID of the caller's leg.
     pub caller_call_id: String,
-    /// Call-ID of the callee's leg.
+    /// The Call-ID of the callee's leg.
     pub callee_call_id: String,
-    /// When the INVITE's admission was proposed.
+    /// When the INVITE was submitted for admission.
     pub started_at: Timestamp,
-    /// When it was decided, by the limits' clock; the same as `started_at` without limits.
+    /// When the limits admitted the call; equal to `started_at` if no limit applied.
     pub admitted_at: Timestamp,
-    /// When it was answered.
+    /// When the call was answered; `null` if it was not.
     pub answered_at: Option<Timestamp>,
-    /// When it ended.
+    /// When the call ended.
     pub ended_at: Timestamp,
-    /// From answer to end; 0 for a call that was not answered.
+    /// The billable duration, from answer to end; 0 if the call was not answered or the answer was
+    /// never acknowledged.
     pub duration_ms: u64,
-    /// `ANSWERED`, `NO ANSWER`, `BUSY`, `FAILED` or `CANCELED`.
-    #[schema(value_type = words::CdrDisposition)]
+    /// The outcome of the call.
+    #[schema(value_type = enums::CdrDisposition)]
     pub disposition: String,
-    /// The SIP status that says best why it ended: 200 for an answered call that was hung up.
+    /// The SIP status that best describes the end; 200 for an answered call that was hung up
+    /// normally.
     pub status: u16,
-    /// The same in words.
+    /// The end reason, or the reason phrase of the callee's final response.
     pub cause: String,
-    /// `caller`, `callee`, `admin`, `timer` or `switch`.
-    #[schema(value_type = words::HangupSide)]
+    /// Which party ended the call.
+    #[schema(value_type = enums::HangupSide)]
     pub hangup_by: String,
-    /// Every owner of the call, in order.
+    /// Every node that owned the call, oldest first.
     pub owners: Vec<OwnerView>,
-    /// How often it changed owner.
+    /// How many times the call changed owner.
     pub takeovers: u32,
-    /// The version of the configuration that decided it.
+    /// The configuration version that routed the call.
     pub config_version: Option<u64>,
-    /// The name of its route, or its prefix; `null` if it took none.
+    /// The route's name or prefix; `null` if no route was used.
     pub route: Option<String>,
     /// Each INVITE that was sent for it, in order.
     pub attempts: Vec<AttemptView>,
 }
 
-/// One INVITE to one target. Times count from the call's `started_at`.
+/// One INVITE to one target. Times are relative to the call's `started_at`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AttemptView {
-    /// The target's trunk.
+    /// The outbound trunk.
     pub trunk: String,
-    /// When it was sent.
+    /// When the INVITE was sent.
     pub sent_ms: u32,
-    /// When the first provisional answer other than 100 came.
+    /// When the first provisional response other than 100 arrived; `null` if none did.
     pub ringing_ms: Option<u32>,
-    /// When its final answer came, or it was given up for its silence.
+    /// When the final response arrived or the attempt timed out; `null` if neither happened.
     pub ended_ms: Option<u32>,
-    /// Its final answer, as received.
+    /// The status of the final response as received; `null` if there was none.
     pub status: Option<u16>,
 }
 

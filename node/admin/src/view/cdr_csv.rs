@@ -1,16 +1,16 @@
-//! A call detail record as a line of CSV (RFC 4180), for spreadsheets and loaders.
+//! CDRs as CSV (RFC 4180).
 
 use super::CdrView;
 
-/// The first line.
+/// The header line.
 pub const CSV_HEADER: &str = "id,call,tenant,trunk_in,trunk_out,from,to,caller_call_id,\
                               callee_call_id,started_at,admitted_at,answered_at,ended_at,duration_ms,\
                               disposition,status,cause,hangup_by,owners,takeovers\n";
 
 impl CdrView {
-    /// The record without its line end; the columns are those of [`CSV_HEADER`], absent values are
-    /// empty, owners are node numbers in order: `1>3`. A record is always one line: line ends within
-    /// a value become spaces.
+    /// Returns the CDR as one CSV line, without a line ending, with the columns of [`CSV_HEADER`].
+    /// Absent values are empty, `owners` is written as `1>3`, and line breaks in values become
+    /// spaces.
     #[must_use]
     pub fn csv(&self) -> String {
         let owners: Vec<_> = self.owners.iter().map(|owner| owner.node.to_string()).collect();
@@ -42,7 +42,7 @@ impl CdrView {
 
 fn column(value: &str) -> String {
     let value = value.replace(['\r', '\n'], " ");
-    // A spreadsheet takes what begins like this for a formula, and the caller chooses some of it.
+    // Prevents formula injection in spreadsheets: the caller controls some of these values.
     let value = match value.starts_with(['=', '+', '-', '@', '\t']) {
         true => format!("'{value}"),
         false => value,
@@ -56,7 +56,7 @@ mod tests {
     use crate::fake;
 
     #[test]
-    fn a_record_is_one_line_with_the_columns_of_the_header() {
+    fn a_cdr_is_one_line_with_the_columns_of_the_header() {
         let view = CdrView::from(&fake::cdr(1));
         assert_eq!(
             view.csv(),
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_break_a_line_or_run_in_a_spreadsheet_is_tamed() {
+    fn quotes_line_breaks_and_formulas_are_escaped() {
         for (value, expected) in [
             ("Smith, \"Bob\"", "\"Smith, \"\"Bob\"\"\""),
             ("two\r\nlines", "two  lines"),

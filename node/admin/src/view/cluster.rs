@@ -1,4 +1,4 @@
-//! The cluster and its nodes.
+//! The cluster's health and its nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,122 +8,122 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use crate::cluster_api::{ClusterFacts, LocalFacts, MemberFacts};
-use crate::health::{HealthStatus, Reason, judge};
+use crate::cluster_api::{ClusterStatus, LocalStatus, MemberStatus};
+use crate::health::{HealthStatus, Reason, evaluate};
 
-/// How the cluster is.
+/// The cluster's health, as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClusterHealthView {
     /// `green`, `yellow` or `red`.
     pub status: HealthStatus,
-    /// Why it is not green, the worst first.
+    /// Why the cluster is not green, worst first.
     pub reasons: Vec<Reason>,
-    /// The checks of `/readyz` that fail at the node that answers, each with its cause.
+    /// The `/readyz` checks that fail on the responding node, each with its cause.
     #[serde(default)]
     pub failed_checks: BTreeMap<String, String>,
     /// The cluster's name.
     pub cluster: String,
-    /// The node that answers.
+    /// The responding node.
     pub served_by: u64,
-    /// The leader, as far as that node knows.
+    /// The leader, if one is known.
     pub leader: Option<u64>,
-    /// Raft's term.
+    /// The current Raft term.
     pub term: u64,
-    /// The cluster's format: what may be written, and which programs can take part.
+    /// The active storage and wire format, which every member must support.
     pub format: u8,
-    /// Voters needed for a majority.
+    /// The number of voters needed for a quorum.
     pub quorum: usize,
-    /// Voters that are alive.
+    /// The number of voters that are alive.
     pub voters_alive: usize,
-    /// How many more nodes may fail before calls are not served any more.
+    /// How many more voters can fail before the quorum is lost.
     pub failure_tolerance: usize,
-    /// Index of the last entry known to be committed.
+    /// The index of the last entry known to be committed.
     pub committed_index: u64,
-    /// Index of the last entry applied by the node that answers.
+    /// The index of the last entry applied by the responding node.
     pub applied_index: u64,
-    /// How many slots there are.
+    /// The total number of slots.
     pub slots: usize,
-    /// How many calls are up.
+    /// The number of active calls.
     pub calls: usize,
-    /// The members, by id.
+    /// The members, ordered by id.
     pub members: Vec<NodeView>,
 }
 
-/// A node.
+/// A node's status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// Which node.
+    /// The node id.
     pub id: u64,
-    /// Its site.
+    /// The node's PoP.
     pub pop: String,
-    /// Whether it is alive.
+    /// Whether the node is alive.
     pub alive: bool,
-    /// Whether it leads.
+    /// Whether the node is the leader.
     pub leader: bool,
-    /// Whether its vote counts towards a majority.
+    /// Whether the node counts towards the quorum.
     pub voter: bool,
-    /// Whether it is drained.
+    /// Whether the node is draining or drained.
     pub draining: bool,
-    /// Its software version; `null` if it never announced itself.
+    /// The Holdline version; `null` if the node has never started.
     pub version: Option<String>,
-    /// The newest format that it reads; `null` if it has not said so.
+    /// The newest format that the node supports; `null` if unknown.
     pub max_format: Option<u8>,
-    /// When it announced itself.
+    /// When the node last started.
     pub started_at: Option<Timestamp>,
-    /// Entries it has not got yet; `null` if the node that answers does not know.
+    /// Replication lag in log entries; `null` if the responding node does not know it.
     pub lag: Option<u64>,
-    /// Slots it owns.
+    /// The number of slots that the node owns.
     pub slots_owned: usize,
-    /// Slots whose home it is.
+    /// The number of slots whose preferred owner it is.
     pub slots_preferred: usize,
-    /// Calls it owns that are up.
+    /// The number of active calls that it owns.
     pub calls: usize,
-    /// Its floating SIP addresses.
+    /// The node's SIP addresses.
     #[schema(value_type = Vec<String>)]
     pub sip: Vec<SocketAddr>,
-    /// Where other nodes reach it.
+    /// The address for inter-node RPC.
     #[schema(value_type = Option<String>)]
     pub rpc: Option<SocketAddr>,
-    /// Where its admin API listens.
+    /// The address of the admin API.
     #[schema(value_type = Option<String>)]
     pub admin: Option<SocketAddr>,
 }
 
 impl ClusterHealthView {
-    /// The verdict on the facts; see [`judge`] for the certificates.
+    /// Evaluates the cluster's health. See [`evaluate`] for `certificates`.
     #[must_use]
-    pub fn new(facts: &ClusterFacts, local: &LocalFacts, certificates: &[(String, i64)]) -> Self {
+    pub fn new(cluster: &ClusterStatus, local: &LocalStatus, certificates: &[(String, i64)]) -> Self {
         let checks = crate::readiness::checks(local).into_iter();
-        let verdict = judge(facts, certificates);
+        let verdict = evaluate(cluster, certificates);
         Self {
             status: verdict.status,
             reasons: verdict.reasons,
-            failed_checks: checks.filter_map(|it| Some((it.name.to_owned(), it.fault?))).collect(),
-            cluster: facts.cluster.to_string(),
-            served_by: facts.served_by.0,
-            leader: facts.leader.map(|node| node.0),
-            term: facts.term,
-            format: facts.format.0,
+            failed_checks: checks.filter_map(|it| Some((it.name.to_owned(), it.failure?))).collect(),
+            cluster: cluster.cluster.to_string(),
+            served_by: cluster.served_by.0,
+            leader: cluster.leader.map(|node| node.0),
+            term: cluster.term,
+            format: cluster.format.0,
             quorum: verdict.quorum,
             voters_alive: verdict.voters_alive,
             failure_tolerance: verdict.failure_tolerance,
-            committed_index: facts.committed_index,
-            applied_index: facts.applied_index,
-            slots: facts.slots,
-            calls: facts.members.iter().map(|member| member.calls).sum(),
-            members: NodeView::all(facts),
+            committed_index: cluster.committed_index,
+            applied_index: cluster.applied_index,
+            slots: cluster.slots,
+            calls: cluster.members.iter().map(|member| member.calls).sum(),
+            members: NodeView::all(cluster),
         }
     }
 }
 
 impl NodeView {
-    /// The members, by id.
+    /// Returns all members, ordered by id.
     #[must_use]
-    pub fn all(facts: &ClusterFacts) -> Vec<Self> {
-        facts.members.iter().map(|member| Self::new(member, facts.leader)).collect()
+    pub fn all(cluster: &ClusterStatus) -> Vec<Self> {
+        cluster.members.iter().map(|member| Self::new(member, cluster.leader)).collect()
     }
 
-    fn new(member: &MemberFacts, leader: Option<NodeId>) -> Self {
+    fn new(member: &MemberStatus, leader: Option<NodeId>) -> Self {
         let record = member.record.as_ref();
         Self {
             id: member.node.0,

@@ -1,4 +1,4 @@
-//! Rate decks, their files and their rates. Prices are exact decimals, as texts.
+//! Rate decks, imports and lookups. Prices are exact decimals, sent as strings.
 
 use std::collections::BTreeMap;
 
@@ -8,105 +8,108 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use crate::cluster_api::DeckFacts;
+use crate::cluster_api::ActiveDeck;
 
 /// A rate deck.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeckView {
-    /// Its name.
+    /// The deck's name.
     pub name: String,
-    /// Whose calls it prices.
+    /// The trunks whose calls it prices.
     pub trunks: Vec<String>,
-    /// The id of its rates; `null` before the first file.
+    /// The id of the current rates; `null` until a file has been imported.
     pub rates: Option<String>,
-    /// How many prefixes they have.
+    /// The number of prefixes.
     pub prefixes: usize,
-    /// What they take on each node.
+    /// The memory that the rates use on each node.
     pub memory_bytes: usize,
-    /// Of its prices.
+    /// The currency of the prices.
     pub currency: Option<String>,
-    /// What one unit of that is worth where trunks are compared.
+    /// The factor that converts that currency when trunks are compared for LCR.
     pub exchange_rate: Option<String>,
-    /// What is remembered for the carrier's next file: columns, currency, dates, utc_offset, country_code.
+    /// The layout stored for the next import: columns, currency, dates, utc_offset and
+    /// country_code.
     #[schema(value_type = Object)]
     pub layout: holdline_deck::DeckLayout,
 }
 
-/// How a carrier's file was read.
+/// How a carrier's file was interpreted.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct DeckFileView {
-    /// Rows that were taken.
+    /// The number of rows imported.
     pub rows: usize,
-    /// Prefixes, with lists and ranges written out.
+    /// The number of prefixes, after expanding lists and ranges.
     pub prefixes: usize,
-    /// Those of them that are blocked now.
+    /// The number of prefixes that are currently blocked.
     pub blocked: usize,
-    /// Rates that come into force later.
+    /// The number of rates with an effective date in the future.
     pub future: usize,
-    /// Of the prices.
+    /// The currency of the prices.
     pub currency: Option<String>,
-    /// The headings, by what they hold.
+    /// The file's column headings, by field.
     pub columns: BTreeMap<String, Vec<String>>,
-    /// What of that was named, now or before; the rest is guessed.
+    /// The fields whose column was specified, in this import or an earlier one. The others were
+    /// detected.
     pub explicit_columns: Vec<String>,
-    /// What else was guessed, a sentence each.
+    /// Other settings that were detected.
     pub guesses: Vec<String>,
-    /// What is allowed but may be a slip.
+    /// Contents that are valid but may be mistakes.
     pub warnings: Vec<String>,
 }
 
-/// What a deck says of a number.
+/// One deck's rate for a call.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DeckRateView {
-    /// Which deck.
+    /// The deck's name.
     pub deck: String,
-    /// The longest that matches; `null`: none does, and the deck's trunks are not tried.
+    /// The longest matching prefix; `null` if none matches, in which case the deck's trunks are not
+    /// tried.
     pub prefix: Option<String>,
-    /// The carrier's name for it.
+    /// The carrier's name for the destination.
     pub destination: Option<String>,
-    /// The carrier has blocked it, and there are no prices.
+    /// Whether the carrier blocks the prefix. A blocked prefix has no prices.
     pub blocked: bool,
-    /// In force from then on.
+    /// When the rate takes effect.
     pub effective_at: Option<Timestamp>,
-    /// In force before then.
+    /// When the rate expires.
     pub expires_at: Option<Timestamp>,
-    /// Of the prices.
+    /// The currency of the prices.
     pub currency: Option<String>,
-    /// Of this call, if the deck has jurisdictions.
+    /// The call's jurisdiction, if the deck distinguishes them.
     pub jurisdiction: Option<String>,
-    /// The price of a minute of this call.
+    /// The price per minute for this call.
     pub rate: Option<String>,
-    /// That between two states.
+    /// The interstate price per minute.
     pub interstate: Option<String>,
-    /// That within one.
+    /// The intrastate price per minute.
     pub intrastate: Option<String>,
-    /// For each answered call.
+    /// The fee per answered call.
     pub connect_fee: Option<String>,
-    /// The shortest time billed.
+    /// The minimum billed duration.
     pub minimum_s: Option<u16>,
-    /// The step after it.
+    /// The billing increment after the minimum.
     pub increment_s: Option<u16>,
-    /// What the duration that was asked for is billed as.
+    /// The billed duration for this call.
     pub billed_seconds: Option<u64>,
-    /// What it costs.
+    /// The total price of this call.
     pub price: Option<String>,
 }
 
-/// A call whose price somebody asks for.
+/// A call to be priced.
 #[derive(Clone, Copy, Debug)]
 pub struct RatedCall {
     /// The called number.
     pub to: DialPrefix,
-    /// When it begins.
+    /// The start time.
     pub at: Millis,
-    /// Which price it has.
+    /// The jurisdiction, which selects the rate.
     pub jurisdiction: Jurisdiction,
-    /// How long it is.
+    /// The duration.
     pub seconds: u32,
 }
 
-impl From<DeckFacts> for DeckView {
-    fn from(DeckFacts { config, table }: DeckFacts) -> Self {
+impl From<ActiveDeck> for DeckView {
+    fn from(ActiveDeck { config, table }: ActiveDeck) -> Self {
         Self {
             name: config.name.to_string(),
             trunks: config.trunks.iter().map(ToString::to_string).collect(),
@@ -132,7 +135,7 @@ impl From<ImportReport> for DeckFileView {
 }
 
 impl DeckRateView {
-    /// Looks a call up in the rates of a deck.
+    /// Looks up a call in a deck's rates.
     #[must_use]
     pub fn new(deck: &str, table: &RateTable, call: RatedCall) -> Self {
         let RatedCall { to, at, jurisdiction, seconds } = call;

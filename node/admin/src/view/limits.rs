@@ -1,4 +1,4 @@
-//! Limits as the API shows them.
+//! Rate limits and concurrent call limits.
 
 use holdline_limit::{ConcurrentView, ClassView, PerKeyView};
 use holdline_model::limit::LimitConfig;
@@ -6,112 +6,112 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use crate::cluster_api::LimitFacts;
+use crate::cluster_api::LimitStatus;
 
-/// All limits: the configuration, and how it stands.
+/// All limits and their current usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LimitsView {
-    /// When it was set; `null` before the first.
+    /// When the limits last changed; `null` if they have never been set.
     pub set_at: Option<Timestamp>,
     /// The classes, parents before children.
     pub classes: Vec<LimitClassView>,
-    /// The sets of buckets made on demand.
+    /// The per-key limits.
     pub per_key: Vec<LimitPerKeyView>,
-    /// The caps on calls that are up.
+    /// The concurrent call limits.
     pub concurrent: Vec<LimitConcurrentView>,
-    /// Calls that are up.
+    /// The number of active calls.
     pub active_calls: u64,
-    /// The configuration, as it is to be given to `PUT /v1/limits` (docs/limits.md).
+    /// The limits, in the form that `PUT /v1/limits` accepts (docs/how-to/set-limits.md).
     #[schema(value_type = Object)]
     pub config: LimitConfig,
 }
 
-/// A class. Rates and tokens are texts, such as `25/s` and `12.5`.
+/// A rate-limit class. Rates and token amounts are strings, such as `25/s` and `12.5`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitClassView {
-    /// Its name.
+    /// The class's name.
     pub name: String,
-    /// Its parent, if it has one.
+    /// The parent class, if any.
     pub parent: Option<String>,
-    /// Its assured rate.
+    /// The guaranteed rate.
     pub assured: String,
-    /// What it and its children can save up.
+    /// The burst size of the class and its children together.
     pub burst: String,
-    /// Its ceiling, if it has one above its assured rate.
+    /// The maximum rate including borrowing, if it is above the guaranteed rate.
     pub ceiling: Option<String>,
-    /// What is in its own bucket.
+    /// The tokens in the class's own bucket.
     pub tokens: String,
-    /// What its own bucket holds.
+    /// The capacity of that bucket.
     pub size: String,
-    /// What nodes have leased of it.
+    /// The tokens leased to nodes.
     pub leased: String,
-    /// Whether it has asked to borrow in the last second.
+    /// Whether the class tried to borrow in the last second.
     pub borrows: bool,
-    /// Requests admitted, marked ones included.
+    /// The number of requests admitted, including marked ones.
     pub admitted: u64,
-    /// Requests admitted although there were no tokens.
+    /// The number of requests admitted without tokens.
     pub marked: u64,
-    /// Requests refused.
+    /// The number of requests rejected.
     pub rejected: u64,
 }
 
-/// A set of buckets made on demand.
+/// A per-key limit, which has one bucket for each value of a dimension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitPerKeyView {
-    /// Its name.
+    /// The limit's name.
     pub name: String,
-    /// What each value of has a bucket.
+    /// The dimension, such as `source`.
     pub by: String,
-    /// How fast each fills.
+    /// The refill rate of each bucket.
     pub rate: String,
-    /// What each holds.
+    /// The capacity of each bucket.
     pub size: String,
-    /// Buckets that are not full.
+    /// The number of buckets that are not full.
     pub count: u64,
-    /// The emptiest of them.
+    /// The buckets with the fewest tokens.
     pub emptiest: Vec<LimitValueView>,
 }
 
-/// A value and its bucket.
+/// One bucket of a per-key limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitValueView {
-    /// The value.
+    /// The key.
     pub value: String,
-    /// What is in its bucket.
+    /// The tokens in the bucket.
     pub tokens: String,
 }
 
-/// A cap on calls that are up.
+/// A concurrent call limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitConcurrentView {
-    /// Its name.
+    /// The limit's name.
     pub name: String,
-    /// What it counts by; `null` if all together.
+    /// The dimension that is counted separately per value; `null` if all calls count together.
     pub by: Option<String>,
-    /// How many may be up.
+    /// The maximum number of concurrent calls.
     pub calls: u32,
-    /// The fullest values.
+    /// The values with the most active calls.
     pub fullest: Vec<LimitCountView>,
 }
 
-/// A value and its calls.
+/// The active calls of one value of a concurrent call limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LimitCountView {
-    /// The value; empty if all are counted together.
+    /// The value; empty if all calls count together.
     pub value: String,
-    /// Calls that are up.
+    /// The number of active calls.
     pub calls: u32,
 }
 
-impl From<&LimitFacts> for LimitsView {
-    fn from(facts: &LimitFacts) -> Self {
-        let settings = &facts.settings;
+impl From<&LimitStatus> for LimitsView {
+    fn from(status: &LimitStatus) -> Self {
+        let settings = &status.settings;
         Self {
             set_at: (settings.version > 0).then(|| time::format(settings.set_at)),
-            classes: facts.view.classes.iter().map(Into::into).collect(),
-            per_key: facts.view.per_key.iter().map(Into::into).collect(),
-            concurrent: facts.view.concurrent.iter().map(Into::into).collect(),
-            active_calls: facts.view.active_calls,
+            classes: status.view.classes.iter().map(Into::into).collect(),
+            per_key: status.view.per_key.iter().map(Into::into).collect(),
+            concurrent: status.view.concurrent.iter().map(Into::into).collect(),
+            active_calls: status.view.active_calls,
             config: settings.config.clone(),
         }
     }
@@ -137,31 +137,31 @@ impl From<&ClassView> for LimitClassView {
 }
 
 impl From<&PerKeyView> for LimitPerKeyView {
-    fn from(each: &PerKeyView) -> Self {
+    fn from(limit: &PerKeyView) -> Self {
         let value = |(value, tokens): &(String, holdline_model::limit::Tokens)| LimitValueView {
             value: value.clone(),
             tokens: tokens.to_string(),
         };
         Self {
-            name: each.name.to_string(),
-            by: each.by.as_str().to_owned(),
-            rate: each.rate.to_string(),
-            size: each.size.to_string(),
-            count: each.count,
-            emptiest: each.emptiest.iter().map(value).collect(),
+            name: limit.name.to_string(),
+            by: limit.by.as_str().to_owned(),
+            rate: limit.rate.to_string(),
+            size: limit.size.to_string(),
+            count: limit.count,
+            emptiest: limit.emptiest.iter().map(value).collect(),
         }
     }
 }
 
 impl From<&ConcurrentView> for LimitConcurrentView {
-    fn from(cap: &ConcurrentView) -> Self {
+    fn from(limit: &ConcurrentView) -> Self {
         let count =
             |(value, calls): &(String, u32)| LimitCountView { value: value.clone(), calls: *calls };
         Self {
-            name: cap.name.to_string(),
-            by: cap.by.map(|by| by.as_str().to_owned()),
-            calls: cap.calls,
-            fullest: cap.fullest.iter().map(count).collect(),
+            name: limit.name.to_string(),
+            by: limit.by.map(|by| by.as_str().to_owned()),
+            calls: limit.calls,
+            fullest: limit.fullest.iter().map(count).collect(),
         }
     }
 }

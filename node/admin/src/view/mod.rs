@@ -1,6 +1,7 @@
-//! What the API's answers look like in JSON. The CLI reads the same types.
+//! The JSON types of the API. The CLI and the console deserialize the same types.
 //!
-//! Times are RFC 3339 in UTC with milliseconds; durations are `…_ms`; absent values are `null`.
+//! Times are RFC 3339 in UTC with milliseconds, a duration has its unit in its name, and absent
+//! values are `null`.
 
 mod alarm;
 mod audit;
@@ -20,7 +21,7 @@ pub mod time;
 mod trace;
 mod trunk;
 mod user;
-pub(crate) mod words;
+pub(crate) mod enums;
 
 pub use super::handler::*;
 pub use alarm::{AcknowledgementView, AlarmReceiverView, AlarmView, AlarmsView, SilenceView};

@@ -1,12 +1,12 @@
-//! A page of a list.
+//! Paged lists.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A page, and what to ask for as `cursor` to go on.
+/// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PageView<T> {
-    /// The page. It may be shorter than asked for, even empty, although `next` is set.
+    /// The items. A page may be shorter than requested, or empty, although `next` is set.
     pub items: Vec<T>,
     /// The next page's cursor; `null` at the end of the list.
     pub next: Option<String>,

@@ -8,111 +8,113 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::words;
-use crate::cluster_api::ProtectionFacts;
+use super::enums;
+use crate::cluster_api::ProtectionStatus;
 
 /// A ban.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BanView {
-    /// Who is banned: an address or a block.
+    /// The banned IP address or CIDR prefix.
     pub cidr: String,
-    /// Until when.
+    /// When the ban expires.
     pub until: Timestamp,
-    /// Since when.
+    /// When the ban was added.
     pub since: Timestamp,
-    /// The node that made it.
+    /// The node that added the ban.
     pub node: u64,
-    /// `operator`, or what the source had too much of.
-    #[schema(value_type = words::BanCause)]
+    /// `operator`, or the per-source limit that was exceeded.
+    #[schema(value_type = enums::BanCause)]
     pub reason: String,
-    /// `new`: everything but calls that are up and emergency calls; `all`: everything.
-    #[schema(value_type = words::BanExtent)]
+    /// `new` drops everything except in-dialog messages and emergency calls; `all` drops
+    /// everything.
+    #[schema(value_type = enums::BanExtent)]
     pub scope: String,
 }
 
-/// The heaviest of one dimension.
+/// The heavy hitters of one dimension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopView {
     /// `sources`, `tenants`, `callers` or `destinations`.
-    #[schema(value_type = words::TopWhat)]
+    #[schema(value_type = enums::TopDimensionName)]
     pub dimension: String,
-    /// Over how long they were counted, in milliseconds.
+    /// The length of the counting window.
     pub window_ms: u64,
-    /// How many datagrams or new calls there were in all.
+    /// The total number of packets or new calls in the window.
     pub total: u64,
-    /// By how much a count may be too high, but for one in fifty.
+    /// The amount by which a count may be too high, with 98 % confidence.
     pub max_error: u64,
-    /// How many nodes' counts are in it.
+    /// The number of nodes whose counts are included.
     pub nodes: usize,
-    /// The heaviest first.
+    /// The items, busiest first.
     pub items: Vec<TopItemView>,
 }
 
-/// One of the heaviest.
+/// A heavy hitter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TopItemView {
     /// The address, tenant or number.
     pub key: String,
-    /// How often it came, at most.
+    /// An upper bound on its count.
     pub count: u64,
-    /// The same per second, in thousandths.
+    /// The count per second, multiplied by 1000.
     pub per_second_milli: u64,
 }
 
-/// What the node that answers does by itself.
+/// The protection status of the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProtectionView {
-    /// Which node.
+    /// The node id.
     pub node: u64,
     /// Overload control.
     pub overload: OverloadView,
-    /// New calls since the start that were let in, refused, or emergency calls.
+    /// New calls admitted since startup.
     pub calls_admitted: u64,
-    /// See above.
+    /// New calls rejected since startup.
     pub calls_rejected: u64,
-    /// See above.
+    /// Emergency calls since startup.
     pub emergency_calls: u64,
-    /// Source addresses that the shield remembers.
+    /// The number of sources that the per-source rate limiter tracks.
     pub sources: usize,
-    /// Source addresses that it could remember; 0: it is off.
+    /// The most sources that it can track; 0 if it is disabled.
     pub max_sources: usize,
-    /// Bans in force.
+    /// The number of active bans.
     pub bans: usize,
-    /// Tokens that the node has leased for what rides on no admission, by class.
+    /// Rate-limit tokens leased for requests other than new calls, per class.
     pub leases: Vec<TokenLeaseView>,
 }
 
-/// What a node has leased of a class, since its start. Amounts are texts, such as `12.5`.
+/// A node's token lease for one class, with totals since startup. Amounts are strings, such as
+/// `12.5`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenLeaseView {
-    /// The class.
+    /// The class's name.
     pub class: String,
-    /// Leased.
+    /// Tokens leased.
     pub leased: String,
-    /// Spent.
+    /// Tokens spent.
     pub spent: String,
-    /// Given back unused: the under-use.
+    /// Tokens returned unused.
     pub returned: String,
-    /// Asked for when there were none.
+    /// Tokens that were needed when none were available.
     pub missed: String,
-    /// Neither spent nor given back.
+    /// Tokens currently held.
     pub held: String,
-    /// Whether what is held may be spent; else it is given back with the next request.
+    /// Whether the held tokens may be spent. If not, they are returned with the next lease request.
     pub valid: bool,
 }
 
-/// Overload control.
+/// The state of overload control.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OverloadView {
-    /// Whether new calls are limited now.
+    /// Whether new calls are currently being limited.
     pub limited: bool,
-    /// New calls per second that are let in; `null`: all.
+    /// The CPS currently admitted; `null` if there is no limit.
     pub cps_limit: Option<u64>,
-    /// The least time that a message waited lately, in microseconds.
+    /// The minimum recent queueing delay of messages, in microseconds.
     pub queue_us: u64,
-    /// The least lateness of a timer lately, in microseconds.
+    /// The minimum recent timer lag, in microseconds.
     pub lag_us: u64,
-    /// The least time that a commit took lately, in microseconds.
+    /// The minimum recent commit latency, in microseconds.
     pub commit_us: u64,
 }
 
@@ -134,7 +136,7 @@ impl From<&Ban> for BanView {
 }
 
 impl TopView {
-    /// The view of a list.
+    /// Returns the view of a list of heavy hitters.
     #[must_use]
     pub fn new(dimension: TopDimension, list: TopList) -> Self {
         let TopList { items, over_ms, total, error, nodes } = list;
@@ -148,43 +150,43 @@ impl TopView {
     }
 }
 
-impl From<&ProtectionFacts> for ProtectionView {
-    fn from(facts: &ProtectionFacts) -> Self {
-        let cps_limit = match facts.overload {
+impl From<&ProtectionStatus> for ProtectionView {
+    fn from(status: &ProtectionStatus) -> Self {
+        let cps_limit = match status.overload {
             OverloadState::Open => None,
             OverloadState::Limited { per_second } => Some(per_second),
         };
         Self {
-            node: facts.node.0,
+            node: status.node.0,
             overload: OverloadView {
                 limited: cps_limit.is_some(),
                 cps_limit,
-                queue_us: facts.load.queue_ns / 1000,
-                lag_us: facts.load.lag_ns / 1000,
-                commit_us: facts.load.commit_ns / 1000,
+                queue_us: status.load.queue_ns / 1000,
+                lag_us: status.load.lag_ns / 1000,
+                commit_us: status.load.commit_ns / 1000,
             },
-            calls_admitted: facts.calls.admitted,
-            calls_rejected: facts.calls.rejected,
-            emergency_calls: facts.calls.emergencies,
-            sources: facts.sources,
-            max_sources: facts.max_sources,
-            bans: facts.bans,
-            leases: facts.leases.iter().map(Into::into).collect(),
+            calls_admitted: status.calls.admitted,
+            calls_rejected: status.calls.rejected,
+            emergency_calls: status.calls.emergencies,
+            sources: status.sources,
+            max_sources: status.max_sources,
+            bans: status.bans,
+            leases: status.leases.iter().map(Into::into).collect(),
         }
     }
 }
 
 impl From<&LeaseStatus> for TokenLeaseView {
-    fn from(facts: &LeaseStatus) -> Self {
+    fn from(status: &LeaseStatus) -> Self {
         let text = |tokens: Tokens| tokens.to_string();
         Self {
-            class: facts.class.to_string(),
-            leased: text(facts.counts.granted),
-            spent: text(facts.counts.taken),
-            returned: text(facts.counts.returned),
-            missed: text(facts.counts.rejected),
-            held: text(facts.counts.left),
-            valid: facts.is_valid,
+            class: status.class.to_string(),
+            leased: text(status.counts.granted),
+            spent: text(status.counts.taken),
+            returned: text(status.counts.returned),
+            missed: text(status.counts.rejected),
+            held: text(status.counts.left),
+            valid: status.is_valid,
         }
     }
 }

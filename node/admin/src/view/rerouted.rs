@@ -1,28 +1,29 @@
-//! What a planned configuration would have done with the calls of the last hour.
+//! How a planned configuration would have routed the last hour's calls.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The calls that ended in the last hour, routed by the version in force and by the planned one.
+/// A comparison of how the active and the planned configuration route the calls that ended in the
+/// last hour.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReroutedView {
-    /// How many were looked at.
+    /// The number of calls examined.
     pub calls: u64,
-    /// There were more.
+    /// Whether only a sample of the hour's calls was examined.
     pub sampled: bool,
-    /// How many of them would have gone elsewhere first.
+    /// The number of calls whose first target would have been different.
     pub changed: u64,
-    /// From where to where, the most frequent first; 20 at most.
+    /// The 20 most frequent differences, most frequent first.
     pub moves: Vec<CallMoveView>,
 }
 
-/// Calls that would have gone another way.
+/// Calls that would have been routed differently in the same way.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CallMoveView {
-    /// By the version in force: a trunk, `users`, or `refused (403)`.
+    /// The result under the active version: a trunk, `users`, or a rejection with its status.
     pub from: String,
-    /// The same by the planned one.
+    /// The result under the planned version.
     pub to: String,
-    /// How many.
+    /// The number of calls.
     pub calls: u64,
 }

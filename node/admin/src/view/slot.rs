@@ -1,38 +1,38 @@
-//! A slot and its owners.
+//! Slots and their owners.
 
 use holdline_model::{OwnerSpan, SlotRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::words;
+use super::enums;
 
-/// A slot: who acts for its calls.
+/// A slot: a group of calls that one node owns.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SlotView {
-    /// Which slot.
+    /// The slot number.
     pub slot: u16,
-    /// The node it belongs to when all is well.
+    /// The node that owns the slot in normal operation.
     pub preferred_owner: u64,
-    /// Who acts for it.
+    /// The current owner.
     pub owner: u64,
-    /// Counts the owners.
+    /// Increases with every change of ownership.
     pub epoch: u64,
-    /// The last owners, oldest first.
+    /// The most recent owners, oldest first.
     pub history: Vec<OwnerView>,
 }
 
-/// An owner, from its first epoch on.
+/// One period of ownership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OwnerView {
-    /// Who.
+    /// The owning node.
     pub node: u64,
-    /// In which epoch.
+    /// The slot's epoch during this period.
     pub epoch: u64,
-    /// Since when.
+    /// When the node became the slot's owner.
     pub since: Timestamp,
-    /// `formed`, `failure`, `drain`, `hand_back` or `restart`.
-    #[schema(value_type = words::OwnerReason)]
+    /// Why the node became the owner.
+    #[schema(value_type = enums::OwnerReason)]
     pub reason: String,
 }
 

@@ -1,4 +1,4 @@
-//! Figures of calls. `docs/figures.md` says how each is counted.
+//! Call statistics.
 
 use holdline_stats::{Breakaway, Coverage, Dimension, FigureRow, Figures, StatsReport, Subject};
 use serde::{Deserialize, Serialize};
@@ -6,73 +6,73 @@ use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
 
-/// The figures of the calls that began in a period.
+/// Statistics for the calls that started in a period.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatsView {
-    /// The period's begin, rounded down to what is kept: a minute, an hour or a day.
+    /// The start of the period, rounded down to the stored resolution: a minute, an hour or a day.
     pub from: Timestamp,
-    /// Its end, not included, rounded up.
+    /// The end of the period (exclusive), rounded up.
     pub to: Timestamp,
-    /// Why calls are missing, in a sentence; `null` if none are.
+    /// Why some calls are missing; `null` if the statistics are complete.
     pub incomplete: Option<String>,
-    /// All calls that the filters let through, each once, as their callers saw them. With the filter `trunk`: the
-    /// attempts at that trunk.
+    /// All matching calls, each counted once with the result that its caller saw. With the `trunk`
+    /// filter, the attempts on that trunk.
     pub total: StatsRowView,
-    /// A row for each value of `by`, that with most attempts first.
+    /// One row per value of `by`, most attempts first.
     pub rows: Vec<StatsRowView>,
-    /// Rows that `limit` has left out.
+    /// The number of rows omitted because of `limit`.
     pub omitted: usize,
 }
 
-/// Whose figures. What they are not grouped by is `null`.
+/// What a row of statistics is about. Dimensions that it is not grouped by are `null`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatsSubjectView {
-    /// All of it in words: `+33 by carrier-b`.
+    /// A label made from all dimensions, such as `+33 by carrier-b`.
     pub name: String,
-    /// The trunk that was tried.
+    /// The outbound trunk.
     pub trunk: Option<String>,
-    /// The trunk that the calls came from.
+    /// The inbound trunk.
     pub trunk_in: Option<String>,
-    /// Whose calls.
+    /// The tenant.
     pub tenant: Option<String>,
-    /// What the dialled numbers begin with.
+    /// The prefix of the called numbers.
     pub destination: Option<String>,
-    /// The site that the calls came in at.
+    /// The PoP where the calls arrived.
     pub pop: Option<String>,
 }
 
-/// The figures of one subject.
+/// The statistics of one subject.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatsRowView {
-    /// Whose.
+    /// What the row is about.
     pub subject: StatsSubjectView,
-    /// Over the whole period.
+    /// The statistics over the whole period.
     pub stats: CallStatsView,
-    /// Calls that are up or being set up now, whatever the period.
+    /// Calls that are currently active or being set up, regardless of the period.
     pub active_calls: u64,
-    /// Calls begun per second over the last ten seconds; `null` where the peaks are.
+    /// The CPS over the last ten seconds; `null` when `cps_peak` is.
     pub current_cps: Option<f64>,
-    /// One for each `step` of the period, the oldest first; empty without `step`.
+    /// One point per `step`, oldest first; empty without `step`.
     pub series: Vec<StatsPointView>,
 }
 
-/// The figures of one minute, hour or day.
+/// The statistics of one minute, hour or day.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatsPointView {
-    /// Its begin.
+    /// The start of the interval.
     pub at: Timestamp,
-    /// Of the calls that began in it.
+    /// The statistics of the calls that started in it.
     pub stats: CallStatsView,
 }
 
-/// Counts, and what follows from them. A ratio or a mean of nothing is `null`.
+/// Call counts and the values derived from them. A ratio or average over no calls is `null`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CallStatsView {
-    /// Attempts that have their final status.
+    /// Attempts that have a final status.
     pub attempts: u64,
-    /// Those that have none yet. They are in no ratio.
+    /// Attempts without a final status yet. They are not included in any ratio.
     pub pending: u64,
-    /// Attempts that got a 2xx.
+    /// Attempts that received a 2xx.
     pub answered: u64,
     /// Answer-seizure ratio (ITU-T E.425), 0 to 100.
     pub asr_percent: Option<f64>,
@@ -82,66 +82,67 @@ pub struct CallStatsView {
     pub seer_percent: Option<f64>,
     /// Ineffective session attempts (RFC 6076 section 4.8), 0 to 100.
     pub isa_percent: Option<f64>,
-    /// Completed sessions: answered, and hung up by caller or callee.
+    /// Completed sessions: answered, then hung up by the caller or the callee.
     pub sdc: u64,
     /// Average duration of the answered calls that have ended.
     pub acd_ms: Option<u64>,
-    /// Their durations added up.
+    /// The total duration of those calls.
     pub duration_ms: u64,
-    /// The same in minutes.
+    /// The total duration in minutes.
     pub minutes: f64,
-    /// Post-dial delay, the median; within 7 %.
+    /// The median post-dial delay, accurate to 7 %.
     pub pdd_p50_ms: Option<u64>,
-    /// Its 95th percentile.
+    /// The 95th percentile of post-dial delay.
     pub pdd_p95_ms: Option<u64>,
-    /// Its 99th percentile.
+    /// The 99th percentile of post-dial delay.
     pub pdd_p99_ms: Option<u64>,
-    /// Most calls begun in one second; `null` if `by` and filters name more than one dimension.
+    /// The peak CPS; `null` if `by` and the filters together use more than one dimension.
     pub cps_peak: Option<u32>,
-    /// Most calls at once, looked at each second; `null` likewise.
+    /// The peak of concurrent calls, sampled every second; `null` when `cps_peak` is.
     pub calls_peak: Option<u32>,
-    /// Attempts by final status, the most frequent first.
+    /// Attempts by final status, most frequent first.
     pub statuses: Vec<StatusCountView>,
 }
 
-/// How many attempts ended with a status.
+/// The number of attempts that ended with one status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatusCountView {
     /// The SIP status.
     pub status: u16,
-    /// How many.
+    /// The number of attempts.
     pub count: u64,
 }
 
-/// Trunks and destinations whose figures have broken away.
+/// Anomalies in the statistics of trunks and destinations.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatsComparisonView {
-    /// From when on calls were looked at.
+    /// The start of the examined period.
     pub from: Timestamp,
-    /// Why calls are missing, in a sentence; `null` if none are.
+    /// Why some calls are missing; `null` if the statistics are complete.
     pub incomplete: Option<String>,
-    /// Trunks, destinations and pairs of them that had calls enough to be judged.
+    /// The number of trunks, destinations and combinations of the two that had enough calls to be
+    /// evaluated.
     pub evaluated: usize,
-    /// That which has harmed most calls first.
+    /// The anomalies, ordered by the number of calls affected.
     pub anomalies: Vec<AnomalyView>,
 }
 
-/// A figure that has become worse than chance explains, and still is.
+/// A metric that has degraded by a statistically significant amount and has not recovered.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyView {
-    /// Whose.
+    /// The affected trunk or destination.
     pub subject: StatsSubjectView,
     /// `ASR`, `NER` or `PDD`.
     pub metric: String,
-    /// Since when.
+    /// When the anomaly started.
     pub since: Timestamp,
-    /// The failure that has grown most; `null` for PDD.
+    /// The failure status that increased most; `null` for PDD.
     pub status: Option<u16>,
-    /// `+33 by carrier-b: ASR 61 → 12 %, 503 since 14:02 UTC`.
+    /// A summary, such as `+33 by carrier-b: ASR 61 → 12 %, 503 since 14:02 UTC`.
     pub summary: String,
-    /// Until then.
+    /// The statistics before the anomaly.
     pub before: CallStatsView,
-    /// From then on.
+    /// The statistics since it started.
     pub after: CallStatsView,
 }
 
@@ -244,22 +245,22 @@ fn incomplete(coverage: Coverage) -> Option<String> {
     Some(match coverage {
         Coverage::Whole => return None,
         Coverage::CatchingUp(None) => {
-            "this node is still fetching call detail records: ask another node".to_owned()
+            "this node is still copying CDRs: try another node".to_owned()
         }
         Coverage::CatchingUp(Some(at)) => format!(
-            "this node has counted only the calls that ended by {}, and is catching up: ask another node",
+            "this node is catching up, and has counted only the calls that ended by {}: try another node",
             time::format(at)
         ),
         Coverage::PurgedUntil(at) => format!(
-            "calls before {} were purged before this node had counted them: ask an older node",
+            "calls before {} were purged before this node counted them: try a node that joined earlier",
             time::format(at)
         ),
         Coverage::Unreadable => {
-            "this node cannot read some of its rollups: ask another node".to_owned()
+            "this node cannot read some of its rollups: try another node".to_owned()
         }
         Coverage::Crowded => {
-            "there were more combinations of trunk, tenant and destination than are \
-             kept apart; some calls stand under (other): ask for a shorter period or step"
+            "there were too many combinations of trunk, tenant and destination, so some \
+             calls are counted under (other): use a shorter period or step"
                 .to_owned()
         }
     })

@@ -1,4 +1,4 @@
-//! Times outside: RFC 3339 in UTC with milliseconds.
+//! Timestamps in the API: RFC 3339 in UTC with milliseconds.
 
 use std::fmt;
 use std::ops::Deref;
@@ -28,7 +28,7 @@ impl fmt::Display for Timestamp {
     }
 }
 
-/// The text form; what lies beyond the year 9999 is shown as its last millisecond.
+/// Formats a time. Times after the year 9999 are clamped to its last millisecond.
 #[must_use]
 pub fn format(at: Millis) -> Timestamp {
     let nanos = i128::from(at.0).saturating_mul(1_000_000);
@@ -47,8 +47,8 @@ pub fn format(at: Millis) -> Timestamp {
     ))
 }
 
-/// Reads RFC 3339 with any offset, or milliseconds since 1970. `None` for anything else, and for
-/// times before 1970.
+/// Parses RFC 3339 with any offset, a date (as midnight UTC), or Unix milliseconds. Returns `None`
+/// for anything else, and for times before 1970.
 #[must_use]
 pub fn parse(text: &str) -> Option<Millis> {
     if let Ok(ms) = text.parse() {
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_and_number_are_the_same_time() {
+    fn all_input_forms_parse_to_the_same_time() {
         let at = Millis(1_795_392_000_123);
         assert_eq!(&*format(at), "2026-11-23T00:00:00.123Z");
         assert_eq!(parse("2026-11-23"), Some(Millis(1_795_392_000_000)));
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_time_is_none() {
+    fn invalid_times_are_rejected() {
         for text in
             ["", "yesterday", "2026-11", "1969-12-31T23:59:59Z", "-5", "2026-13-01T00:00:00Z"]
         {
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_time_is_shown() {
+    fn times_after_the_year_9999_are_clamped() {
         assert_eq!(&*format(Millis(u64::MAX)), "9999-12-31T23:59:59.999Z");
     }
 }

@@ -1,4 +1,4 @@
-//! Traces of calls. Control characters from the network are escaped in every text; markup is not.
+//! Call traces. Control characters from the network are escaped in all strings; HTML is not.
 
 pub use holdline_trace::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
 use holdline_trace::{CallSummary, Ladder, LadderRow, printable};
@@ -7,77 +7,78 @@ use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
 
-/// The traced calls that a search has found, the newest first.
+/// A page of traced calls, newest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TracesView {
-    /// The page.
+    /// The calls.
     pub items: Vec<TracedCallView>,
     /// The next page's cursor; `null` at the end of the list.
     pub next: Option<String>,
-    /// Since when there are traces; `null` if there are none.
+    /// The time of the oldest retained trace; `null` if there is none.
     pub since: Option<Timestamp>,
-    /// Nodes that did not answer, a sentence each.
+    /// One message per node that did not respond.
     pub gaps: Vec<String>,
 }
 
 /// A call that has a trace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TracedCallView {
-    /// The call's id. One that was refused before its admission has an id for its trace alone.
+    /// The call's id. A call rejected before admission has an id that is valid only for its trace.
     pub id: String,
-    /// When its INVITE came.
+    /// When the INVITE arrived.
     pub started_at: Timestamp,
-    /// Whose it is; `null` for a stranger's.
+    /// The tenant; `null` for a call from an unknown source.
     pub tenant: Option<String>,
-    /// The trunk that it came from; `null` for a stranger's.
+    /// The inbound trunk; `null` for a call from an unknown source.
     pub trunk: Option<String>,
     /// The caller's number.
     pub from: String,
-    /// The dialled number.
+    /// The called number.
     pub to: String,
     /// The caller's Call-ID.
     pub call_id: String,
-    /// The SIP status that it ended with; `null` while it is up, or if its end was not traced.
+    /// The final SIP status; `null` while the call is active, or if its end was not traced.
     pub status: Option<u16>,
 }
 
-/// The ladder of one call, from all nodes.
+/// The ladder diagram of one call, merged from all nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TraceView {
-    /// Which call.
+    /// The traced call.
     pub call: TracedCallView,
     /// The columns, from left to right: the caller, the nodes, the callees.
     pub participants: Vec<Participant>,
-    /// What happened, in order.
+    /// The messages and notes, in order.
     pub rows: Vec<TraceRowView>,
-    /// What may be missing, a sentence each: the texts of the rows of the kind `gap`.
+    /// The texts of all `gap` rows, which describe what may be missing.
     pub gaps: Vec<String>,
-    /// How it ended; `null` while it is up.
+    /// How the call ended; `null` while it is active.
     pub verdict: Option<TraceVerdict>,
 }
 
-/// An arrow or a note of a ladder.
+/// A message or a note in a ladder diagram.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TraceRowView {
-    /// When, by the cluster's clock.
+    /// The time, on the cluster's clock.
     pub at: Timestamp,
-    /// Since the first row.
+    /// The time since the first row.
     pub offset_ms: u64,
-    /// What it is.
+    /// The kind of row.
     pub kind: RowKind,
-    /// The index of the participant who sent the message, or at whom the note stands.
+    /// The index of the participant that sent the message, or that the note belongs to.
     pub from: usize,
-    /// The index of the participant who got the message; `null` for a note.
+    /// The index of the participant that received the message; `null` for a note.
     pub to: Option<usize>,
     /// The arrow's label (`INVITE`, `200 OK (BYE)`), or the note.
     pub text: String,
     /// The status of a response.
     pub status: Option<u16>,
-    /// The same message went this way before.
+    /// Whether the message is a retransmission.
     pub retransmission: bool,
-    /// Transport and addresses of a message: `UDP 192.0.2.7:5060 → 192.0.2.1:5060`.
+    /// The message's transport and addresses, such as `UDP 192.0.2.7:5060 → 192.0.2.1:5060`.
     pub flow: Option<String>,
-    /// The message as it is kept, with `\n` between its lines. A tenant's token gets none of the callee's leg.
+    /// The stored message, with `\n` line endings. It is omitted on the callee's leg for a tenant's
+    /// token.
     pub message: Option<String>,
 }
 

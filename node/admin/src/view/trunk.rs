@@ -1,4 +1,4 @@
-//! A trunk, as the node that is asked knows it.
+//! Trunk status.
 
 use std::net::SocketAddr;
 
@@ -8,56 +8,56 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::words;
-use crate::cluster_api::TrunkFacts;
+use super::enums;
+use crate::cluster_api::TrunkStatus;
 
-/// A trunk.
+/// A trunk's status, as seen by the responding node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TrunkView {
-    /// Its name.
+    /// The trunk's name.
     pub name: String,
-    /// Whose calls those are that come from it.
+    /// The tenant of calls that arrive from the trunk.
     pub tenant: String,
-    /// Where calls to it go: an address, or a name.
+    /// The configured destination: an IP address or a host name.
     pub address: String,
-    /// Where its name leads, in the order of priorities; empty if it has none.
+    /// The servers that the host name resolves to, in priority order; empty for an IP address.
     pub resolves_to: Vec<TrunkServerView>,
-    /// Why its name leads nowhere, if so.
+    /// Why the host name cannot be resolved, if it cannot.
     pub lookup_error: Option<String>,
-    /// Whether calls are sent to it: `open`, `trial`, `shut` or `disabled`.
-    #[schema(value_type = words::TrunkState)]
+    /// `up`, `recovering` (receives trial calls), `down` or `disabled`.
+    #[schema(value_type = enums::TrunkState)]
     pub state: String,
-    /// When calls are sent to it on trial, if it is shut and that is known.
+    /// When a trunk that is down starts recovering, if known.
     pub down_until: Option<Timestamp>,
-    /// Since when an administrator keeps calls from it, if one does.
+    /// When an administrator disabled the trunk, if it is disabled.
     pub disabled_since: Option<Timestamp>,
-    /// Whether it is asked by OPTIONS whether it is there.
+    /// Whether the trunk is monitored with OPTIONS pings.
     pub probed: bool,
-    /// The node that asks it for this site; `null` if none does.
+    /// The node that pings the trunk for this PoP; `null` if none does.
     pub prober: Option<u64>,
-    /// What its answers say: `active`, `probing` or `greylisted`.
-    #[schema(value_type = words::TrunkAnswers)]
+    /// The result of the OPTIONS pings: `reachable`, `suspect` or `unreachable`.
+    #[schema(value_type = enums::TrunkReachability)]
     pub reachability: String,
-    /// Time from a request to its first answer, smoothed; `null` before the first.
+    /// The smoothed time from a request to its first response; `null` before the first measurement.
     pub latency_ms: Option<u32>,
-    /// Calls to it that are up or being set up in the whole cluster.
+    /// Calls to the trunk that are active or being set up, across the cluster.
     pub calls: u64,
 }
 
-/// A server that a trunk's name leads to.
+/// A server that a trunk's host name resolves to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TrunkServerView {
-    /// Its name, or its address.
+    /// The server's name or address.
     pub server: String,
     /// `udp`, `tcp` or `tls`.
-    #[schema(value_type = words::SipTransport)]
+    #[schema(value_type = enums::SipTransport)]
     pub transport: String,
-    /// Where calls go.
+    /// The server's addresses.
     #[schema(value_type = Vec<String>)]
     pub addresses: Vec<SocketAddr>,
-    /// Those with a lower number are tried first; from 1.
+    /// The priority, starting at 1. Lower numbers are tried first.
     pub priority: usize,
-    /// Its share among those of one rank.
+    /// The weight among servers of the same priority.
     pub weight: u16,
 }
 
@@ -73,12 +73,12 @@ fn servers(location: &Location) -> Vec<TrunkServerView> {
     groups.flat_map(|(group, priority)| group.iter().map(move |server| view(priority, server))).collect()
 }
 
-impl From<&TrunkFacts> for TrunkView {
-    fn from(facts: &TrunkFacts) -> Self {
-        let health = facts.health.as_ref();
+impl From<&TrunkStatus> for TrunkView {
+    fn from(status: &TrunkStatus) -> Self {
+        let health = status.health.as_ref();
         let current = health.map(|health| &health.state);
-        let state = match (facts.disabled_since, current) {
-            // The replicated state knows first.
+        let state = match (status.disabled_since, current) {
+            // The replicated flag is authoritative; the local health may not reflect it yet.
             (Some(_), _) => TrunkState::Disabled.as_str(),
             (None, Some(state)) => state.as_str(),
             (None, None) => TrunkState::Up.as_str(),
@@ -88,18 +88,18 @@ impl From<&TrunkFacts> for TrunkView {
             Some(TrunkState::Up | TrunkState::Recovering(_) | TrunkState::Disabled) | None => None,
         };
         Self {
-            name: facts.name.to_string(),
-            tenant: facts.tenant.to_string(),
-            address: facts.address.clone(),
-            resolves_to: match &facts.resolves_to {
+            name: status.name.to_string(),
+            tenant: status.tenant.to_string(),
+            address: status.address.clone(),
+            resolves_to: match &status.resolves_to {
                 Some(Ok(location)) => servers(location),
                 Some(Err(_)) | None => Vec::new(),
             },
-            lookup_error: facts.resolves_to.as_ref().and_then(|found| found.as_ref().err().cloned()),
+            lookup_error: status.resolves_to.as_ref().and_then(|found| found.as_ref().err().cloned()),
             state: state.to_owned(),
             down_until: down_until.map(time::format),
-            disabled_since: facts.disabled_since.map(time::format),
-            probed: facts.is_probed,
+            disabled_since: status.disabled_since.map(time::format),
+            probed: status.is_probed,
             prober: health.and_then(|health| health.prober).map(|node| node.0),
             reachability: health.map(|health| health.reachability).unwrap_or_default().as_str().to_owned(),
             latency_ms: health.and_then(|health| health.latency_ms),

@@ -1,61 +1,61 @@
-//! Users and where they are registered. What a password is checked by is never shown.
+//! Users and registrations. Password hashes are never returned.
 
 use holdline_model::{Binding, LocationRecord, Millis, UserRecord};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::{self, Timestamp};
-use super::words;
+use super::enums;
 
 /// A user of a local domain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UserView {
-    /// `user@domain`.
+    /// The address of record: `user@domain`.
     pub aor: String,
-    /// Whose calls those are that it makes.
+    /// The tenant of the user's calls.
     pub tenant: String,
-    /// Bindings that it may have; `null`: as configured.
+    /// The maximum number of bindings; `null` for the registrar's default.
     pub max_bindings: Option<u16>,
-    /// When it was added or last changed.
+    /// When the user was created or last changed.
     pub changed_at: Timestamp,
 }
 
-/// Where one user is.
+/// A user's registered contacts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegistrationView {
-    /// `user@domain`.
+    /// The address of record: `user@domain`.
     pub aor: String,
-    /// Its contacts, the one changed last at the end.
+    /// The bindings, most recently changed last.
     pub bindings: Vec<BindingView>,
 }
 
-/// One contact.
+/// A registered contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BindingView {
-    /// What tells it from the user's others.
+    /// The key that identifies the binding among the user's bindings.
     pub key: String,
-    /// Its URI.
+    /// The contact URI.
     pub contact: String,
-    /// Its preference, in thousandths.
+    /// The q-value, multiplied by 1000.
     pub q_thousandths: u16,
-    /// Proxies on the way to it.
+    /// The Path header fields (RFC 3327).
     pub path: Vec<String>,
-    /// The device's instance-id.
+    /// The device's instance-id (RFC 5626).
     pub instance: Option<String>,
-    /// Which of the device's flows it is.
+    /// The flow's reg-id (RFC 5626).
     pub reg_id: Option<u32>,
     /// `udp`, `tcp`, `tls`, `ws` or `wss`.
-    #[schema(value_type = words::SipTransport)]
+    #[schema(value_type = enums::SipTransport)]
     pub transport: String,
-    /// Where the REGISTER came from.
+    /// The source address of the REGISTER.
     pub peer: String,
-    /// The address of ours that it came to.
+    /// The local address that received the REGISTER.
     pub local: String,
-    /// When that was committed.
+    /// When the last REGISTER was committed.
     pub registered_at: Timestamp,
-    /// What the device was promised, in seconds.
+    /// The expiry interval granted to the device, in seconds.
     pub granted_s: u32,
-    /// When it ends unless it is refreshed.
+    /// When the binding expires unless it is refreshed.
     pub expires_at: Timestamp,
 }
 
@@ -71,7 +71,7 @@ impl From<&UserRecord> for UserView {
 }
 
 impl RegistrationView {
-    /// The bindings that have not ended.
+    /// Returns the view of the bindings that have not expired.
     #[must_use]
     pub fn new(record: &LocationRecord, now: Millis) -> Self {
         let bindings = record.live(now).map(BindingView::from).collect();

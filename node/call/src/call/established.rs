@@ -137,7 +137,7 @@ impl Call {
             self.note(ctx);
             return;
         }
-        let cause = Cause { status: 408, text: "the caller never confirmed the answer".into() };
+        let cause = EndReason::AckTimeout.cause(408);
         let end = End { ack_timed_out: true, ..self.end(HangupBy::Timer, cause) };
         self.propose(ctx, CallChange::End(end), Some(CallEvent::NoAck));
     }

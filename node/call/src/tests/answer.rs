@@ -109,7 +109,7 @@ fn a_request_of_the_early_dialog_does_not_confirm_the_answer() {
     let (_, ok) = world.answered();
     world.receive(caller(), request_from_caller("PRACK", 2, &ok, ""));
     world.pass(32_000);
-    assert_eq!(&*world.cdr().cause.text, "the caller never confirmed the answer");
+    assert_eq!(&*world.cdr().cause.text, "ACK timeout");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdline_admin::view::{CdrKeepingView, CdrSinkView, PurgedView};
+use holdline_admin::view::{CdrRetentionView, CdrSinkView, PurgedView};
 use holdline_model::Millis;
 
 use super::config;
@@ -28,8 +28,8 @@ pub(crate) fn retention(
         output.line(&answer.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let keeping: CdrKeepingView = answer.read()?;
-    let kept = match keeping.keep_s {
+    let keeping: CdrRetentionView = answer.read()?;
+    let kept = match keeping.retention_s {
         0 => "for ever".to_owned(),
         seconds => format!("for {} after the call's end", human::long(seconds)),
     };

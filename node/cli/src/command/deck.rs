@@ -120,7 +120,7 @@ fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> 
     for warning in &file.warnings {
         output.error(&format!("warning: {warning}"));
     }
-    let DeckFileView { rows, prefixes, blocked, later, .. } = file;
+    let DeckFileView { rows, prefixes, blocked, future: later, .. } = file;
     Ok(output.line(&format!(
         "rows: {rows}, prefixes: {prefixes}, blocked: {blocked}, rates that begin later: {later}"
     ))?)

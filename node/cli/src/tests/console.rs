@@ -35,7 +35,7 @@ fn every_command_on_a_page_of_the_console_parses() {
         html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
     };
     let pages =
-        "calls?number=49 trunks figures?trunk=a limits config config/edit alarms audit?actor=a";
+        "calls?number=49 trunks stats?trunk=a limits config config/edit alarms audit?actor=a";
     pages.split(' ').for_each(&mut read);
     read(&format!("calls/{}", holdline_admin::fake::call(1).call));
     for line in ["node drain 2", "config confirm", "barring remove premium -y"] {

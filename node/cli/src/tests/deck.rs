@@ -42,7 +42,7 @@ fn columns_are_named_once_and_a_document_without_rates_keeps_them() {
     let price = || shown(&served, &["deck", "lookup", "+4930", "--deck", "a"]);
     with(&["deck", "apply", "a", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
     let planned = with(&["deck", "plan", "a"], "Y;X\n0,2;49");
-    assert!(planned.contains("named:   rate") && planned.contains("1 dearer"), "{planned}");
+    assert!(planned.contains("named:   rate") && planned.contains("1 increased"), "{planned}");
     assert!(price().ends_with("0.1000 EUR\n"), "a plan changes nothing");
     with(&["deck", "apply", "a"], "Y;X\n0,2;49");
     with(&["config", "apply"], "[[deck]]\nname = \"a\"\n");

@@ -49,7 +49,7 @@ fn figures_are_a_table_and_a_breakaway_is_a_sentence() {
     has(&ran.out, &[BROKEN, "40 attempts before, 20 since"]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
     has(&shown(&served, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
-    has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["ask by trunk"]);
+    has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["group by trunk"]);
 }
 
 #[test]

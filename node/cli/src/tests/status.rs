@@ -25,7 +25,7 @@ fn status_is_red_with_reasons_and_its_own_exit_code() {
     let ran = holdline(&["status", "--url", &served.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
     assert!(ran.out.starts_with("cluster test is red\n"), "{}", ran.out);
-    let reason = "  red: 2 slots are owned by nodes that are down; their calls wait\n";
+    let reason = "  red: 2 slots are owned by nodes that are down, and their calls are waiting for takeover\n";
     assert!(ran.out.contains(reason), "{}", ran.out);
     assert!(ran.out.contains("   3  fra  down "), "{}", ran.out);
 }
@@ -62,7 +62,7 @@ fn doctor_names_an_address_that_is_on_two_hosts() {
     assert!(shown(&well, &["doctor"]).ends_with(": nothing to mend\n"));
     let ran = holdline(&["doctor", "--url", &ill.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
-    assert!(ran.out.contains("floating addresses are on another host, too"), "{}", ran.out);
+    assert!(ran.out.contains("virtual IPs are also in use on another host"), "{}", ran.out);
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! ID token validation (OpenID Connect Core 1.0, section 3.1.3.7), and the role that its claims give.
+//! ID token validation (OpenID Connect Core 1.0, section 3.1.3.7), and the mapping from claims to a
+//! role.
 
 use holdline_admin::Person;
 use holdline_config::{OidcConfig, OidcGrant};
@@ -11,13 +12,13 @@ use serde_json::Value;
 pub(super) enum IdTokenError {
     #[error("the ID token is not valid: {0}")]
     Invalid(#[from] jsonwebtoken::errors::Error),
-    #[error("the ID token is signed by no public key of the provider")]
+    #[error("the ID token is not signed by any of the provider's public keys")]
     UnknownKey,
-    #[error("the ID token has expired or is not valid yet, by this node's clock")]
+    #[error("the ID token has expired or is not valid yet, according to this node's clock")]
     OutOfTime,
-    #[error("the ID token was made for another sign-in")]
+    #[error("the ID token was issued for another sign-in")]
     OtherSignIn,
-    #[error("the ID token has no verified claim \"{0}\" to name you by")]
+    #[error("the ID token has no verified claim \"{0}\" to identify the user")]
     Nameless(String),
     #[error("no grant gives {0:.100} a role")]
     NoRole(String),
@@ -58,23 +59,24 @@ pub(super) fn verify(
 fn signed_claims(token: &str, keys: &[Jwk], config: &OidcConfig) -> Result<Value, IdTokenError> {
     let header = jsonwebtoken::decode_header(token)?;
     let key = keys.iter().find(|key| {
-        // A symmetric key that is published is everybody's.
+        // A published symmetric key would let anyone sign tokens.
         !matches!(key.algorithm, AlgorithmParameters::OctetKey(_))
             && key.common.public_key_use != Some(PublicKeyUse::Encryption)
             && (header.kid.is_none() || key.common.key_id == header.kid)
     });
     let key = DecodingKey::from_jwk(key.ok_or(IdTokenError::UnknownKey)?)?;
-    // An algorithm that is not of the key's family is refused.
+    // The library rejects an algorithm that does not match the key's type.
     let mut validation = Validation::new(header.alg);
     validation.set_issuer(&[config.issuer.as_str()]);
     validation.set_audience(&[&config.client_id]);
     validation.set_required_spec_claims(&["iss", "aud"]);
-    // Times go by the node's one clock.
+    // The caller checks expiry against the node's clock.
     validation.validate_exp = false;
     Ok(jsonwebtoken::decode(token, &key, &validation)?.claims)
 }
 
-/// At many providers anybody can enter any address: it counts only if it is verified.
+/// Returns a claim by name or dotted path. `email` counts only if it is verified, because many
+/// providers let users enter any address.
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
     if name == "email" && claims["email_verified"] != true && claims["email_verified"] != "true" {
         return &Value::Null;
@@ -90,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// Signed by OpenSSL; it expires at second 1,000. Forgeries are in `cluster-tests`.
+    /// Signed with OpenSSL; expires at Unix time 1000. Forged tokens are tested in `cluster-tests`.
     const TOKEN: &str = "\
         eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJodHRwczovL2kiLCJhdWQiOiJoIiwic3ViIjoiYW5uIiwiZXhwIjoxMDA\
         wLCJub25jZSI6Im4ifQ.IwmxeTOQOvMwKTWRZuqkX3OOfusN_X7SFjwDqNdHgKh2qBzhJ4DmFBG99y2YnLQ4QZd3\
@@ -105,7 +107,7 @@ mod tests {
         xnKejmpvETL_SrpXqaTnm3b2HoLS6n1jL0mnh25KBPi6aA65GQDF7_ujVEsDP_GX5kf96ilo87qNzQ";
 
     #[test]
-    fn rs256_counts_until_a_minute_after_its_end() {
+    fn an_rs256_token_is_accepted_until_a_minute_after_expiry() {
         let keys = serde_json::json!([{"kty": "RSA", "n": MODULUS, "e": "AQAB"}]);
         let (keys, role): (Vec<Jwk>, _) =
             (serde_json::from_value(keys).unwrap(), AccessRole::Viewer);

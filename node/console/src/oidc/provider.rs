@@ -1,4 +1,5 @@
-//! The OpenID provider over HTTP: discovery (Discovery 1.0, section 4), its token endpoint, its keys. All blocks.
+//! A blocking HTTP client for the OpenID provider: discovery (Discovery 1.0, section 4), the token
+//! endpoint and the key set.
 
 use std::time::Duration;
 
@@ -32,11 +33,11 @@ pub(super) struct ProviderMetadata {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProviderError {
-    #[error("the identity provider gives no usable answer at {url}: {cause}")]
+    #[error("the request to the identity provider at {url} failed: {cause}")]
     Unusable { url: String, cause: Box<ureq::Error> },
-    #[error("the identity provider answers {status} at {url}: {code:.100}")]
-    Refused { url: String, status: u16, code: String },
-    #[error("the identity provider calls itself {0:.200}, which is not admin.oidc.issuer")]
+    #[error("the identity provider returned {status} at {url}: {code:.100}")]
+    Rejected { url: String, status: u16, code: String },
+    #[error("the identity provider's issuer is {0:.200}, which does not match admin.oidc.issuer")]
     OtherIssuer(String),
 }
 
@@ -65,7 +66,7 @@ impl Provider {
         Ok(Self { agent, config, endpoints })
     }
 
-    /// The ID token for a code, and the keys that may have signed it.
+    /// Exchanges a code for an ID token, and fetches the provider's signing keys.
     pub(super) fn redeem(
         &self,
         grant: &CodeGrant,
@@ -90,7 +91,7 @@ impl Provider {
         let tokens: Value = read(url, request.send_form(form))?;
         let url = self.endpoints.jwks_uri.as_str();
         let set: Value = read(url, self.agent.get(url).call())?;
-        // Keys of unknown kinds are passed over (RFC 7517, section 5).
+        // Keys of unknown types are ignored (RFC 7517, section 5).
         let keys = set["keys"].as_array().into_iter().flatten().flat_map(Jwk::deserialize);
         Ok((tokens["id_token"].as_str().unwrap_or_default().to_owned(), keys.collect()))
     }
@@ -98,19 +99,19 @@ impl Provider {
 
 fn read<T: DeserializeOwned>(
     url: &str,
-    answer: Result<Response<Body>, ureq::Error>,
+    response: Result<Response<Body>, ureq::Error>,
 ) -> Result<T, ProviderError> {
     let unusable = |cause| ProviderError::Unusable { url: url.to_owned(), cause: Box::new(cause) };
-    let answer = answer.map_err(unusable)?;
-    let status = answer.status().as_u16();
-    let body = answer.into_body().into_with_config().limit(ANSWER_BYTES);
+    let response = response.map_err(unusable)?;
+    let status = response.status().as_u16();
+    let body = response.into_body().into_with_config().limit(RESPONSE_BYTES);
     if status != 200 {
-        let told: Value = body.read_json().unwrap_or_default();
-        let code = told["error"].as_str().unwrap_or("no reason is given").to_owned();
-        return Err(ProviderError::Refused { url: url.to_owned(), status, code });
+        let error: Value = body.read_json().unwrap_or_default();
+        let code = error["error"].as_str().unwrap_or("no reason given").to_owned();
+        return Err(ProviderError::Rejected { url: url.to_owned(), status, code });
     }
     body.read_json().map_err(unusable)
 }
 
 const TIMEOUT: Duration = Duration::from_secs(4);
-const ANSWER_BYTES: u64 = 256 << 10;
+const RESPONSE_BYTES: u64 = 256 << 10;

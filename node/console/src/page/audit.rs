@@ -1,49 +1,49 @@
-//! The audit log, the newest first.
+//! The audit log page, newest first.
 
 use holdline_admin::view::{AuditEntryView, PageView};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{dash, with_options, with_query};
-use crate::widget::{Tone, badge, card, moment, select, shown, table};
+use crate::widget::{Tone, badge, card, timestamp, select, render, table};
 
-pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let (kind, title) = *KINDS.iter().find(|it| it.0 == query.kind).unwrap_or(&KINDS[0]);
     let filter = [("kind", kind), ("actor", query.actor.trim())];
     let path =
         with_query("/v1/audit?reverse=true", &[filter[0], filter[1], ("cursor", &query.cursor)]);
-    let list = shown(&visitor.read::<PageView<AuditEntryView>>(&path).await, |page| {
-        // An intent is shown only without its result.
+    let list = render(&user.read::<PageView<AuditEntryView>>(&path).await, |page| {
+        // An intent is shown only if its result is missing.
         let has_result =
             |of: &str| page.items.iter().any(|it| it.request == of && it.status.is_some());
         let entries =
             page.items.iter().filter(|it| it.status.is_some() || !has_result(&it.request));
         html! {
-            (table("When|Who|What|Result|From|>Node", "None.", &html! { @for it in entries { (row(visitor, it)) } }))
+            (table("Time|Actor|Action|Result|Source|>Node", "None.", &html! { @for it in entries { (row(user, it)) } }))
             (older(&with_query("#/audit", &filter), page.next.as_deref()))
         }
     });
     html! {
         form.filter data-submit="filter" data-page="audit" data-keep {
             (select("Kind", "kind", kind, &KINDS))
-            label { "Who" input name="actor" value=(query.actor); }
+            label { "Actor" input name="actor" value=(query.actor); }
             button.primary { "Show" }
         }
         (card(title, &with_options("audit list", &filter), &list))
     }
 }
 
-fn row(visitor: &Visitor, entry: &AuditEntryView) -> Markup {
+fn row(user: &ConsoleUser, entry: &AuditEntryView) -> Markup {
     let result = match entry.status {
-        None => badge(Tone::Warn, "begun"),
+        None => badge(Tone::Warn, "started"),
         Some(status) => {
             badge(if status < 400 { Tone::Good } else { Tone::Bad }, &status.to_string())
         }
     };
     html! { tr id={ "entry-" (entry.seq) } {
-        td { (moment(&entry.at, visitor.now())) }
-        th { (entry.actor.as_deref().unwrap_or("a stranger")) }
+        td { (timestamp(&entry.at, user.now())) }
+        th { (entry.actor.as_deref().unwrap_or("unauthenticated")) }
         td.wrap {
             code { (entry.action) }
             @let lines = html! { @for line in &entry.details { small { (line) } } };
@@ -57,4 +57,4 @@ fn row(visitor: &Visitor, entry: &AuditEntryView) -> Markup {
 }
 
 const KINDS: [(&str, &str); 3] =
-    [("change", "Changes"), ("read", "Reads of personal data"), ("rejection", "Refusals")];
+    [("change", "Changes"), ("read", "Reads of personal data"), ("rejection", "Rejections")];

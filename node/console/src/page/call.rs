@@ -1,4 +1,4 @@
-//! One call: how it stands or why it failed, its owners, and its ladder.
+//! The page of one call: its state or verdict, its owners and its ladder diagram.
 
 use axum::body::{Body, Bytes};
 use axum::extract::Path;
@@ -9,14 +9,14 @@ use maud::{Markup, html};
 
 use super::{calls, ladder};
 use crate::action::ConsoleAction;
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{dash, encoded, quoted};
-use crate::widget::{Tone, card, failure, moment, notice, shown};
+use crate::widget::{Tone, card, failure, timestamp, notice, render};
 
-pub(super) async fn page(visitor: &Visitor, id: &str) -> Markup {
+pub(super) async fn page(user: &ConsoleUser, id: &str) -> Markup {
     let [call, trace] = ["calls", "traces"].map(|list| format!("/v1/{list}/{}", encoded(id)));
     let (call, trace) =
-        tokio::join!(visitor.read::<CallDetailView>(&call), visitor.read::<TraceView>(&trace));
+        tokio::join!(user.read::<CallDetailView>(&call), user.read::<TraceView>(&trace));
     let command = format!("call trace {}", quoted(id));
     html! {
         div.heading {
@@ -24,7 +24,7 @@ pub(super) async fn page(visitor: &Visitor, id: &str) -> Markup {
                 (Ok(CallDetailView { call, .. }), _) => {
                     h2 { (number_of(&call.from)) " → " (number_of(&call.to)) }
                     (calls::phase(call))
-                    @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.clone()).button(visitor)) }
+                    @if call.ended_at.is_none() { (ConsoleAction::HangUp(call.id.clone()).button(user)) }
                 }
                 (Err(_), Ok(trace)) => { h2 { (trace.call.from) " → " (trace.call.to) } }
                 (Err(problem), Err(_)) => { (failure(problem)) }
@@ -38,34 +38,34 @@ pub(super) async fn page(visitor: &Visitor, id: &str) -> Markup {
             div #verdict { (notice(if verdict.failed { Tone::Bad } else { Tone::Good }, &verdict.text, "")) }
         }
         div #call .beside {
-            (card("Ladder", &command, &shown(&trace, ladder::picture)))
-            @if let Ok(call) = &call { (card("Call", &format!("call show {}", quoted(id)), &facts(visitor, call))) }
+            (card("Ladder", &command, &render(&trace, ladder::diagram)))
+            @if let Ok(call) = &call { (card("Call", &format!("call show {}", quoted(id)), &details(user, call))) }
         }
     }
 }
 
 pub(crate) async fn pcap(
-    visitor: Visitor,
+    user: ConsoleUser,
     Path(id): Path<String>,
     body: Body,
 ) -> Result<Bytes, Problem> {
-    let _turn = visitor.form(body).await?;
+    let _turn = user.form(body).await?;
     let path = format!("/v1/traces/{}/pcap", encoded(&id));
-    visitor.client.send(Method::GET, &path, String::new()).await
+    user.client.send(Method::GET, &path, String::new()).await
 }
 
-fn facts(visitor: &Visitor, detail: &CallDetailView) -> Markup {
-    let (call, now) = (&detail.call, visitor.now());
-    html! { dl.facts {
-        dt { "Began" } dd { (moment(&call.started_at, now)) }
-        @if let Some(at) = &call.answered_at { dt { "Answered" } dd { (moment(at, now)) } }
+fn details(user: &ConsoleUser, detail: &CallDetailView) -> Markup {
+    let (call, now) = (&detail.call, user.now());
+    html! { dl.details {
+        dt { "Started" } dd { (timestamp(&call.started_at, now)) }
+        @if let Some(at) = &call.answered_at { dt { "Answered" } dd { (timestamp(at, now)) } }
         @if let Some(end) = &detail.end {
-            dt { "Ended" } dd { (moment(&end.at, now)) " by the " (end.hangup_by) ": " (end.status) " " (end.cause) }
+            dt { "Ended" } dd { (timestamp(&end.at, now)) " by " (end.hangup_by) ": " (end.status) " " (end.cause) }
         }
         dt { "Owners" }
         dd #owners { @for (place, owner) in detail.owners.iter().enumerate() { div {
             "node " (owner.node)
-            @if place > 0 { " since " (moment(&owner.since, now)) " (" (owner.reason.replace('_', " ")) ")" }
+            @if place > 0 { " since " (timestamp(&owner.since, now)) " (" (owner.reason.replace('_', " ")) ")" }
         } } }
         dt { "Tenant" } dd { (call.tenant) }
         dt { "Trunks" } dd { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }

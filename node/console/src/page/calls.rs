@@ -1,77 +1,78 @@
-//! Lists of calls: those that are up, call detail records, and traces of failed calls. All can be searched by number.
+//! Lists of active calls, CDRs and traces of failed calls, all searchable by number.
 
 use holdline_admin::view::{CallView, CdrView, PageView, TracesView, number_of};
 use maud::{Markup, html};
 
 use super::{PageQuery, older};
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{dash, duration, encoded, with_options, with_query};
-use crate::widget::{Tone, age_ms, badge, card, moment, notice, shown, table};
+use crate::widget::{Tone, age_ms, badge, card, timestamp, notice, render, table};
 
-pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
-    let number = dialled(&query.number);
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+    let number = normalized(&query.number);
     let pattern = if number.is_empty() { String::new() } else { format!("{number}*") };
     let filter = [("number", &*pattern)];
     let records =
         with_query("/v1/cdrs?reverse=true&limit=25", &[filter[0], ("cursor", &query.cursor)]);
-    let (up, records) =
-        tokio::join!(up(visitor, &pattern), visitor.read::<PageView<CdrView>>(&records));
+    let (active, records) =
+        tokio::join!(active(user, &pattern), user.read::<PageView<CdrView>>(&records));
     html! {
-        (search(visitor, "calls", "Number, or how it begins", query))
-        @if let Some(up) = up { (card("Up now", &with_options("call list", &filter), &up)) }
-        (card("Ended", &with_options("cdr list --reverse", &filter), &shown(&records, |page| html! {
-            (ended(visitor, page))
+        (search(user, "calls", "Number or prefix", query))
+        @if let Some(active) = active { (card("Active", &with_options("call list", &filter), &active)) }
+        (card("Ended", &with_options("cdr list --reverse", &filter), &render(&records, |page| html! {
+            (ended(user, page))
             (older(&with_query("#/calls", &[("number", &number)]), page.next.as_deref()))
         })))
     }
 }
 
-/// Also those that were refused before their admission, which have no record.
-pub(super) async fn failed(visitor: &Visitor, query: &PageQuery) -> Markup {
+/// Renders the failed calls from traces. This includes calls rejected before admission, which have
+/// no CDR.
+pub(super) async fn failed(user: &ConsoleUser, query: &PageQuery) -> Markup {
     let filter = [("q", query.number.trim()), ("cursor", &query.cursor)];
     let traces =
-        visitor.read::<TracesView>(&with_query("/v1/traces?failed=true&limit=50", &filter)).await;
-    let list = shown(&traces, |traces| {
+        user.read::<TracesView>(&with_query("/v1/traces?failed=true&limit=50", &filter)).await;
+    let list = render(&traces, |traces| {
         html! {
             @for gap in &traces.gaps { (notice(Tone::Warn, gap, "")) }
-            (table("To|From|Status|Began|From trunk|Tenant", "No trace of such a call.", &html! {
+            (table("To|From|Status|Started|Inbound trunk|Tenant", "No matching traces.", &html! {
                 @for call in &traces.items { tr id={ "failed-" (call.id) } {
-                    (parties(visitor, &call.id, &call.to, &call.from))
+                    (parties(user, &call.id, &call.to, &call.from))
                     td { (badge(Tone::Bad, &dash(call.status))) }
-                    td { (moment(&call.started_at, visitor.now())) }
+                    td { (timestamp(&call.started_at, user.now())) }
                     td { (dash(call.trunk.as_ref())) }
                     td { (dash(call.tenant.as_ref())) }
                 } }
             }))
             (older(&with_query("#/calls/failed", &[("number", &query.number)]), traces.next.as_deref()))
             @if let Some(since) = &traces.since {
-                p.more.muted { "There are traces since " (moment(since, visitor.now())) "." }
+                p.more.muted { "Traces are available since " (timestamp(since, user.now())) "." }
             }
         }
     });
-    html! { (search(visitor, "calls/failed", "Number or Call-ID", query)) (card("Failed and refused", "", &list)) }
+    html! { (search(user, "calls/failed", "Number or Call-ID", query)) (card("Failed and rejected", "", &list)) }
 }
 
 pub(super) fn phase(call: &CallView) -> Markup {
     match &*call.state {
         "inviting" => badge(Tone::Warn, "setting up"),
-        "confirmed" => badge(Tone::Good, "talking"),
+        "confirmed" => badge(Tone::Good, "connected"),
         "finished" => badge(Tone::Plain, "ended"),
         other => badge(Tone::Good, other),
     }
 }
 
-/// Without the spaces that people paste.
-fn dialled(typed: &str) -> String {
+/// Removes whitespace and a trailing `*` from a typed or pasted number.
+fn normalized(typed: &str) -> String {
     typed.trim().trim_end_matches('*').split_whitespace().collect()
 }
 
-fn search(visitor: &Visitor, page: &str, label: &str, query: &PageQuery) -> Markup {
+fn search(user: &ConsoleUser, page: &str, label: &str, query: &PageQuery) -> Markup {
     html! { form.filter role="search" data-submit="filter" data-page=(page) data-keep {
         label { (label) input #search type="search" name="number" value=(query.number) maxlength="120" autocomplete="off"; }
         button.primary { "Search" }
-        @if visitor.may_read("/v1/traces") { div.tabs {
-            @for (path, title) in [("calls", "All calls"), ("calls/failed", "Failed and refused")] {
+        @if user.may_read("/v1/traces") { div.tabs {
+            @for (path, title) in [("calls", "All calls"), ("calls/failed", "Failed and rejected")] {
                 a href={ "#/" (with_query(path, &[("number", &query.number)])) }
                     aria-current=[(path == page).then_some("true")] { (title) }
             }
@@ -79,12 +80,12 @@ fn search(visitor: &Visitor, page: &str, label: &str, query: &PageQuery) -> Mark
     } }
 }
 
-async fn up(visitor: &Visitor, pattern: &str) -> Option<Markup> {
+async fn active(user: &ConsoleUser, pattern: &str) -> Option<Markup> {
     let (mut calls, mut cursor) = (Vec::new(), String::new());
-    // A page of the API ends after so many calls were looked at, perhaps with none found.
+    // The API scans a bounded number of calls per page, so a page can be empty.
     for _ in 0..PAGES {
         let path = with_query("/v1/calls?limit=25", &[("number", pattern), ("cursor", &cursor)]);
-        let page = match visitor.part::<PageView<CallView>>(&path).await? {
+        let page = match user.part::<PageView<CallView>>(&path).await? {
             Ok(page) => page,
             Err(problem) => return Some(crate::widget::failure(&problem)),
         };
@@ -95,27 +96,27 @@ async fn up(visitor: &Visitor, pattern: &str) -> Option<Markup> {
         }
     }
     calls.sort_by(|one, other| other.started_at.cmp(&one.started_at));
-    let now = visitor.now();
+    let now = user.now();
     Some(html! {
-        (table("To|From|State|Began|>Talked|Trunks|Tenant|Node", "None.", &html! {
-            @for call in &calls { tr id={ "up-" (call.id) } {
-                (parties(visitor, &call.id, number_of(&call.to), number_of(&call.from)))
+        (table("To|From|State|Started|>Duration|Trunks|Tenant|Node", "None.", &html! {
+            @for call in &calls { tr id={ "active-" (call.id) } {
+                (parties(user, &call.id, number_of(&call.to), number_of(&call.from)))
                 td { (phase(call)) }
-                td { (moment(&call.started_at, now)) }
+                td { (timestamp(&call.started_at, now)) }
                 td.num { (dash(call.answered_at.as_ref().map(|at| duration(age_ms(at, now))))) }
                 td { (call.trunk_in) " → " (dash(call.trunk_out.as_ref())) }
                 td { (call.tenant) }
                 td { (dash(call.owner)) }
             } }
         }))
-        @if !cursor.is_empty() { p.more.muted { "More calls are up than are shown: search by number." } }
+        @if !cursor.is_empty() { p.more.muted { "Not all active calls are shown. Search by number to narrow the list." } }
     })
 }
 
-fn ended(visitor: &Visitor, page: &PageView<CdrView>) -> Markup {
+fn ended(user: &ConsoleUser, page: &PageView<CdrView>) -> Markup {
     let if_empty = if page.next.is_some() { "None so far." } else { "None." };
     table(
-        "To|From|Result|Ended|>Talked|Trunks|Tenant|Nodes",
+        "To|From|Result|Ended|>Duration|Trunks|Tenant|Nodes",
         if_empty,
         &html! { @for cdr in &page.items {
             @let tone = match &*cdr.disposition {
@@ -124,9 +125,9 @@ fn ended(visitor: &Visitor, page: &PageView<CdrView>) -> Markup {
                 _ => Tone::Plain,
             };
             tr id={ "cdr-" (cdr.id) } {
-                (parties(visitor, &cdr.call, number_of(&cdr.to), number_of(&cdr.from)))
+                (parties(user, &cdr.call, number_of(&cdr.to), number_of(&cdr.from)))
                 td title=(cdr.cause) { (badge(tone, &format!("{} {}", cdr.status, cdr.disposition.to_lowercase()))) }
-                td { (moment(&cdr.ended_at, visitor.now())) }
+                td { (timestamp(&cdr.ended_at, user.now())) }
                 td.num { (dash(cdr.answered_at.as_ref().map(|_| duration(cdr.duration_ms)))) }
                 td { (cdr.trunk_in) " → " (dash(cdr.trunk_out.as_ref())) }
                 td { (cdr.tenant) }
@@ -136,11 +137,11 @@ fn ended(visitor: &Visitor, page: &PageView<CdrView>) -> Markup {
     )
 }
 
-fn parties(visitor: &Visitor, id: &str, to: &str, from: &str) -> Markup {
+fn parties(user: &ConsoleUser, id: &str, to: &str, from: &str) -> Markup {
     let to = if to.is_empty() { "no number" } else { to };
     html! {
         th.number {
-            @if visitor.may_read("/v1/calls/{id}") { a href={ "#/calls/" (encoded(id)) } { (to) } } @else { (to) }
+            @if user.may_read("/v1/calls/{id}") { a href={ "#/calls/" (encoded(id)) } { (to) } } @else { (to) }
         }
         td.number { (from) }
     }

@@ -7,7 +7,8 @@ use crate::text::grouped;
 
 pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
     let most = series.iter().map(|it| it.stats.attempts).max().unwrap_or(0);
-    // An even number with two digits that count.
+    // Round the scale up to two significant digits, and to an even number so that its midpoint is
+    // whole.
     let top = most.max(1).next_multiple_of(2 * 10_u64.pow(most.max(10).ilog10() - 1));
     let is_daily = series.iter().all(|it| it.at.contains("T00:00"));
     let when = |point: &StatsPointView| {
@@ -21,7 +22,7 @@ pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
                 aria-label={ "Attempts over time, at most " (most) } {
                 @for (at, point) in series.iter().enumerate().filter(|(_, it)| it.stats.attempts > 0) {
                     @let (all, answered) = (point.stats.attempts, point.stats.answered);
-                    // What NER does not count is the network's fault.
+                    // Attempts that NER does not count as effective are network failures.
                     @let reached = (all as f64 * point.stats.ner_percent.unwrap_or(0.0) / 100.0).round() as u64;
                     g {
                         title { (when(point)) ": " (answered) " of " (all) " answered" }
@@ -35,7 +36,7 @@ pub(super) fn attempts(series: &[StatsPointView]) -> Markup {
         }
         p.legend {
             span { i.slot.answered {} "answered" }
-            span { i.slot.reached {} "busy, no answer, given up" }
+            span { i.slot.reached {} "busy, no answer, canceled" }
             span { i.slot.failed {} "failed" }
         }
     }

@@ -1,4 +1,4 @@
-//! Sites and nodes: the slots that each owns, drains, round trips, and the last moves of slots.
+//! The nodes page: PoPs, slot ownership, drains, round-trip times and recent slot moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,37 +6,37 @@ use holdline_admin::view::{ClusterHealthView, NodeView, PageView, PopsView, Slot
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{counted, dash, grouped};
-use crate::widget::{Tone, badge, card, moment, notice, shown, table};
+use crate::widget::{Tone, badge, card, timestamp, notice, render, table};
 
-pub(super) async fn page(visitor: &Visitor) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (health, pops, slots) = tokio::join!(
-        visitor.read::<ClusterHealthView>("/v1/cluster/health"),
-        visitor.read::<PopsView>("/v1/pops"),
-        visitor.read::<PageView<SlotView>>("/v1/slots"),
+        user.read::<ClusterHealthView>("/v1/cluster/health"),
+        user.read::<PopsView>("/v1/pops"),
+        user.read::<PageView<SlotView>>("/v1/slots"),
     );
     let all = slots.as_ref().map_or(&[][..], |it| &it.items);
-    shown(&health, |health| {
+    render(&health, |health| {
         let mut seen = BTreeSet::new();
-        let sites = health.members.iter().map(|node| &node.pop).filter(|site| seen.insert(*site));
+        let pop_names = health.members.iter().map(|node| &node.pop).filter(|pop| seen.insert(*pop));
         html! {
-            (card("Sites and nodes", "status", &html! {
-                div.sites { @for site in sites { div.site {
-                    h3 { "Site " (site) }
-                    div.nodes { @for it in health.members.iter().filter(|it| it.pop == *site) {
-                        (node(visitor, it, all, health.failure_tolerance))
+            (card("PoPs and nodes", "status", &html! {
+                div.pops { @for pop in pop_names { div.pop {
+                    h3 { "PoP " (pop) }
+                    div.nodes { @for it in health.members.iter().filter(|it| it.pop == *pop) {
+                        (node(user, it, all, health.failure_tolerance))
                     } }
                 } } }
                 p.legend {
-                    span { i.slot {} "slot at home" }
-                    span { i.slot.guest {} "taken over" }
-                    span { i.slot.away {} "with another node" }
+                    span { i.slot {} "on its preferred owner" }
+                    span { i.slot.taken-over {} "taken over" }
+                    span { i.slot.away {} "on another node" }
                 }
             }))
             div.columns {
-                (card("Round trips", "pop list", &shown(&pops, |it| round_trips(it, &health.members))))
-                (card("Moves of slots", "", &shown(&slots, |it| moves(visitor, &it.items))))
+                (card("Round-trip times", "pop list", &render(&pops, |it| round_trips(it, &health.members))))
+                (card("Slot moves", "", &render(&slots, |it| moves(user, &it.items))))
             }
         }
     })
@@ -44,7 +44,7 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
 
 pub(super) fn summary(health: &ClusterHealthView) -> Markup {
     table(
-        "Node|Site|State|>Slots|>Calls",
+        "Node|PoP|State|>Slots|>Calls",
         "No members.",
         &html! { @for node in &health.members { tr {
             th { a href="#/nodes" { "Node " (node.id) } }
@@ -70,30 +70,30 @@ fn state(node: &NodeView) -> Markup {
     }
 }
 
-fn node(visitor: &Visitor, node: &NodeView, slots: &[SlotView], failure_tolerance: usize) -> Markup {
+fn node(user: &ConsoleUser, node: &NodeView, slots: &[SlotView], failure_tolerance: usize) -> Markup {
     let action = if node.draining { ConsoleAction::Undrain } else { ConsoleAction::Drain };
-    let home = slots.iter().filter(|it| it.preferred_owner == node.id);
-    let guests = slots.iter().filter(|it| it.owner == node.id && it.preferred_owner != node.id);
-    let moved = home.clone().filter(|it| it.owner != node.id).count();
+    let preferred = slots.iter().filter(|it| it.preferred_owner == node.id);
+    let taken_over = slots.iter().filter(|it| it.owner == node.id && it.preferred_owner != node.id);
+    let moved = preferred.clone().filter(|it| it.owner != node.id).count();
     html! { article.node.down[!node.alive] id={ "node-" (node.id) } {
-        header { h4 { "Node " (node.id) } (state(node)) (action(node.id).button(visitor)) }
-        dl.facts {
+        header { h4 { "Node " (node.id) } (state(node)) (action(node.id).button(user)) }
+        dl.details {
             dt { "Owns" } dd { (counted(node.slots_owned, "slot")) ", " (counted(node.calls, "call")) }
             dt { "SIP" } dd { @for address in &node.sip { (address) " " } }
             dt { "Version" } dd { (dash(node.version.as_ref())) }
-            @if let Some(at) = &node.started_at { dt { "Started" } dd { (moment(at, visitor.now())) } }
-            dt { "Log lag" } dd { (dash(node.lag)) }
+            @if let Some(at) = &node.started_at { dt { "Started" } dd { (timestamp(at, user.now())) } }
+            dt { "Replication lag" } dd { (dash(node.lag)) }
         }
-        div.slots role="img" aria-label={ (guests.clone().count()) " slots taken over, " (moved) " with other nodes" } {
-            @for slot in home.chain(guests) {
-                i.slot.guest[slot.preferred_owner != node.id].away[slot.owner != node.id]
-                    title={ "Slot " (slot.slot) ": home " (slot.preferred_owner) ", owner " (slot.owner) } {}
+        div.slots role="img" aria-label={ (taken_over.clone().count()) " slots taken over, " (moved) " on other nodes" } {
+            @for slot in preferred.chain(taken_over) {
+                i.slot.taken-over[slot.preferred_owner != node.id].away[slot.owner != node.id]
+                    title={ "Slot " (slot.slot) ": preferred owner " (slot.preferred_owner) ", owner " (slot.owner) } {}
             }
         }
         @if node.draining && node.alive { label {
             @if node.slots_owned > 0 { (counted(node.slots_owned, "slot")) " still to move" }
-            @else if node.voter && failure_tolerance == 0 { b { "Do not stop it: the majority needs its vote." } }
-            @else { "It owns nothing, and can be stopped." }
+            @else if node.voter && failure_tolerance == 0 { b { "Do not stop it: the quorum needs its vote." } }
+            @else { "It owns no slots and can be stopped." }
             progress value=(moved) max=(moved + node.slots_owned) {}
         } }
     } }
@@ -111,12 +111,12 @@ fn round_trips(pops: &PopsView, nodes: &[NodeView]) -> Markup {
             th { "Node " (from.id) " " span.muted { (from.pop) } }
             @for to in nodes { td.num { (between(from, to)) } }
         } } }))
-        @for warnings in &pops.warnings { (notice(Tone::Warn, warnings, "")) }
+        @for warning in &pops.warnings { (notice(Tone::Warn, warning, "")) }
     }
 }
 
-/// Slots that went the same way in one second are one row.
-fn moves(visitor: &Visitor, slots: &[SlotView]) -> Markup {
+/// Renders recent slot moves. Moves between the same nodes within one second share a row.
+fn moves(user: &ConsoleUser, slots: &[SlotView]) -> Markup {
     let mut moves = BTreeMap::new();
     for (old, new) in slots.iter().flat_map(|it| it.history.iter().zip(it.history.iter().skip(1))) {
         let key = (new.since.get(..19), old.node, new.node, &new.reason);
@@ -124,11 +124,11 @@ fn moves(visitor: &Visitor, slots: &[SlotView]) -> Markup {
     }
     moves.retain(|(_, from, to, _), _| from != to);
     table(
-        "When|Nodes|Why|>Slots",
+        "Time|Nodes|Reason|>Slots",
         "No slot has moved.",
         &html! {
             @for ((_, from, to, reason), (at, count)) in moves.into_iter().rev().take(8) { tr {
-                td { (moment(at, visitor.now())) }
+                td { (timestamp(at, user.now())) }
                 td { (from) " → " (to) }
                 td { (reason.replace('_', " ")) }
                 td.num { (count) }

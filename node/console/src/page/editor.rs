@@ -1,6 +1,7 @@
-//! The editor of the configuration: `plan`, then `apply`.
+//! The configuration editor: `plan`, then `apply`.
 //!
-//! Invariant: what is applied is the text that was planned, and only on top of the version that was edited.
+//! Invariant: only the text that was planned is applied, and only on top of the version that was
+//! edited.
 
 use axum::body::Body;
 use axum::http::Method;
@@ -12,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::action::ConsoleAction;
-use crate::client::{Visitor, decode};
+use crate::client::{ConsoleUser, decode};
 use crate::malformed;
 use crate::text::{visible, with_options};
-use crate::widget::{Tone, card, notice, select, shown, table};
+use crate::widget::{Tone, card, notice, select, render, table};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ConfigDraft {
@@ -38,22 +39,23 @@ impl ConfigDraft {
     }
 }
 
-pub(super) async fn page(visitor: &Visitor) -> Markup {
-    if !visitor.identity.may(&Method::PUT, "/v1/config") {
-        return notice(Tone::Plain, "editing needs the role admin for all tenants", "ask an admin");
+pub(super) async fn page(user: &ConsoleUser) -> Markup {
+    if !user.identity.may(&Method::PUT, "/v1/config") {
+        return notice(Tone::Plain, "editing requires the role admin for all tenants", "contact an admin");
     }
     let times = [("", "never"), ("300", "after 5 minutes"), ("1800", "after 30 minutes")];
-    shown(&visitor.read::<ConfigView>("/v1/config").await, |config| {
+    render(&user.read::<ConfigView>("/v1/config").await, |config| {
         html! { div.columns id={ "editor-" (config.version) } data-keep {
             (card(&format!("Edit version {}", config.version), "config edit", &html! { form data-submit="plan" {
                 input type="hidden" name="version" value=(config.version);
-                // HTML drops a first line break.
+                // HTML drops the first line break in a textarea, so add one to preserve the text's
+                // own.
                 textarea #text name="text" aria-label="Configuration, in TOML" rows="26" spellcheck="false" required {
                     "\n" (config.text)
                 }
                 div.filter {
-                    label { "Why" input name="comment" autocomplete="off"; }
-                    (select("Undo unless confirmed", "confirm_within_s", "", &times))
+                    label { "Comment" input name="comment" autocomplete="off"; }
+                    (select("Roll back unless confirmed", "confirm_within_s", "", &times))
                     button.primary { "Plan" }
                 }
             } }))
@@ -62,22 +64,22 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     })
 }
 
-pub(crate) async fn plan(visitor: Visitor, body: Body) -> Result<Html<String>, Problem> {
-    let (_turn, form) = visitor.form(body).await?;
+pub(crate) async fn plan(user: ConsoleUser, body: Body) -> Result<Html<String>, Problem> {
+    let (_turn, form) = user.form(body).await?;
     let draft: ConfigDraft = serde_urlencoded::from_bytes(&form).map_err(malformed)?;
     let path = format!("/v1/config?dry_run=true&version={}", draft.version);
-    let answer = visitor.client.send(Method::PUT, &path, draft.body()).await;
-    let planned = shown(&answer.and_then(|it| decode::<ConfigChangedView>(&it)), |plan| {
+    let response = user.client.send(Method::PUT, &path, draft.body()).await;
+    let planned = render(&response.and_then(|it| decode::<ConfigChangedView>(&it)), |plan| {
         html! {
-            (table("What would change", "Nothing would change for calls.", &html! {
+            (table("Planned changes", "No changes that affect calls.", &html! {
                 @for change in &plan.changes { tr { td.wrap { (visible(change)) } } }
             }))
             @for warning in &plan.warnings { (notice(Tone::Warn, warning, "")) }
             @if let Some(calls) = plan.rerouted.as_ref().filter(|it| it.calls > 0) { div.more {
-                p { "Of " (calls.calls) " calls of the last hour, " (calls.changed) " would have gone elsewhere." }
+                p { "Of " (calls.calls) " calls in the last hour, " (calls.changed) " would have been routed differently." }
                 @for it in &calls.moves { p { (it.from) " → " (it.to) ": " (it.calls) } }
             } }
-            div.more { (ConsoleAction::Apply(draft).button(&visitor)) }
+            div.more { (ConsoleAction::Apply(draft).button(&user)) }
         }
     });
     Ok(Html(planned.0))

@@ -1,12 +1,12 @@
-//! The ladder diagram of a call. Each row is text over an SVG in percent, so it fits any width, can be searched and
-//! read aloud, and opens to its message.
+//! A call's ladder diagram. Each row is text over an SVG with percentage coordinates, so it fits
+//! any width, is searchable, works with screen readers, and expands to show its message.
 
 use holdline_admin::view::{ParticipantRole, RowKind, TraceRowView, TraceView};
 use maud::{Markup, html};
 
 use crate::widget::Tone;
 
-pub(super) fn picture(trace: &TraceView) -> Markup {
+pub(super) fn diagram(trace: &TraceView) -> Markup {
     html! { div.scroll tabindex="0" { div.ladder.wide[trace.participants.len() > 4] {
         div.rung {
             span.offset { "seconds" }
@@ -40,8 +40,8 @@ fn arrow(trace: &TraceView, row: &TraceRowView, to: usize) -> Markup {
         Some(300..500) => Tone::Warn,
         Some(500..) => Tone::Bad,
     };
-    let label = format!("{}{}", row.text, if row.retransmission { ", again" } else { "" });
-    html! { span.lanes.(tone).again[row.retransmission].request[row.status.is_none()] {
+    let label = format!("{}{}", row.text, if row.retransmission { " (retransmitted)" } else { "" });
+    html! { span.lanes.(tone).retransmitted[row.retransmission].request[row.status.is_none()] {
         svg role="img" aria-label={ (label) " from " (name(trace, row.from)) " to " (name(trace, to)) } {
             (lifelines(trace))
             line.shaft x1=(x(trace, row.from, row.from)) x2=(x(trace, to, to)) y1="22" y2="22" {}
@@ -70,7 +70,7 @@ fn lifelines(trace: &TraceView) -> Markup {
     } }
 }
 
-/// Halfway between two columns' middles.
+/// Returns the x coordinate halfway between the centres of two columns.
 fn x(trace: &TraceView, one: usize, other: usize) -> String {
     format!("{:.1}%", (one + other + 1) as f64 * 50.0 / trace.participants.len() as f64)
 }

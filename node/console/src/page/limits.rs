@@ -1,65 +1,66 @@
-//! Limits: who is held back now, and how classes, buckets and caps stand.
+//! The limits page: who is currently limited, and the usage of classes, per-key limits and
+//! concurrent call limits.
 
 use holdline_admin::view::{BanView, LimitsView, PageView, ProtectionView};
 use maud::{Markup, html};
 
 use crate::action::ConsoleAction;
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{dash, grouped};
-use crate::widget::{Tone, badge, card, moment, notice, shown, table};
+use crate::widget::{Tone, badge, card, timestamp, notice, render, table};
 
-pub(super) async fn page(visitor: &Visitor) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (limits, bans, protection) = tokio::join!(
-        visitor.read::<LimitsView>("/v1/limits"),
-        visitor.read::<PageView<BanView>>("/v1/bans"),
-        visitor.read::<ProtectionView>("/v1/protection"),
+        user.read::<LimitsView>("/v1/limits"),
+        user.read::<PageView<BanView>>("/v1/bans"),
+        user.read::<ProtectionView>("/v1/protection"),
     );
-    shown(&limits, |limits| {
+    render(&limits, |limits| {
         html! {
-            (shown(&protection, |it| html! { @if it.overload.limited {
-                (notice(Tone::Bad, &format!("node {} is overloaded, and refuses some new calls", it.node), "holdline protection"))
+            (render(&protection, |it| html! { @if it.overload.limited {
+                (notice(Tone::Bad, &format!("node {} is overloaded and is rejecting some new calls", it.node), "holdline protection"))
             } }))
-            (card("At their limit now", "limit list", &held_back(visitor, limits)))
-            (card("Classes", "", &classes(visitor, limits)))
+            (card("Currently limited", "limit list", &currently_limited(user, limits)))
+            (card("Classes", "", &classes(user, limits)))
             div.columns {
-                (card("A bucket for each", "", &buckets(limits)))
-                (card("Calls at once", "limit list", &caps(limits)))
+                (card("Per-key limits", "", &buckets(limits)))
+                (card("Concurrent call limits", "limit list", &concurrent(limits)))
             }
-            (card("Bans", "ban list", &shown(&bans, |it| banned(visitor, &it.items))))
+            (card("Bans", "ban list", &render(&bans, |it| banned(user, &it.items))))
         }
     })
 }
 
-fn held_back(visitor: &Visitor, limits: &LimitsView) -> Markup {
+fn currently_limited(user: &ConsoleUser, limits: &LimitsView) -> Markup {
     let is_empty = |tokens: &str| tokens.parse::<f64>().is_ok_and(|it| it < 1.0);
     table(
-        "Who|State|Limit|",
-        "Nobody.",
+        "Key|State|Limit|",
+        "None.",
         &html! {
             @for class in limits.classes.iter().filter(|it| is_empty(&it.tokens) && (it.borrows || !is_empty(&it.size))) { tr {
                 th { "class " (class.name) }
-                td { @if class.parent.is_some() { (badge(Tone::Warn, "must borrow")) } @else { (badge(Tone::Bad, "no tokens")) } }
-                td { (class.assured) ", " (grouped(class.rejected)) " refused so far" }
+                td { @if class.parent.is_some() { (badge(Tone::Warn, "borrowing")) } @else { (badge(Tone::Bad, "no tokens")) } }
+                td { (class.assured) ", " (grouped(class.rejected)) " rejected so far" }
                 td {}
             } }
-            @for each in &limits.per_key { @for bucket in each.emptiest.iter().filter(|it| is_empty(&it.tokens)) { tr {
-                th.number { (each.by) " " (bucket.value) }
+            @for limit in &limits.per_key { @for bucket in limit.emptiest.iter().filter(|it| is_empty(&it.tokens)) { tr {
+                th.number { (limit.by) " " (bucket.value) }
                 td { (badge(Tone::Bad, "no tokens")) }
-                td { (each.name) ": " (each.rate) }
-                td.num { (ConsoleAction::Refill(each.name.clone()).button(visitor)) }
+                td { (limit.name) ": " (limit.rate) }
+                td.num { (ConsoleAction::Refill(limit.name.clone()).button(user)) }
             } } }
-            @for cap in &limits.concurrent { @for full in cap.fullest.iter().filter(|it| it.calls >= cap.calls) { tr {
-                th.number { (cap.by.as_deref().unwrap_or("all")) " " (full.value) }
+            @for limit in &limits.concurrent { @for full in limit.fullest.iter().filter(|it| it.calls >= limit.calls) { tr {
+                th.number { (limit.by.as_deref().unwrap_or("all")) " " (full.value) }
                 td { (badge(Tone::Bad, "full")) }
-                td { (cap.name) ": " (cap.calls) " at once" }
+                td { (limit.name) ": " (limit.calls) " concurrent calls" }
                 td {}
             } } }
         },
     )
 }
 
-fn classes(visitor: &Visitor, limits: &LimitsView) -> Markup {
-    let columns = "Class|Within|>Assured|>Ceiling|Tokens|>Admitted|>Marked|>Refused|";
+fn classes(user: &ConsoleUser, limits: &LimitsView) -> Markup {
+    let columns = "Class|Parent|>Assured|>Ceiling|Tokens|>Admitted|>Marked|>Rejected|";
     table(
         columns,
         NONE,
@@ -70,47 +71,47 @@ fn classes(visitor: &Visitor, limits: &LimitsView) -> Markup {
             td.num { (dash(class.ceiling.as_ref())) }
             td { (gauge(&class.tokens, &class.size)) }
             @for count in [class.admitted, class.marked, class.rejected] { td.num { (grouped(count)) } }
-            td.num { (ConsoleAction::Refill(class.name.clone()).button(visitor)) }
+            td.num { (ConsoleAction::Refill(class.name.clone()).button(user)) }
         } } },
     )
 }
 
 fn buckets(limits: &LimitsView) -> Markup {
     table(
-        "Name|>Rate|Emptiest|Tokens",
+        "Name|>Rate|Lowest bucket|Tokens",
         NONE,
-        &html! { @for each in &limits.per_key { tr {
-            @let emptiest = each.emptiest.first();
-            th { (each.name) }
-            td.num { (each.rate) }
+        &html! { @for limit in &limits.per_key { tr {
+            @let emptiest = limit.emptiest.first();
+            th { (limit.name) }
+            td.num { (limit.rate) }
             td.number { (dash(emptiest.map(|it| &it.value))) }
-            td { (gauge(emptiest.map_or(&each.size, |it| &it.tokens), &each.size)) }
+            td { (gauge(emptiest.map_or(&limit.size, |it| &it.tokens), &limit.size)) }
         } } },
     )
 }
 
-fn caps(limits: &LimitsView) -> Markup {
+fn concurrent(limits: &LimitsView) -> Markup {
     table(
-        "Cap|Fullest|Calls",
+        "Name|Busiest|Calls",
         NONE,
-        &html! { @for cap in &limits.concurrent { tr {
-            @let fullest = cap.fullest.first();
-            th { (cap.name) }
+        &html! { @for limit in &limits.concurrent { tr {
+            @let fullest = limit.fullest.first();
+            th { (limit.name) }
             td.number { (dash(fullest.map(|it| &it.value))) }
-            td { (gauge(&fullest.map_or(0, |it| it.calls).to_string(), &cap.calls.to_string())) }
+            td { (gauge(&fullest.map_or(0, |it| it.calls).to_string(), &limit.calls.to_string())) }
         } } },
     )
 }
 
-fn banned(visitor: &Visitor, bans: &[BanView]) -> Markup {
+fn banned(user: &ConsoleUser, bans: &[BanView]) -> Markup {
     html! {
-        (table("Source|Why|Scope|Until|", "Nobody is banned.", &html! { @for ban in bans.iter().take(BANS) {
+        (table("Source|Reason|Scope|Until|", "No active bans.", &html! { @for ban in bans.iter().take(BANS) {
             tr id={ "ban-" (ban.cidr) } {
                 th { (ban.cidr) }
                 td { (ban.reason) }
                 td { (ban.scope) }
-                td { (moment(&ban.until, visitor.now())) }
-                td.num { (ConsoleAction::LiftBan(ban.cidr.clone()).button(visitor)) }
+                td { (timestamp(&ban.until, user.now())) }
+                td.num { (ConsoleAction::LiftBan(ban.cidr.clone()).button(user)) }
             }
         } }))
         @if bans.len() > BANS { p.more.muted { "And " (bans.len() - BANS) " more." } }
@@ -122,5 +123,5 @@ fn gauge(value: &str, of: &str) -> Markup {
     html! { progress value=(value) max=(of) aria-hidden="true" {} " " (whole) span.muted { " of " (of) } }
 }
 
-const NONE: &str = "None is configured.";
+const NONE: &str = "None configured.";
 const BANS: usize = 100;

@@ -1,38 +1,40 @@
-//! The overview: is everything well, and if not, what now. It reads no personal data, so it may stay on a wall.
+//! The overview page: overall health and next steps. It reads no personal data, so it is safe for a
+//! wall display.
 
 use holdline_admin::Problem;
 use holdline_admin::health::HealthStatus;
 use holdline_admin::view::{AlarmsView, ClusterHealthView, PageView, StatsView, TrunkView};
 use maud::{Markup, html};
 
-use super::{alarms, chart, cluster, figures, trunks};
-use crate::client::Visitor;
+use super::{alarms, chart, cluster, stats, trunks};
+use crate::client::ConsoleUser;
 use crate::text::counted;
-use crate::widget::{Tone, card, failure, notice, shown};
+use crate::widget::{Tone, card, failure, notice, render};
 
-pub(super) async fn page(visitor: &Visitor) -> Markup {
+pub(super) async fn page(user: &ConsoleUser) -> Markup {
     let (health, alarms, stats, trunks) = tokio::join!(
-        visitor.read::<ClusterHealthView>("/v1/cluster/health"),
-        visitor.read::<AlarmsView>("/v1/alarms"),
-        visitor.read::<StatsView>("/v1/stats?since=1h&step=minute"),
-        visitor.read::<PageView<TrunkView>>("/v1/trunks"),
+        user.read::<ClusterHealthView>("/v1/cluster/health"),
+        user.read::<AlarmsView>("/v1/alarms"),
+        user.read::<StatsView>("/v1/stats?since=1h&step=minute"),
+        user.read::<PageView<TrunkView>>("/v1/trunks"),
     );
-    shown(&health, |health| {
+    render(&health, |health| {
         html! {
             (verdict(health, &alarms, trunks.as_ref().map_or(&[], |it| &it.items)))
-            (shown(&stats, |stats| html! {
-                (figures::tiles(stats, "in the last hour"))
+            (render(&stats, |stats| html! {
+                (stats::tiles(stats, "in the last hour"))
                 (card("Calls per minute", "stats --since 1h", &chart::attempts(&stats.total.series)))
             }))
             div.columns {
                 (card("Nodes", "status", &cluster::summary(health)))
-                (card("Trunks", "trunk list", &shown(&trunks, |it| trunks::summary(&it.items))))
+                (card("Trunks", "trunk list", &render(&trunks, |it| trunks::summary(&it.items))))
             }
         }
     })
 }
 
-/// Alarms begin only after a while, so the health of this moment counts, too.
+/// Renders the overall status. Alarms are raised after a delay, so current health reasons are
+/// included too.
 fn verdict(
     health: &ClusterHealthView,
     alarms: &Result<AlarmsView, Problem>,
@@ -42,31 +44,31 @@ fn verdict(
     let reasons =
         health.reasons.iter().map(|it| (tone(it.status), it.detail.clone(), &*it.next_step));
     let mut findings: Vec<_> = reasons.collect();
-    // Without a majority, alarms only repeat what health says.
-    let is_cut_off = health.reasons.iter().any(|it| it.code == "no_quorum");
-    for alarm in raised.iter().filter(|_| !is_cut_off) {
+    // Without a quorum, the alarms only repeat the health reasons.
+    let lacks_quorum = health.reasons.iter().any(|it| it.code == "no_quorum");
+    for alarm in raised.iter().filter(|_| !lacks_quorum) {
         findings.retain(|(_, what, _)| *what != alarm.cause);
         findings.push((alarms::tone(alarm), alarm.cause.clone(), &alarm.next_step));
     }
     for trunk in trunks.iter().filter(|it| it.state == "down") {
         if !raised.iter().any(|alarm| alarm.subject == trunk.name) {
-            let what = format!("trunk {} fails, and gets no calls", trunk.name);
-            findings.push((Tone::Warn, what, "look at its answers under Trunks"));
+            let what = format!("trunk {} is down and receives no calls", trunk.name);
+            findings.push((Tone::Warn, what, "check its responses on the Trunks page"));
         }
     }
     findings.sort_by_key(|(tone, ..)| std::cmp::Reverse(*tone));
     let (worst, words) = match findings.first() {
-        _ if health.status == HealthStatus::Red => (Tone::Bad, "Some or all calls are not served"),
-        Some((Tone::Bad, ..)) => (Tone::Bad, "Something needs you now"),
-        None if alarms.is_ok() => (Tone::Good, "All is well"),
-        Some(_) | None => (Tone::Warn, "Calls are served, but take a look"),
+        _ if health.status == HealthStatus::Red => (Tone::Bad, "Some or all calls are not being served"),
+        Some((Tone::Bad, ..)) => (Tone::Bad, "Immediate action required"),
+        None if alarms.is_ok() => (Tone::Good, "Healthy"),
+        Some(_) | None => (Tone::Warn, "Calls are being served, but attention is needed"),
     };
     html! { section.verdict.(worst) {
         h2 aria-live="polite" { (words) }
         p.muted {
             "Cluster " b { (health.cluster) } ": " (health.members.iter().filter(|it| it.alive).count())
-            " of " (counted(health.members.len(), "node")) " up, and "
-            @if health.failure_tolerance == 0 { "none" } @else { (health.failure_tolerance) } " may fail. "
+            " of " (counted(health.members.len(), "node")) " up, failure tolerance "
+            (health.failure_tolerance) ". "
             @if !raised.is_empty() { a href="#/alarms" { (counted(raised.len(), "alarm")) } }
         }
         @for (tone, what, next_step) in findings.iter().take(FINDINGS) { (notice(*tone, what, next_step)) }

@@ -1,22 +1,22 @@
-//! Trunks: whether calls are sent to them, their figures, and those that have broken away.
+//! The trunks page: state, statistics and anomalies.
 
 use holdline_admin::view::{PageView, StatsComparisonView, StatsView, TrunkView};
 use maud::{Markup, html};
 
-use super::figures;
+use super::stats;
 use crate::action::ConsoleAction;
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{dash, grouped, with_query};
-use crate::widget::{Tone, badge, card, failure, notice, shown, table};
+use crate::widget::{Tone, badge, card, failure, notice, render, table};
 
-pub(super) async fn page(visitor: &Visitor) -> Markup {
-    let is_tenant = visitor.identity.tenant.is_some();
+pub(super) async fn page(user: &ConsoleUser) -> Markup {
+    let is_tenant = user.identity.tenant.is_some();
     let (by, side) = if is_tenant { ("trunk_in", "from") } else { ("trunk", "to") };
     let path = format!("/v1/stats?by={by}&since=1h&limit=1000");
     let (trunks, stats, compared) = tokio::join!(
-        visitor.read::<PageView<TrunkView>>("/v1/trunks"),
-        visitor.read::<StatsView>(&path),
-        visitor.part::<StatsComparisonView>("/v1/stats/compare"),
+        user.read::<PageView<TrunkView>>("/v1/trunks"),
+        user.read::<StatsView>(&path),
+        user.part::<StatsComparisonView>("/v1/stats/compare"),
     );
     let of = |name: &str| {
         let mut rows = stats.as_ref().ok()?.rows.iter();
@@ -24,8 +24,8 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
             [&it.subject.trunk, &it.subject.trunk_in].iter().any(|it| it.as_deref() == Some(name))
         })
     };
-    let columns = format!("Trunk|State|>Latency|>Up|{}|", figures::COLUMNS);
-    let list = shown(&trunks, |trunks| {
+    let columns = format!("Trunk|State|>Latency|>Active|{}|", stats::COLUMNS);
+    let list = render(&trunks, |trunks| {
         table(
             &columns,
             NONE,
@@ -38,8 +38,8 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
                     }
                     td { (state(trunk)) @if let Some(why) = &trunk.lookup_error { small.wrap { (why) } } }
                     (load(trunk))
-                    (figures::cells(of(&trunk.name).map(|it| &it.stats)))
-                    td.num { (action(trunk.name.clone()).button(visitor)) }
+                    (stats::cells(of(&trunk.name).map(|it| &it.stats)))
+                    td.num { (action(trunk.name.clone()).button(user)) }
                 }
             } },
         )
@@ -47,23 +47,23 @@ pub(super) async fn page(visitor: &Visitor) -> Markup {
     html! {
         @if let Err(problem) = &stats { (failure(problem)) }
         @if let Ok(StatsView { incomplete: Some(why), .. }) = &stats { (notice(Tone::Warn, why, "")) }
-        @if let Some(compared) = &compared { (shown(compared, |it| html! {
+        @if let Some(compared) = &compared { (render(compared, |it| html! {
             @for broken in it.anomalies.iter().take(8) { (notice(Tone::Warn, &broken.summary, "holdline stats compare")) }
         })) }
         div #trunks {
-            (card(&format!("Trunks, and the last hour's calls {side} them"), &format!("stats --by {by} --since 1h"), &list))
+            (card(&format!("Trunks, with calls {side} them in the last hour"), &format!("stats --by {by} --since 1h"), &list))
         }
-        p { a href="#/figures?by=trunk_in" { "Figures of the calls that come from them" } }
+        p { a href="#/stats?by=trunk_in" { "Statistics for inbound calls" } }
     }
 }
 
-/// Those that are not well first.
+/// Renders up to eight trunks, unhealthy ones first.
 pub(super) fn summary(trunks: &[TrunkView]) -> Markup {
     let mut first: Vec<_> = trunks.iter().collect();
-    first.sort_by_key(|it| std::cmp::Reverse(standing(it).0));
+    first.sort_by_key(|it| std::cmp::Reverse(status(it).0));
     first.truncate(8);
     html! {
-        (table("Trunk|State|>Latency|>Calls to it", NONE, &html! { @for trunk in &first {
+        (table("Trunk|State|>Latency|>Active calls", NONE, &html! { @for trunk in &first {
             tr { th { (link(trunk)) } td { (state(trunk)) } (load(trunk)) }
         } }))
         @if first.len() < trunks.len() { a.more href="#/trunks" { "All " (trunks.len()) } }
@@ -71,7 +71,7 @@ pub(super) fn summary(trunks: &[TrunkView]) -> Markup {
 }
 
 fn link(trunk: &TrunkView) -> Markup {
-    html! { a href=(with_query("#/figures", &[("trunk", &trunk.name)])) { (trunk.name) } }
+    html! { a href=(with_query("#/stats", &[("trunk", &trunk.name)])) { (trunk.name) } }
 }
 
 fn load(trunk: &TrunkView) -> Markup {
@@ -82,11 +82,11 @@ fn load(trunk: &TrunkView) -> Markup {
 }
 
 fn state(trunk: &TrunkView) -> Markup {
-    let (tone, word) = standing(trunk);
+    let (tone, word) = status(trunk);
     badge(tone, word)
 }
 
-fn standing(trunk: &TrunkView) -> (Tone, &str) {
+fn status(trunk: &TrunkView) -> (Tone, &str) {
     match (&*trunk.state, &*trunk.reachability) {
         ("down", _) => (Tone::Bad, "down"),
         ("up", _) if trunk.lookup_error.is_some() => (Tone::Bad, "not resolved"),
@@ -95,4 +95,4 @@ fn standing(trunk: &TrunkView) -> (Tone, &str) {
     }
 }
 
-const NONE: &str = "No trunk is configured.";
+const NONE: &str = "No trunks are configured.";

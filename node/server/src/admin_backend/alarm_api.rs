@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdline_admin::alarm::NodeReport;
-use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterFacts};
+use holdline_admin::cluster_api::{AlarmApi, ClusterApiError, ClusterStatus};
 use holdline_model::alarm::{AlarmCommand, AlarmEvent, AlarmTable};
 use holdline_model::Command;
 
@@ -23,7 +23,7 @@ impl AlarmApi for NodeApi {
         Ok(found.await?.into_iter().map(|(_, event)| event).collect())
     }
 
-    fn quick_facts(&self) -> ClusterFacts {
+    fn quick_status(&self) -> ClusterStatus {
         self.facts_without_calls()
     }
 

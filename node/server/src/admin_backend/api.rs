@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{
-    CallQuery, ClusterApi, ClusterApiError, ClusterFacts, LimitFacts, ListenerFacts, LocalFacts,
-    MemberFacts, NodeCertificate, Page, TrunkFacts,
+    CallQuery, ClusterApi, ClusterApiError, ClusterStatus, LimitStatus, ListenerStatus, LocalStatus,
+    MemberStatus, NodeCertificate, Page, TrunkStatus,
 };
 use holdline_cluster::forward::{Forwarder, HangUpOutcome, PeerRequests as _};
 use holdline_cluster::gossip::{ClusterView, NodeTexts};
@@ -85,11 +85,11 @@ pub(crate) struct NodeApi {
 
 #[async_trait]
 impl ClusterApi for NodeApi {
-    fn local(&self) -> LocalFacts {
+    fn local(&self) -> LocalStatus {
         let status = self.raft.status();
         let progress = *self.progress.borrow();
         let committed = status.committed.unwrap_or(0);
-        LocalFacts {
+        LocalStatus {
             node: self.me,
             leader: status.leader,
             term: status.term,
@@ -117,7 +117,7 @@ impl ClusterApi for NodeApi {
         }
     }
 
-    async fn cluster(&self) -> Result<ClusterFacts, ClusterApiError> {
+    async fn cluster(&self) -> Result<ClusterStatus, ClusterApiError> {
         let counts = self.read(|state| state.count_calls()).await?;
         let (mut facts, slots) = (self.facts_without_calls(), self.state.slots());
         for member in &mut facts.members {
@@ -192,7 +192,7 @@ impl ClusterApi for NodeApi {
             HangUpOutcome::HungUp | HangUpOutcome::AlreadyOver => Ok(()),
             HangUpOutcome::NotFound => Err(ClusterApiError::UnknownCall(call)),
             HangUpOutcome::Moved(owner) => Err(ClusterApiError::OwnerUnreachable { call, owner }),
-            HangUpOutcome::Unavailable => Err(ClusterApiError::NoMajority),
+            HangUpOutcome::Unavailable => Err(ClusterApiError::NoQuorum),
         }
     }
 
@@ -236,7 +236,7 @@ impl ClusterApi for NodeApi {
         self.end_bindings(aor, key).await
     }
 
-    async fn limits(&self) -> Result<LimitFacts, ClusterApiError> {
+    async fn limits(&self) -> Result<LimitStatus, ClusterApiError> {
         self.limit_facts().await
     }
 
@@ -268,11 +268,11 @@ impl ClusterApi for NodeApi {
         }
     }
 
-    async fn trunks(&self) -> Result<Vec<TrunkFacts>, ClusterApiError> {
+    async fn trunks(&self) -> Result<Vec<TrunkStatus>, ClusterApiError> {
         let view = Arc::clone(&self.trunk_view.borrow());
         let disabled = self.state.disabled_trunks();
         let config = Arc::clone(&self.config.borrow());
-        let facts = config.shared.trunks.iter().map(|trunk| TrunkFacts {
+        let facts = config.shared.trunks.iter().map(|trunk| TrunkStatus {
             name: trunk.name.clone(),
             tenant: trunk.tenant.clone(),
             address: trunk.next().0.to_string(),
@@ -284,7 +284,7 @@ impl ClusterApi for NodeApi {
         Ok(facts.collect())
     }
 
-    fn listeners(&self) -> Vec<ListenerFacts> {
+    fn listeners(&self) -> Vec<ListenerStatus> {
         let table = self.table.load();
         let open = self.ports.streams().map(Streams::connections);
         let of_home = |(home, listeners): (NodeId, &[Listener])| {
@@ -293,7 +293,7 @@ impl ClusterApi for NodeApi {
                 let is_open_here = self.ports.is_open(transport, addr);
                 let count = Transport::ALL.iter().position(|each| *each == transport);
                 let count = count.and_then(|at| open.as_ref()?.get(at).copied());
-                ListenerFacts {
+                ListenerStatus {
                     listener: *listener,
                     home,
                     owner: table.holder_of(addr),
@@ -313,7 +313,7 @@ impl ClusterApi for NodeApi {
             let all = facts.map(move |facts| NodeCertificate {
                 path: path.clone(),
                 trunk: trunk.clone(),
-                facts,
+                contents: facts,
             });
             all.collect::<Vec<_>>()
         };
@@ -333,13 +333,13 @@ impl ClusterApi for NodeApi {
 
 impl NodeApi {
     /// The whole cluster from memory: no calls are counted.
-    pub(crate) fn facts_without_calls(&self) -> ClusterFacts {
+    pub(crate) fn facts_without_calls(&self) -> ClusterStatus {
         let (status, slots) = (self.raft.status(), self.state.slots());
         let (presence, now) = (self.presence(), self.clock.now());
         let ours = self.state.node(self.me);
         let safe = self.safe(&status);
         let reads = formats::readers(&status.members, &self.state, &self.view.borrow());
-        let member = |(node, member): (&NodeId, &holdline_raft::Member)| MemberFacts {
+        let member = |(node, member): (&NodeId, &holdline_raft::Member)| MemberStatus {
             node: *node,
             pop: member.pop.clone(),
             voter: status.voters.contains(node),
@@ -360,7 +360,7 @@ impl NodeApi {
             calls: 0,
         };
         let members = status.members.iter().map(member).collect();
-        ClusterFacts {
+        ClusterStatus {
             cluster: self.cluster.clone(),
             format: self.state.format(),
             served_by: self.me,
@@ -373,7 +373,7 @@ impl NodeApi {
             configured: self.state.config().is_some(),
             slots: slots.len(),
             members,
-            refused_moves: self.refused.borrow().clone(),
+            rejected_moves: self.refused.borrow().clone(),
             roster: self.state.cluster().map(|record| record.roster).unwrap_or_default(),
             round_trips: round_trips::matrix(
                 self.me,
@@ -399,7 +399,7 @@ impl NodeApi {
         match self.commit(command).await?.entry() {
             Some(Ok(index)) => Ok(index),
             Some(Err(Rejection::UnknownNode { node })) => Err(ClusterApiError::UnknownNode(node)),
-            Some(Err(_)) | None => Err(ClusterApiError::NoMajority),
+            Some(Err(_)) | None => Err(ClusterApiError::NoQuorum),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use async_trait::async_trait;
-use holdline_admin::cluster_api::{BanRequest, ClusterApiError, ProtectionApi, ProtectionFacts};
+use holdline_admin::cluster_api::{BanRequest, ClusterApiError, ProtectionApi, ProtectionStatus};
 use holdline_call::Allowed;
 use holdline_guard::Ban;
 use holdline_guard::{TopDimension, TopList};
@@ -16,11 +16,11 @@ use crate::protect::ban_sync::BanNews;
 
 #[async_trait]
 impl ProtectionApi for NodeApi {
-    fn protection(&self) -> ProtectionFacts {
+    fn protection(&self) -> ProtectionStatus {
         let (sources, max_sources) = self.protection.sources();
         let now = self.clock.now();
         let (overload, load) = self.protection.overload();
-        ProtectionFacts {
+        ProtectionStatus {
             node: self.me,
             now,
             overload,

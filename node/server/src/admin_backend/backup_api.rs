@@ -39,7 +39,7 @@ impl BackupApi for NodeApi {
                     return;
                 }
                 Ok(Err(BackupError::Lacking(gap))) => CdrReadError::Lacking(gap).into(),
-                Ok(Err(BackupError::NoState)) => ClusterApiError::NoMajority,
+                Ok(Err(BackupError::NoState)) => ClusterApiError::NoQuorum,
                 Ok(Err(error)) => ClusterApiError::Unreadable(Box::new(error)),
                 Err(_) => ClusterApiError::Stopping,
             };

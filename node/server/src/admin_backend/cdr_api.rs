@@ -74,6 +74,6 @@ fn told(error: PurgeError) -> ClusterApiError {
         PurgeError::Propose(ProposeError::Undecided(_)) | PurgeError::Unknown => {
             ClusterApiError::Undecided
         }
-        PurgeError::Rejected(rejection) => ClusterApiError::Refused(rejection),
+        PurgeError::Rejected(rejection) => ClusterApiError::Rejected(rejection),
     }
 }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::{
-    ClusterApiError, ConfigApi, ConfigChange, ConfigFacts, ConfigOutcome, ConsistencyApi as _,
+    ClusterApiError, ConfigApi, ConfigChange, ConfigRevision, ConfigOutcome, ConsistencyApi as _,
 };
 use holdline_cluster::forward::QueryRejection;
 use holdline_config::ConfigHistory;
@@ -21,16 +21,16 @@ use crate::active_config::{ActiveConfig, in_force};
 
 #[async_trait]
 impl ConfigApi for NodeApi {
-    async fn configs(&self) -> Result<Vec<ConfigFacts>, ClusterApiError> {
+    async fn configs(&self) -> Result<Vec<ConfigRevision>, ClusterApiError> {
         let history = self.config_history();
-        self.read(move |_| ConfigFacts::all(&history)).await
+        self.read(move |_| ConfigRevision::all(&history)).await
     }
 
-    async fn config(&self) -> Result<ConfigFacts, ClusterApiError> {
+    async fn config(&self) -> Result<ConfigRevision, ClusterApiError> {
         let history = self.config_history();
         // What else is shown beside it, a trunk's state for one, is not older.
         in_force(&self.config, history.current(), IN_FORCE_WITHIN).await;
-        self.read(move |_| ConfigFacts::of(&history, history.current())).await
+        self.read(move |_| ConfigRevision::of(&history, history.current())).await
     }
 
     async fn config_diff(
@@ -81,14 +81,14 @@ impl NodeApi {
         change: ConfigChange,
         history: ConfigHistory,
     ) -> Result<Option<ConfigOutcome>, ClusterApiError> {
-        let (pop, at, is_trial) = (self.pop.clone(), self.clock.now(), change.is_trial);
+        let (pop, at, dry_run) = (self.pop.clone(), self.clock.now(), change.dry_run);
         let current = history.current();
         let kept: Vec<_> =
             history.versions.last().iter().flat_map(|it| RatesId::named_in(&it.text)).collect();
         let (mut outcome, plan) = self
             .read(move |_| change.plan(&history, &pop, at).map(|(it, plan)| (it, Box::new(plan))))
             .await?;
-        if is_trial {
+        if dry_run {
             let routing = self.planned_routing(plan.shared.clone()).await?;
             self.count_rerouted(routing, &mut outcome).await;
         }
@@ -99,7 +99,7 @@ impl NodeApi {
             let Some(index) = self.commit_config(plan.command).await? else { return Ok(None) };
             outcome.index = Some(index);
         }
-        if !is_trial {
+        if !dry_run {
             outcome.nodes_behind = self.nodes_behind(outcome.version).await;
         }
         Ok(Some(outcome))
@@ -108,7 +108,7 @@ impl NodeApi {
     async fn commit_config(&self, set: SetConfig) -> Result<Option<u64>, ClusterApiError> {
         let ours = set.config.clone();
         match self.committed(&Command::SetConfig(Box::new(set))).await {
-            Err(ClusterApiError::Refused(Rejection::ConfigVersion { .. })) => {
+            Err(ClusterApiError::Rejected(Rejection::ConfigVersion { .. })) => {
                 // It may have been proposed twice, and have met itself.
                 self.linearize().await.map_err(|_| ClusterApiError::Undecided)?;
                 let is_there = self.state.configs().iter().any(|kept| **kept == ours);

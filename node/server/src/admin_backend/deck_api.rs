@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{
-    ActiveDecks, ClusterApiError, DeckApi, DeckFacts, DeckUpload, ImportedRates,
+    ActiveDecks, ClusterApiError, DeckApi, ActiveDeck, DeckUpload, ImportedRates,
 };
 use holdline_config::{DeckConfig, SharedConfig};
 use holdline_deck::ImportError;
@@ -24,7 +24,7 @@ impl DeckApi for NodeApi {
         let active = active.map_err(|_| ClusterApiError::Stopping)?;
         let facts = |config: &DeckConfig| {
             let table = active.tables.get(&config.name).cloned().unwrap_or_default();
-            DeckFacts { config: config.clone(), table }
+            ActiveDeck { config: config.clone(), table }
         };
         let decks = active.shared.decks.iter().map(facts).collect();
         Ok(ActiveDecks { version: active.version, now: self.clock.now(), decks })
@@ -102,8 +102,8 @@ impl NodeApi {
             Err(ClusterApiError::Undecided) => self.commit(&command).await,
             reply => reply,
         };
-        let entry = reply?.entry().ok_or(ClusterApiError::NoMajority)?;
-        entry.map(drop).map_err(ClusterApiError::Refused)
+        let entry = reply?.entry().ok_or(ClusterApiError::NoQuorum)?;
+        entry.map(drop).map_err(ClusterApiError::Rejected)
     }
 
     fn newest_version(&self) -> u64 {
@@ -115,7 +115,7 @@ impl From<RatesError> for ClusterApiError {
     fn from(error: RatesError) -> Self {
         match error {
             RatesError::Missing(id) | RatesError::Damaged(id, _) => {
-                Self::Refused(Rejection::UnknownRates(id))
+                Self::Rejected(Rejection::UnknownRates(id))
             }
             RatesError::State(error) => error.into(),
         }

@@ -1,14 +1,14 @@
 //! The limits for the admin API: reads from this node's copy, changes as entries of the log.
 
-use holdline_admin::cluster_api::{ClusterApiError, LimitFacts};
+use holdline_admin::cluster_api::{ClusterApiError, LimitStatus};
 use holdline_model::{Command, Name, ResetLimits};
 
 use super::api::NodeApi;
 
 impl NodeApi {
-    pub(crate) async fn limit_facts(&self) -> Result<LimitFacts, ClusterApiError> {
+    pub(crate) async fn limit_facts(&self) -> Result<LimitStatus, ClusterApiError> {
         self.read(|state| {
-            state.limits(|table| LimitFacts {
+            state.limits(|table| LimitStatus {
                 settings: table.settings().clone(),
                 view: table.view(),
             })

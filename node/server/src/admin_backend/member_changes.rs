@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdline_admin::cluster_api::ChangeFacts;
+use holdline_admin::cluster_api::MemberChangeStatus;
 use holdline_model::Millis;
 use holdline_raft::{ChangeError, ChangedMembership, MemberChange};
 use parking_lot::Mutex;
 
 /// The latest of them. Clones share them. A field lock.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, ChangeFacts)>>>);
+pub(crate) struct MemberChanges(Arc<Mutex<VecDeque<(u64, MemberChangeStatus)>>>);
 
 impl MemberChanges {
     /// Notes that a change was asked for; its number.
@@ -20,7 +20,7 @@ impl MemberChanges {
         if known.len() >= REMEMBERED {
             known.pop_front();
         }
-        let facts = ChangeFacts { at, change: change.to_string(), outcome: "in progress".to_owned() };
+        let facts = MemberChangeStatus { at, change: change.to_string(), outcome: "in progress".to_owned() };
         known.push_back((number, facts));
         number
     }
@@ -37,7 +37,7 @@ impl MemberChanges {
         }
     }
 
-    pub(crate) fn all(&self) -> Vec<ChangeFacts> {
+    pub(crate) fn all(&self) -> Vec<MemberChangeStatus> {
         self.0.lock().iter().map(|(_, facts)| facts.clone()).collect()
     }
 }

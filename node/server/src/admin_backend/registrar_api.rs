@@ -58,14 +58,14 @@ impl NodeApi {
             | Reply::Admitted(_)
             | Reply::Refused(_)
             | Reply::Leased(_)
-            | Reply::Node(_) => Err(ClusterApiError::NoMajority),
+            | Reply::Node(_) => Err(ClusterApiError::NoQuorum),
         }
     }
 
     async fn index_of(&self, command: &Command) -> Result<u64, ClusterApiError> {
         self.committed(command).await.map_err(|error| match error {
-            ClusterApiError::Refused(Rejection::UnknownUser) => ClusterApiError::UnknownUser,
-            ClusterApiError::Refused(Rejection::UserExists) => ClusterApiError::UserExists,
+            ClusterApiError::Rejected(Rejection::UnknownUser) => ClusterApiError::UnknownUser,
+            ClusterApiError::Rejected(Rejection::UserExists) => ClusterApiError::UserExists,
             error => error,
         })
     }
@@ -82,8 +82,8 @@ impl NodeApi {
 
     /// Commits a change whose reply is its place in the log, and waits until this node has applied it.
     pub(crate) async fn committed(&self, command: &Command) -> Result<u64, ClusterApiError> {
-        let entry = self.commit(command).await?.entry().ok_or(ClusterApiError::NoMajority)?;
-        let index = entry.map_err(ClusterApiError::Refused)?;
+        let entry = self.commit(command).await?.entry().ok_or(ClusterApiError::NoQuorum)?;
+        let index = entry.map_err(ClusterApiError::Rejected)?;
         self.apply_up_to(index).await;
         Ok(index)
     }

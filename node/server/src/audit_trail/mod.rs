@@ -85,7 +85,7 @@ impl AuditTrail {
         let mut progress = self.progress.subscribe();
         let wanted = progress.borrow().spooled;
         let waited = timeout(COMMIT_WITHIN, progress.wait_for(|it| it.committed >= wanted)).await;
-        waited.map(drop).map_err(|_| ClusterApiError::NoMajority)
+        waited.map(drop).map_err(|_| ClusterApiError::NoQuorum)
     }
 
     fn push(&self, spool: &mut AuditSpool, event: AuditEvent) -> Result<(), ClusterApiError> {

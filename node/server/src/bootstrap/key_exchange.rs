@@ -11,7 +11,7 @@ use std::io;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
-use holdline_admin::cluster_api::{ClusterApiError, KeyApi, KeyError, KeyFacts};
+use holdline_admin::cluster_api::{ClusterApiError, KeyApi, KeyError, KeyStatus};
 use holdline_cluster::forward::{QueryRejection, Forwarder};
 use holdline_config::ClusterKey;
 use holdline_model::{Certified, NodeId};
@@ -179,17 +179,17 @@ impl KeyExchange {
 
 #[async_trait]
 impl KeyApi for NodeApi {
-    fn cluster_key(&self) -> KeyFacts {
+    fn cluster_key(&self) -> KeyStatus {
         let keys = &self.peer_service.keys;
         let pending_nodes = keys.pending_nodes.borrow().clone();
         let RingFacts { spoken, taken } = keys.keyring.ring().said();
-        KeyFacts { spoken, taken, pending_nodes }
+        KeyStatus { active: spoken, accepted: taken, pending_nodes }
     }
 
-    async fn exchange_key(&self) -> Result<(), ClusterApiError> {
+    async fn rotate_key(&self) -> Result<(), ClusterApiError> {
         let keys = &self.peer_service.keys;
         if !self.raft.lease().is_valid(self.clock.monotonic()) {
-            return Err(ClusterApiError::NoMajority);
+            return Err(ClusterApiError::NoQuorum);
         }
         if keys.keyring.ring().is_changing() {
             return Err(KeyError::Changing.into());

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdline_admin::cluster_api::TimesFacts;
+use holdline_admin::cluster_api::TimerTuning;
 use holdline_config::Config;
 use holdline_model::Millis;
 use holdline_raft::RaftTuning;
@@ -83,8 +83,8 @@ impl RaftTiming {
     }
 
     /// What the times in force fit, and whether the next start takes times that fit what is measured.
-    pub(crate) const fn facts(&self) -> TimesFacts {
-        TimesFacts { fit: self.in_force, adapt: self.adapts.is_some() }
+    pub(crate) const fn facts(&self) -> TimerTuning {
+        TimerTuning { fit: self.in_force, adapt: self.adapts.is_some() }
     }
 
     /// Keeps what was measured for the next start, if times that fit it differ from those that were

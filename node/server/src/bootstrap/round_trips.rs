@@ -60,7 +60,7 @@ pub(crate) async fn tell(mut teller: RttReporter, stop: CancellationToken) {
 /// Warns if this node's times do not fit voters that are so far apart; says whether it did.
 fn warn_of(fit: &RaftTiming, farthest: RoundTrip) -> bool {
     let times = fit.facts();
-    let Some(apart_ms) = times.are_short_of(farthest) else { return false };
+    let Some(apart_ms) = times.exceeded_by(farthest) else { return false };
     let RoundTrip { from, to, .. } = farthest;
     let (fit_ms, remedy) = (times.fit.as_millis(), times.remedy(apart_ms, "this node"));
     warn!(

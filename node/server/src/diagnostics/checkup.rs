@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::{join, join_all};
 use holdline_admin::ClusterApi as _;
-use holdline_admin::cluster_api::{Checkup, ListenerFacts, TrunkFacts};
+use holdline_admin::cluster_api::{Checkup, ListenerStatus, TrunkStatus};
 use holdline_admin::view::{FindingView, TrunkView};
 use holdline_config::FloatingConfig;
 use holdline_model::{Listener, Transport};
@@ -44,7 +44,7 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     let members = api.raft.status().members;
     let mtu = members.iter().filter_map(|(node, it)| Some((node.0, path_mtu(it.rpc).ok()?)));
     let ours = api.certificates().into_iter().find(|it| it.trunk.is_none());
-    let names = ours.map(|it| [it.facts.names, it.facts.sip_domains].concat());
+    let names = ours.map(|it| [it.contents.names, it.contents.sip_domains].concat());
     let certified = takes_calls.then(|| names.unwrap_or_default());
     Checkup { findings, mtu: mtu.collect(), certified }
 }
@@ -58,7 +58,7 @@ fn clock(ahead_ms: i64) -> Option<FindingView> {
 }
 
 /// Whether a listener answers from here. Over UDP a refusal is an answer, too.
-async fn port(facts: &ListenerFacts) -> Option<FindingView> {
+async fn port(facts: &ListenerStatus) -> Option<FindingView> {
     let (Listener { transport, addr, .. }, holder) = (facts.listener, facts.owner?);
     let probe = async {
         match transport {
@@ -129,7 +129,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
 }
 
 /// Whether a trunk's name leads somewhere, and an INVITE gets there in one piece.
-fn trunk(facts: &TrunkFacts, transport: Transport) -> Option<FindingView> {
+fn trunk(facts: &TrunkStatus, transport: Transport) -> Option<FindingView> {
     let TrunkView { name, address, resolves_to, lookup_error, .. } = facts.into();
     if let Some(error) = lookup_error {
         let next_step =
@@ -229,7 +229,7 @@ mod tests {
         let filtered = UdpSocket::bind("127.0.0.1:0").unwrap();
         let (addr, home) = (filtered.local_addr().unwrap(), NodeId(2));
         let listener = Listener { transport: Transport::Udp, addr, advertised: None };
-        let facts = ListenerFacts {
+        let facts = ListenerStatus {
             listener,
             home,
             owner: Some(home),

@@ -6,13 +6,13 @@ use holdline_model::NodeId;
 use holdline_routing::{TrunkState, TrunkHealth, Reachability, TrunkTrials};
 
 use super::*;
-use crate::cluster_api::{ClusterFacts, LocalFacts, LostMessages, TrunkFacts};
+use crate::cluster_api::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
 use crate::fake;
 
-type Trouble = fn(&mut ClusterFacts, &mut LocalFacts, &mut NodeVitals);
+type Trouble = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
 
 fn observed(trouble: Trouble) -> Observation {
-    let (mut facts, mut local) = (fake::cluster_facts(), fake::local_facts());
+    let (mut facts, mut local) = (fake::cluster_status(), fake::local_status());
     let (mut vitals, table) = (NodeVitals::default(), AlarmTable::default());
     trouble(&mut facts, &mut local, &mut vitals);
     let report = NodeReport::new((&facts, &local), &vitals, &[], &table);
@@ -31,7 +31,7 @@ fn each_trouble_is_found_with_its_subject() {
         (|it, _, _| it.members[1].lost = Some(LostMessages::Rpc), "rpc_unreachable node-2"),
         (|it, _, _| it.members[1].lost = Some(LostMessages::Gossip), "gossip_unreachable node-2"),
         (|it, _, _| it.members[1].record.as_mut().unwrap().version.push('1'), "version_mismatch cluster"),
-        (|it, _, _| it.refused_moves = Some(String::new()), "slot_moves_rejected cluster"),
+        (|it, _, _| it.rejected_moves = Some(String::new()), "slot_moves_rejected cluster"),
         (|it, _, _| it.slots += 1, "slots_orphaned cluster"),
         (|_, it, _| it.disk_protected = true, "disk_full node-1"),
         (|_, it, _| it.addresses_missing = 1, "virtual_ip_unavailable node-1"),
@@ -74,7 +74,7 @@ fn a_silent_node_and_a_value_near_its_threshold_are_not_well() {
 
 #[test]
 fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
-    let (mut leader, facts) = (SteadyLeader::default(), fake::cluster_facts());
+    let (mut leader, facts) = (SteadyLeader::default(), fake::cluster_status());
     leader.sees(11, &wrong(TrunkDown, "a"));
     let table = leader.state.table();
     let report = |state: &str| {
@@ -86,7 +86,7 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
             _ => TrunkState::Up,
         };
         let (reachability, latency_ms) = (Reachability::Reachable, (word == "heard").then_some(5));
-        let trunk = TrunkFacts {
+        let trunk = TrunkStatus {
             name: if word == "gone" { "b" } else { "a" }.into(),
             tenant: "t".into(),
             address: String::new(),
@@ -104,7 +104,7 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
         };
         let mut facts = facts.clone();
         facts.members[0].pop = pop.into();
-        NodeReport::new((&facts, &fake::local_facts()), &NodeVitals::default(), &[trunk], &table)
+        NodeReport::new((&facts, &fake::local_status()), &NodeVitals::default(), &[trunk], &table)
     };
     for (nodes, is_well) in [
         ("heard heard shut", false),

@@ -1,5 +1,6 @@
-//! Trunks, groups, routes, tenants and domains, one by one. Each change is a new version of the configuration that all
-//! nodes share, made from the one in force. Their keys are those of the document, and not known here.
+//! Endpoints for single configuration resources, such as trunks and routes. Each change edits the
+//! active configuration and creates a new version. The keys are validated by `holdline_config`, not
+//! here.
 
 use std::collections::BTreeMap;
 
@@ -16,24 +17,27 @@ use super::config_change::{ChangeRequest, ConfigHeaders, ConfigQuery, Tagged, ta
 use crate::cluster_api::{ClusterApiError, NewConfig};
 use crate::params::{PathParams, RequestBody};
 use crate::problem::kind::{
-    BadRequest, ConfigChanged, ExistsAlready, FaultyConfig, Lockout, NotFound, PreconditionFailed,
-    StillNeeded,
+    BadRequest, ConfigChanged, AlreadyExists, InvalidConfig, Lockout, NotFound, PreconditionFailed,
+    InUse,
 };
 use crate::view::PageView;
 use crate::{AdminOptions, Problem};
 
-/// A thing of the configuration.
+/// A resource of the configuration, such as a route.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ResourceView {
-    /// Its name; of a route without one the prefix, `any` for every number.
+    /// The name. An unnamed route is identified by its prefix, or by `any` if the prefix is empty.
     pub name: String,
-    /// Its keys, as PUT takes them; secrets read `<unchanged>`, and stay when they are sent back so.
+    /// The keys, in the form that PUT accepts. Secrets appear as `<unchanged>`, and keep their
+    /// value if sent back that way.
     #[schema(value_type = Object)]
     pub config: toml::Table,
 }
 
-/// The endpoints of one kind: its section, path and examples; the ids of its changes; path and ids of its reads.
-macro_rules! things {
+/// Defines the endpoints of one kind of resource. Arguments: section, path and examples; the
+/// operation ids of PUT, PATCH and DELETE; optionally the list path and the operation ids of the
+/// GETs.
+macro_rules! resources {
     ($kind:ident: $section:ident, $path:tt, $name:tt, $keys:tt;
      $put:tt $set:tt $remove:tt $(; $all:tt $list:tt $show:tt)?) => {
         pub(super) mod $kind {
@@ -44,7 +48,7 @@ macro_rules! things {
             pub(crate) fn router() -> OpenApiRouter<AdminOptions> {
                 let router = OpenApiRouter::default().routes(routes!(put, set, remove));
                 $(
-                    /// All of them, in the order of the configuration; one page
+                    /// List all resources of this kind, in configuration order
                     #[utoipa::path(
                         get, path = $all, operation_id = $list, tag = "configuration",
                         responses((status = 200, description = "All", body = PageView<ResourceView>)),
@@ -55,12 +59,12 @@ macro_rules! things {
                         all(&options, SECTION).await
                     }
 
-                    /// One of them, as the configuration has it
+                    /// Show the resource's configuration
                     #[utoipa::path(
                         get, path = $path, operation_id = $show, tag = "configuration",
                         params(("name" = String, Path, description = "Which", example = $name)),
-                        responses((status = 200, description = "Its keys", body = ResourceView, headers(
-                            ("etag" = String, description = "The configuration's version, for If-Match"),
+                        responses((status = 200, description = "The resource", body = ResourceView, headers(
+                            ("etag" = String, description = "The configuration version, for If-Match"),
                         )), BadRequest, NotFound),
                     )]
                     async fn show(
@@ -75,14 +79,14 @@ macro_rules! things {
                 router
             }
 
-            /// Add it, or replace the one of that name
+            /// Create or replace the resource
             #[utoipa::path(
                 put, path = $path, operation_id = $put, tag = "configuration",
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
-                request_body(content = Object, description = "Its keys, as in deploy/cluster.toml", example = json!($keys)),
+                request_body(content = Object, description = "The resource's keys (docs/reference/configuration.md)", example = json!($keys)),
                 responses(
-                    (status = 200, description = "What it changes", body = ConfigChangedView),
-                    BadRequest, ExistsAlready, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+                    (status = 200, description = "The changes", body = ConfigChangedView),
+                    BadRequest, AlreadyExists, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
                 ),
             )]
             async fn put(
@@ -93,14 +97,14 @@ macro_rules! things {
                 request.make(edit(SECTION, name, ThingChange::Put(keys(&body)?))).await
             }
 
-            /// Change some of its keys; `null` gives one its default back
+            /// Change some of the resource's keys; `null` resets a key to its default
             #[utoipa::path(
                 patch, path = $path, operation_id = $set, tag = "configuration",
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
                 request_body(content = Object, description = "A JSON merge patch (RFC 7396)", example = json!($keys)),
                 responses(
-                    (status = 200, description = "What it changes", body = ConfigChangedView),
-                    BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+                    (status = 200, description = "The changes", body = ConfigChangedView),
+                    BadRequest, NotFound, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
                 ),
             )]
             async fn set(
@@ -111,13 +115,13 @@ macro_rules! things {
                 request.make(edit(SECTION, name, ThingChange::Set(keys(&body)?))).await
             }
 
-            /// Remove it, if nothing leads to it
+            /// Remove the resource, unless it is still referenced
             #[utoipa::path(
                 delete, path = $path, operation_id = $remove, tag = "configuration",
                 params(("name" = String, Path, description = "Which", example = $name), ConfigQuery, ConfigHeaders),
                 responses(
-                    (status = 200, description = "What it changes", body = ConfigChangedView),
-                    BadRequest, NotFound, StillNeeded, ConfigChanged, PreconditionFailed, Lockout, FaultyConfig,
+                    (status = 200, description = "The changes", body = ConfigChangedView),
+                    BadRequest, NotFound, InUse, ConfigChanged, PreconditionFailed, Lockout, InvalidConfig,
                 ),
             )]
             async fn remove(
@@ -130,33 +134,33 @@ macro_rules! things {
     };
 }
 
-// Trunks are read with their state, in `trunk` and `trunks`.
-things! {
+// The GETs for trunks include their state, and are in `trunk` and `trunks`.
+resources! {
     trunks: Trunk, "/v1/trunks/{name}", "carrier-a", {"address": "192.0.2.30:5060"};
     "putTrunk" "setTrunk" "removeTrunk"
 }
-things! {
+resources! {
     groups: TrunkGroup, "/v1/groups/{name}", "carriers", {"members": [{"trunk": "carrier-a", "weight": 3}]};
     "putGroup" "setGroup" "removeGroup"; "/v1/groups" "listGroups" "getGroup"
 }
-things! {
+resources! {
     routes: Route, "/v1/routes/{name}", "any", {"trunks": ["carrier-a"]};
     "putRoute" "setRoute" "removeRoute"; "/v1/routes" "listRoutes" "getRoute"
 }
-things! {
+resources! {
     barrings: Barring, "/v1/barrings/{name}", "premium", {"prefixes": ["+49900"], "status": 603};
     "putBarring" "setBarring" "removeBarring"; "/v1/barrings" "listBarrings" "getBarring"
 }
-things! {
+resources! {
     tenants: Tenant, "/v1/tenants/{name}", "acme", {"description": "Acme Ltd"};
     "putTenant" "setTenant" "removeTenant"; "/v1/tenants" "listTenants" "getTenant"
 }
-things! {
+resources! {
     domains: Domain, "/v1/domains/{name}", "example.com", {"tenant": "acme"};
     "putDomain" "setDomain" "removeDomain"; "/v1/domains" "listDomains" "getDomain"
 }
 // Concurrent call limits are read together with their usage, in `limits`.
-things! {
+resources! {
     concurrent_limits: ConcurrentLimit, "/v1/limits/concurrent/{name}", "lines", {"by": "trunk_out", "calls": 240};
     "putConcurrentLimit" "setConcurrentLimit" "removeConcurrentLimit"
 }
@@ -187,10 +191,11 @@ const fn edit(section: ConfigSection, name: String, change: ThingChange) -> NewC
     NewConfig::Edited(ConfigEdit { section, name, change })
 }
 
-/// The keys of a body; those of objects within it with dots, so that they are merged.
+/// Parses a JSON body into keys. Nested objects are flattened to dotted keys, so that they are
+/// merged.
 fn keys(body: &[u8]) -> Result<BTreeMap<String, Option<toml::Value>>, Problem> {
     let malformed = |error: serde_json::Error| {
-        let detail = format!("the body is no object of keys: {error}");
+        let detail = format!("the body is not a JSON object of configuration keys: {error}");
         BadRequest::problem(detail, "send, for example, {\"address\": \"192.0.2.30:5060\"}")
     };
     let mut left = Vec::from_iter(serde_json::from_slice::<Map<_, _>>(body).map_err(malformed)?);

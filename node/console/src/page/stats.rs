@@ -1,27 +1,27 @@
-//! Figures by trunk, tenant, destination or site. `docs/figures.md` says how each is counted.
+//! The statistics page, grouped by trunk, tenant, destination or PoP.
 
 use holdline_admin::view::{CallStatsView, StatsView};
 use maud::{Markup, html};
 
 use super::{PageQuery, chart};
-use crate::client::Visitor;
+use crate::client::ConsoleUser;
 use crate::text::{dash, duration, grouped, with_options, with_query};
-use crate::widget::{Tone, card, notice, select, shown, table, tile};
+use crate::widget::{Tone, card, notice, select, render, table, tile};
 
-pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
-    // A tenant does not learn which carriers its calls take.
+pub(super) async fn page(user: &ConsoleUser, query: &PageQuery) -> Markup {
+    // A tenant must not learn which carriers its calls use.
     let groupings =
-        &GROUPINGS[..if visitor.identity.tenant.is_some() { 2 } else { GROUPINGS.len() }];
+        &GROUPINGS[..if user.identity.tenant.is_some() { 2 } else { GROUPINGS.len() }];
     let (by, column) = *groupings.iter().find(|it| it.0 == query.by).unwrap_or(&GROUPINGS[0]);
     let (since, period, step) = *PERIODS.iter().find(|it| it.0 == query.since).unwrap_or(&PERIODS[0]);
     let [over_time, in_rows] =
         [("step", step), ("by", by)].map(|it| [it, ("since", since), ("trunk", &*query.trunk)]);
     let [total, rows] = [&over_time, &in_rows].map(|it| with_query("/v1/stats", it));
     let (total, rows) =
-        tokio::join!(visitor.read::<StatsView>(&total), visitor.read::<StatsView>(&rows));
-    let rows = shown(&rows, |stats| {
+        tokio::join!(user.read::<StatsView>(&total), user.read::<StatsView>(&rows));
+    let rows = render(&rows, |stats| {
         html! {
-            (table(&format!("{column}|>Up|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {
+            (table(&format!("{column}|>Active|>Minutes|>SEER|>ISA|{COLUMNS}"), "No calls in this period.", &html! {
                 @for row in &stats.rows { tr {
                     th { (row.subject.name) }
                     td.num { (grouped(row.active_calls)) }
@@ -31,17 +31,17 @@ pub(super) async fn page(visitor: &Visitor, query: &PageQuery) -> Markup {
                     (cells(Some(&row.stats)))
                 } }
             }))
-            @if stats.omitted > 0 { p.more.muted { "And " (stats.omitted) " with fewer attempts." } }
+            @if stats.omitted > 0 { p.more.muted { "And " (stats.omitted) " more with fewer attempts." } }
         }
     });
     html! {
-        form.filter data-submit="filter" data-page="figures" data-keep {
-            (select("By", "by", by, groupings))
+        form.filter data-submit="filter" data-page="stats" data-keep {
+            (select("Group by", "by", by, groupings))
             (select("Last", "since", since, &PERIODS.map(|it| (it.0, it.1))))
-            @if visitor.identity.tenant.is_none() { label { "Only to trunk" input name="trunk" value=(query.trunk); } }
+            @if user.identity.tenant.is_none() { label { "Outbound trunk" input name="trunk" value=(query.trunk); } }
             button.primary { "Show" }
         }
-        (shown(&total, |stats| html! {
+        (render(&total, |stats| html! {
             (tiles(stats, &format!("in the last {period}")))
             (card(&format!("Calls per {step}"), &with_options("stats", &over_time), &chart::attempts(&stats.total.series)))
         }))
@@ -55,8 +55,8 @@ pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
     html! {
         @if let Some(why) = &stats.incomplete { (notice(Tone::Warn, why, "")) }
         dl.tiles {
-            (tile("Calls up", &grouped(total.active_calls), &peak(all.calls_peak)))
-            (tile("Calls per second", &dash(total.current_cps.map(|it| format!("{it:.1}"))), &peak(all.cps_peak)))
+            (tile("Active calls", &grouped(total.active_calls), &peak(all.calls_peak)))
+            (tile("CPS", &dash(total.current_cps.map(|it| format!("{it:.1}"))), &peak(all.cps_peak)))
             (tile("Attempts", &grouped(all.attempts), period))
             (tile("ASR", &percent(all.asr_percent), &format!("NER {}", percent(all.ner_percent))))
             (tile("ACD", &dash(all.acd_ms.map(duration)), &format!("{} minutes", grouped(all.duration_ms / 60_000))))
@@ -65,9 +65,9 @@ pub(super) fn tiles(stats: &StatsView, period: &str) -> Markup {
     }
 }
 
-/// Those under [`COLUMNS`].
-pub(super) fn cells(figures: Option<&CallStatsView>) -> Markup {
-    let Some(it) = figures else {
+/// Renders the cells for [`COLUMNS`].
+pub(super) fn cells(stats: Option<&CallStatsView>) -> Markup {
+    let Some(it) = stats else {
         return html! { @for _ in 0..5 { td.num.muted { "–" } } td {} };
     };
     html! {
@@ -90,16 +90,16 @@ fn delay(ms: Option<u64>) -> String {
     dash(ms.map(|it| format!("{} ms", grouped(it))))
 }
 
-pub(super) const COLUMNS: &str = ">Attempts|>ASR|>NER|>ACD|>PDD p95|Not answered";
+pub(super) const COLUMNS: &str = ">Attempts|>ASR|>NER|>ACD|>PDD p95|Top failures";
 
 const GROUPINGS: &[(&str, &str)] = &[
     ("destination", "Destination"),
-    ("trunk_in", "Incoming trunk"),
-    ("trunk", "Outgoing trunk"),
+    ("trunk_in", "Inbound trunk"),
+    ("trunk", "Outbound trunk"),
     ("tenant", "Tenant"),
-    ("pop", "Site"),
+    ("pop", "PoP"),
 ];
 
-/// For the API, in words, and the step.
+/// The selectable periods: the API's value, the label, and the chart's step.
 const PERIODS: [(&str, &str, &str); 3] =
     [("1h", "hour", "minute"), ("24h", "day", "hour"), ("30d", "30 days", "day")];

@@ -1,4 +1,5 @@
-//! Closed sets of words, for the document: what the types that are shown call their own values.
+//! OpenAPI string enums for fields that are serialized as plain strings. The values come from the
+//! underlying types.
 
 use holdline_guard::{BanReason, SourceLimitCause, TopDimension};
 use holdline_model::access::{AccessRole, AuditKind};
@@ -13,13 +14,13 @@ use utoipa::{PartialSchema, ToSchema};
 
 use super::call;
 
-macro_rules! words {
-    ($($name:ident = $words:expr;)+) => {$(
+macro_rules! enums {
+    ($($name:ident = $enums:expr;)+) => {$(
         pub(crate) struct $name;
 
         impl PartialSchema for $name {
             fn schema() -> RefOr<Schema> {
-                ObjectBuilder::new().schema_type(Type::String).enum_values(Some($words)).into()
+                ObjectBuilder::new().schema_type(Type::String).enum_values(Some($enums)).into()
             }
         }
 
@@ -27,7 +28,7 @@ macro_rules! words {
     )+};
 }
 
-words! {
+enums! {
     AlarmSeverity = [Severity::Warning, Severity::Critical].map(Severity::as_str);
     AuditEntryKind = AuditKind::ALL.map(AuditKind::as_str);
     TokenRole = AccessRole::ALL.map(AccessRole::as_str);
@@ -67,8 +68,8 @@ words! {
         TransferReason::Restart,
     ].map(TransferReason::as_str);
     SipTransport = Transport::ALL.map(Transport::param);
-    TopWhat = TopDimension::ALL.map(TopDimension::as_str);
-    TrunkAnswers = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
+    TopDimensionName = TopDimension::ALL.map(TopDimension::as_str);
+    TrunkReachability = [Reachability::Reachable, Reachability::Suspect, Reachability::Unreachable]
         .map(Reachability::as_str);
     TrunkState = ["up", "recovering", "down", "disabled"];
 }

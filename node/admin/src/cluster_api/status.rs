@@ -1,0 +1,262 @@
+//! The status of a node and of the cluster. [`crate::health`] evaluates it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdline_model::{Format, Listener, Millis, Name, NodeId, NodeRecord, NodeRole, Roster};
+use holdline_routing::TrunkHealth;
+use holdline_sip::locate::Location;
+use holdline_transport::CertificateFacts;
+
+/// A node's own status, available without any I/O.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalStatus {
+    /// This node's id.
+    pub node: NodeId,
+    /// The leader, if one is known.
+    pub leader: Option<NodeId>,
+    /// The current Raft term.
+    pub term: u64,
+    /// Whether this node has applied the entry that forms the cluster.
+    pub formed: bool,
+    /// Whether a version of the cluster configuration is active on this node.
+    pub configured: bool,
+    /// Whether the node participates in Raft: it has a log, or was admitted without one.
+    pub takes_part: bool,
+    /// Whether the node is a voter.
+    pub votes: bool,
+    /// Whether the leader reports that calls can fail over to this node: it is a voter and is
+    /// caught up.
+    pub safe: bool,
+    /// Whether the node holds its lease. Without it, it must not act for its calls.
+    pub lease_held: bool,
+    /// The number of entries known to be committed but not yet applied here.
+    pub apply_lag: u64,
+    /// The index of the last applied entry.
+    pub applied_index: u64,
+    /// Free space on the data directory's file system; `None` if unknown.
+    pub disk_free_bytes: Option<u64>,
+    /// The node is not ready with less free space than this.
+    pub disk_min_free_bytes: u64,
+    /// Whether the disk is so full that the node admits no calls.
+    pub disk_protected: bool,
+    /// Whether the last write and sync of the Raft log succeeded.
+    pub log_writable: bool,
+    /// The number of slots that the node owns.
+    pub slots_owned: usize,
+    /// The number of owned slots whose calls are still being recovered.
+    pub slots_recovering: usize,
+    /// The number of virtual IPs that the node should hold but could not bind.
+    pub addresses_missing: usize,
+    /// The number of its virtual IPs that are also in use on another host.
+    pub addresses_elsewhere: usize,
+    /// Whether the node is draining or drained.
+    pub draining: bool,
+    /// Whether the node is shutting down.
+    pub stopping: bool,
+}
+
+/// The cluster's status as seen by one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterStatus {
+    /// The cluster's name.
+    pub cluster: Name,
+    /// The active storage and wire format.
+    pub format: Format,
+    /// The node that reports this status.
+    pub served_by: NodeId,
+    /// The leader, if one is known.
+    pub leader: Option<NodeId>,
+    /// The current Raft term.
+    pub term: u64,
+    /// The index of the last entry known to be committed.
+    pub committed_index: u64,
+    /// The index of the last entry applied by the reporting node.
+    pub applied_index: u64,
+    /// Whether the cluster has been formed.
+    pub formed: bool,
+    /// Whether the cluster has a configuration.
+    pub configured: bool,
+    /// The total number of slots.
+    pub slots: usize,
+    /// All members, alive or not, ordered by id.
+    pub members: Vec<MemberStatus>,
+    /// Why slot moves keep being rejected. Only the leader reports this.
+    pub rejected_moves: Option<String>,
+    /// Nodes that have joined, are expected, or were removed.
+    pub roster: Roster,
+    /// Measured round-trip times between nodes.
+    pub round_trips: Vec<RoundTrip>,
+    /// What the reporting node's election and lease timers are tuned for.
+    pub times: TimerTuning,
+    /// Recent membership changes requested through the reporting node, oldest first.
+    pub changes: Vec<MemberChangeStatus>,
+}
+
+/// A requested membership change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberChangeStatus {
+    /// When it was requested.
+    pub at: Millis,
+    /// A description of the change.
+    pub change: String,
+    /// `in progress`, `done`, or the error.
+    pub outcome: String,
+}
+
+impl ClusterStatus {
+    /// Returns the longest known round trip between two voters.
+    #[must_use]
+    pub fn farthest(&self) -> Option<RoundTrip> {
+        let votes = |node| self.members.iter().any(|member| member.node == node && member.voter);
+        farthest(&self.round_trips, votes)
+    }
+}
+
+/// The network latency that a node's election and lease timers are tuned for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimerTuning {
+    /// The longest round trip between voters that the timers tolerate.
+    pub fit: Duration,
+    /// Whether a restart auto-tunes the timers to the measured round trips.
+    pub adapt: bool,
+}
+
+impl TimerTuning {
+    /// Returns the round trip in whole milliseconds if it is too long for the timers, which causes
+    /// spurious elections.
+    #[must_use]
+    pub fn exceeded_by(&self, farthest: RoundTrip) -> Option<u64> {
+        let apart = Duration::from_micros(farthest.micros);
+        (apart > self.fit).then(|| farthest.micros.div_ceil(1_000))
+    }
+
+    /// Returns the advice for when voters are `apart_ms` apart and the timers are too short. `who`
+    /// names the nodes to restart.
+    #[must_use]
+    pub fn remedy(&self, apart_ms: u64, who: &str) -> String {
+        if self.adapt {
+            format!("restart {who}, so that the timers are auto-tuned")
+        } else {
+            format!("set cluster.round_trip_ms to {apart_ms}, or remove it, and restart {who}")
+        }
+    }
+}
+
+/// Returns the longest round trip between two voters. If the two directions differ, the shorter one
+/// is used, because the longer one includes scheduling delay.
+#[must_use]
+pub fn farthest(trips: &[RoundTrip], votes: impl Fn(NodeId) -> bool) -> Option<RoundTrip> {
+    let mut pairs: BTreeMap<(NodeId, NodeId), u64> = BTreeMap::new();
+    for trip in trips.iter().filter(|trip| votes(trip.from) && votes(trip.to)) {
+        let pair = (trip.from.min(trip.to), trip.from.max(trip.to));
+        let known = pairs.entry(pair).or_insert(trip.micros);
+        *known = trip.micros.min(*known);
+    }
+    let farthest = pairs.into_iter().max_by_key(|(_, micros)| *micros);
+    farthest.map(|((from, to), micros)| RoundTrip { from, to, micros })
+}
+
+/// A round-trip time measured by one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RoundTrip {
+    /// The measuring node.
+    pub from: NodeId,
+    /// The peer.
+    pub to: NodeId,
+    /// The minimum of the recent samples, in microseconds.
+    pub micros: u64,
+}
+
+/// One member's status as seen by the reporting node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberStatus {
+    /// The member's id.
+    pub node: NodeId,
+    /// The member's PoP.
+    pub pop: Name,
+    /// Whether the member counts towards the quorum.
+    pub voter: bool,
+    /// Full node or witness.
+    pub role: NodeRole,
+    /// The address for inter-node RPC.
+    pub rpc: SocketAddr,
+    /// Whether calls can fail over to the member: it is a voter and is caught up.
+    pub safe: bool,
+    /// Whether the member is alive, according to the leader's heartbeats or, on other nodes, to
+    /// gossip.
+    pub alive: bool,
+    /// The record that the member announced at startup; `None` if it never has.
+    pub record: Option<NodeRecord>,
+    /// The newest format that the member supports; `None` if unknown.
+    pub reads: Option<Format>,
+    /// The member's replication lag in log entries; `None` if unknown.
+    pub log_lag: Option<u64>,
+    /// The number of slots that the member owns.
+    pub slots_owned: usize,
+    /// The number of slots whose preferred owner it is.
+    pub slots_preferred: usize,
+    /// The number of active calls that it owns.
+    pub calls: usize,
+    /// The kind of traffic from the member that does not arrive although the member is up.
+    pub lost: Option<LostMessages>,
+}
+
+/// A kind of inter-node traffic that is being lost, typically because a firewall allows only one
+/// protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LostMessages {
+    /// Gossip, over UDP.
+    Gossip,
+    /// RPC, over TCP.
+    Rpc,
+}
+
+/// The status of a SIP listener.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListenerStatus {
+    /// The transport and address.
+    pub listener: Listener,
+    /// The address's preferred owner.
+    pub home: NodeId,
+    /// The node that currently holds the address, if any.
+    pub owner: Option<NodeId>,
+    /// Whether the listener is open on the reporting node.
+    pub is_open_here: bool,
+    /// Open connections on the reporting node; `None` for UDP, or if the listener is not open
+    /// there.
+    pub connections: Option<usize>,
+}
+
+/// A certificate loaded by this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeCertificate {
+    /// The file that it was loaded from.
+    pub path: PathBuf,
+    /// The trunk that it is presented to; `None` for the listeners' default certificate.
+    pub trunk: Option<String>,
+    /// The parsed contents.
+    pub contents: CertificateFacts,
+}
+
+/// A trunk's status as seen by one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrunkStatus {
+    /// The trunk's name.
+    pub name: Name,
+    /// The tenant of calls that arrive from the trunk.
+    pub tenant: Name,
+    /// The configured destination: an IP address or a host name.
+    pub address: String,
+    /// The result of resolving the host name; `None` for an IP address.
+    pub resolves_to: Option<Result<Arc<Location>, String>>,
+    /// Whether the trunk is monitored with OPTIONS pings.
+    pub is_probed: bool,
+    /// The trunk's health; `None` just after startup.
+    pub health: Option<TrunkHealth>,
+    /// When an administrator disabled the trunk, if it is disabled.
+    pub disabled_since: Option<Millis>,
+}
