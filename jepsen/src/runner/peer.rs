@@ -221,7 +221,7 @@ impl Nodes {
         recorder: &Recorder,
         rng: &mut SplitMix64,
     ) -> anyhow::Result<()> {
-        let heir = node % NODES + 1;
+        let successor = node % NODES + 1;
         let via = (node, self.site.node(node, SIP_PORT));
         let mut salvo = Salvo::load(calls, id, via).await?;
         salvo.fire(Half::Before).await?;
@@ -241,16 +241,16 @@ impl Nodes {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         let evidence =
-            format!("{} processes killed; the address moves to node {heir}", killed.len());
+            format!("{} processes killed; the address moves to node {successor}", killed.len());
         recorder.fact("nemesis", "effect", &Effect { id, took_effect: gone, evidence });
         tokio::time::sleep(MOVE_AFTER).await;
-        self.move_address(node, node, heir)?;
+        self.move_address(node, node, successor)?;
         salvo.go_on().await?;
         tokio::time::sleep(DEAD).await;
         recorder.fact("nemesis", "heal", &Heal { id });
         self.launch(node)?;
         tokio::time::sleep(BACK).await;
-        self.move_address(node, heir, node)?;
+        self.move_address(node, successor, node)?;
         recorder.fact("nemesis", "healed", &Heal { id });
         salvo.finish().await?;
         Ok(())

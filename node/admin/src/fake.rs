@@ -296,9 +296,9 @@ impl ClusterApi for Fake {
     }
 
     fn listeners(&self) -> Vec<ListenerStatus> {
-        let listener = |transport, home, owner| ListenerStatus {
+        let listener = |transport, preferred_owner, owner| ListenerStatus {
             listener: Listener { transport, addr: ([127, 0, 0, 1], 5060).into(), advertised: None },
-            home: NodeId(home),
+            preferred_owner: NodeId(preferred_owner),
             owner: Some(NodeId(owner)),
             is_open_here: owner == 1,
             connections: (owner == 1 && transport == Transport::Tcp).then_some(12),
@@ -461,7 +461,7 @@ fn location(aor: &Aor) -> LocationRecord {
 /// Returns slot n, whose preferred owner is node n mod 3 + 1. It was taken over once by the next
 /// node and has failed back.
 fn slot(slot: SlotId) -> SlotRecord {
-    let home = NodeId(u64::from(slot.0 % 3) + 1);
+    let preferred_owner = NodeId(u64::from(slot.0 % 3) + 1);
     let other = NodeId(u64::from((slot.0 + 1) % 3) + 1);
     let span = |node, epoch, after_ms, reason| OwnerSpan {
         node,
@@ -470,11 +470,11 @@ fn slot(slot: SlotId) -> SlotRecord {
         reason,
     };
     let history = vec![
-        span(home, 1, 0, TransferReason::Formed),
+        span(preferred_owner, 1, 0, TransferReason::Formed),
         span(other, 2, 60_000, TransferReason::Failure),
-        span(home, 3, 90_000, TransferReason::Failback),
+        span(preferred_owner, 3, 90_000, TransferReason::Failback),
     ];
-    SlotRecord { slot, home, owner: home, epoch: Epoch(3), history, origin: home }
+    SlotRecord { slot, preferred_owner, owner: preferred_owner, epoch: Epoch(3), history, origin: preferred_owner }
 }
 
 /// Returns call n, in slot n. Call 0 is ringing, call 5 is a tombstone, and the rest are confirmed.

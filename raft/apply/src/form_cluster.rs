@@ -34,14 +34,14 @@ pub(crate) fn apply<S: State>(
         roster: Roster { highest, entries: Vec::new() },
     })?;
     actions.push(Action::Formed);
-    for (slot, home) in (0..form.slots).zip(form.members.iter().cycle()) {
-        let mut record = unowned(SlotId(slot), *home);
-        actions.push(hand_over(&mut record, *home, TransferReason::Formed, form.at));
+    for (slot, preferred_owner) in (0..form.slots).zip(form.members.iter().cycle()) {
+        let mut record = unowned(SlotId(slot), *preferred_owner);
+        actions.push(hand_over(&mut record, *preferred_owner, TransferReason::Formed, form.at));
         state.put_slot(&record)?;
     }
     Ok(Ok(Reply::Done))
 }
 
-const fn unowned(slot: SlotId, home: NodeId) -> SlotRecord {
-    SlotRecord { slot, home, owner: home, epoch: Epoch(0), history: Vec::new(), origin: home }
+const fn unowned(slot: SlotId, preferred_owner: NodeId) -> SlotRecord {
+    SlotRecord { slot, preferred_owner, owner: preferred_owner, epoch: Epoch(0), history: Vec::new(), origin: preferred_owner }
 }

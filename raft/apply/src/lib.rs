@@ -48,7 +48,7 @@ mod remove_node;
 mod remove_user;
 mod set_draining;
 mod set_format;
-mod set_homes;
+mod set_preferred_owners;
 mod set_trunk;
 mod sweep;
 mod sweep_bindings;
@@ -94,7 +94,7 @@ pub enum Action {
     /// The limits were replaced, and now have this version.
     LimitsChanged(u64),
     /// The preferred owners of some slots changed.
-    HomesChanged,
+    PreferredOwnersChanged,
     /// This version of the cluster configuration became active.
     ConfigChanged(u64),
     /// The rates of a deck are about to become active.
@@ -129,7 +129,7 @@ pub fn apply<S: LimitState>(
         Command::SetTrunk(command) => set_trunk::apply(state, position, command)?,
         Command::AdmitNode(command) => admit_node::apply(state, command)?,
         Command::RemoveNode(command) => remove_node::apply(state, position, *command, actions)?,
-        Command::SetHomes(command) => set_homes::apply(state, command, actions)?,
+        Command::SetPreferredOwners(command) => set_preferred_owners::apply(state, command, actions)?,
         Command::HoldNode(command) => hold_node::apply(state, position, *command)?,
         Command::Cdr(command) => cdrs::apply(state, position, command)?,
         Command::SetFormat(command) => set_format::apply(state, position, *command)?,

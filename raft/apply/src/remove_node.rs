@@ -25,20 +25,20 @@ pub(crate) fn apply<S: State>(
         let slots = u32::try_from(owned).unwrap_or(u32::MAX);
         return Ok(Err(Rejection::StillOwner { node, slots }));
     }
-    let is_home = slots.iter().any(|slot| slot.home == node);
-    match remove.heir {
-        Some(heir) => {
-            let known = state.node(heir)?;
-            if heir == node || known.is_none_or(|heir| heir.removed.is_some()) {
-                return Ok(Err(Rejection::UnknownNode { node: heir }));
+    let is_preferred_owner = slots.iter().any(|slot| slot.preferred_owner == node);
+    match remove.successor {
+        Some(successor) => {
+            let known = state.node(successor)?;
+            if successor == node || known.is_none_or(|successor| successor.removed.is_some()) {
+                return Ok(Err(Rejection::UnknownNode { node: successor }));
             }
         }
-        None if is_home => return Ok(Err(Rejection::OutOfBounds { what: "heir".to_owned() })),
+        None if is_preferred_owner => return Ok(Err(Rejection::OutOfBounds { what: "successor".to_owned() })),
         None => {}
     }
-    for slot in slots.iter_mut().filter(|slot| slot.home == node) {
-        if let Some(heir) = remove.heir {
-            slot.home = heir;
+    for slot in slots.iter_mut().filter(|slot| slot.preferred_owner == node) {
+        if let Some(successor) = remove.successor {
+            slot.preferred_owner = successor;
             state.put_slot(slot)?;
         }
     }
@@ -47,7 +47,7 @@ pub(crate) fn apply<S: State>(
     if let Some(mut record) = record
         && record.removed.is_none()
     {
-        record.removed = Some(Removal { at: remove.at, heir: remove.heir });
+        record.removed = Some(Removal { at: remove.at, successor: remove.successor });
         record.draining = false;
         state.put_node(&record)?;
     }

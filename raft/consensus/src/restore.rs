@@ -139,23 +139,23 @@ impl Restore<'_> {
     /// Reassigns the slots of non-members to members, round-robin.
     fn reassign_slots(&self, batch: &mut StateBatch) -> Result<u64, RestoreError> {
         let owners = self.members.iter().filter(|(_, member)| member.role != NodeRole::Witness);
-        let mut heirs = owners.map(|(node, _)| *node).collect::<Vec<_>>().into_iter().cycle();
+        let mut successors = owners.map(|(node, _)| *node).collect::<Vec<_>>().into_iter().cycle();
         let mut reassigned = 0;
         for slot in batch.slots().map_err(storage)? {
             let is_ours = |node| self.members.contains_key(&node);
-            if is_ours(slot.home) && is_ours(slot.owner) {
+            if is_ours(slot.preferred_owner) && is_ours(slot.owner) {
                 continue;
             }
-            let Some(heir) = heirs.next() else { break };
-            let home = if is_ours(slot.home) { slot.home } else { heir };
-            batch.put_slot(&self.handed_to(slot, home)).map_err(storage)?;
+            let Some(successor) = successors.next() else { break };
+            let preferred_owner = if is_ours(slot.preferred_owner) { slot.preferred_owner } else { successor };
+            batch.put_slot(&self.handed_to(slot, preferred_owner)).map_err(storage)?;
             reassigned += 1;
         }
         Ok(reassigned)
     }
 
     fn handed_to(&self, mut slot: SlotRecord, node: NodeId) -> SlotRecord {
-        (slot.home, slot.owner) = (node, node);
+        (slot.preferred_owner, slot.owner) = (node, node);
         slot.epoch.0 += 1;
         let (epoch, since, reason) = (slot.epoch, self.at, TransferReason::Failure);
         slot.history.push(OwnerSpan { node, epoch, since, reason });

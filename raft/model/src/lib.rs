@@ -39,8 +39,8 @@ pub use command::{
     CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, Counted, Early, End, Fail,
     FormCluster, HoldNode, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
     RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings, RemoveNode, RemoveUser,
-    Reply, ResetLimits, SetConfig, SetDraining, SetFormat, SetHomes,
-    SetTrunk, SlotHome, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
+    Reply, ResetLimits, SetConfig, SetDraining, SetFormat, SetPreferredOwners,
+    SetTrunk, PreferredOwnerChange, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
 };
 pub use format::Format;
 pub use hop::{Hop, Transport};

@@ -61,8 +61,8 @@ impl FolderNode {
 }
 
 fn slot(number: u16) -> SlotRecord {
-    let (home, owner, epoch) = (NodeId(1), NodeId(2), Epoch(3));
-    SlotRecord { slot: SlotId(number), home, owner, epoch, history: Vec::new(), origin: home }
+    let (preferred_owner, owner, epoch) = (NodeId(1), NodeId(2), Epoch(3));
+    SlotRecord { slot: SlotId(number), preferred_owner, owner, epoch, history: Vec::new(), origin: preferred_owner }
 }
 
 #[test]

@@ -31,7 +31,7 @@ pub fn missing(hosts: &[Host], applied: u64) -> Option<String> {
         if let Some(missing) = crate::decks::missing(host) {
             return Some(missing);
         }
-        let away = started.raft.state().slots().into_iter().find(|slot| slot.owner != slot.home);
+        let away = started.raft.state().slots().into_iter().find(|slot| slot.owner != slot.preferred_owner);
         if let Some(slot) = away {
             return Some(format!("slot {} is not at home", slot.slot));
         }

@@ -221,7 +221,7 @@ pub struct ListenerStatus {
     /// The transport and address.
     pub listener: Listener,
     /// The address's preferred owner.
-    pub home: NodeId,
+    pub preferred_owner: NodeId,
     /// The node that currently holds the address, if any.
     pub owner: Option<NodeId>,
     /// Whether the listener is open on the reporting node.

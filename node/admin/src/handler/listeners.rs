@@ -52,7 +52,7 @@ impl From<&ListenerStatus> for ListenerView {
             address: status.listener.addr,
             advertised: status.listener.advertised,
             transport: status.listener.transport.param().to_owned(),
-            preferred_owner: status.home.0,
+            preferred_owner: status.preferred_owner.0,
             owner: status.owner.map(|node| node.0),
             open_here: status.is_open_here,
             connections: status.connections,

@@ -163,7 +163,7 @@ pub(crate) async fn remove(
 ) -> MembersChanged {
     let node = path.node()?;
     let successor = query.successor.as_deref().map(|successor| self::node("successor", successor)).transpose()?;
-    change_members(&options, &caller, MemberChange::Remove { node, heir: successor }).await
+    change_members(&options, &caller, MemberChange::Remove { node, successor }).await
 }
 
 /// Replace a node with another member

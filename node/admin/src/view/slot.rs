@@ -40,7 +40,7 @@ impl From<&SlotRecord> for SlotView {
     fn from(record: &SlotRecord) -> Self {
         Self {
             slot: record.slot.0,
-            preferred_owner: record.home.0,
+            preferred_owner: record.preferred_owner.0,
             owner: record.owner.0,
             epoch: record.epoch.0,
             history: record.history.iter().map(OwnerView::from).collect(),

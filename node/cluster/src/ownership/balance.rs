@@ -11,52 +11,52 @@
 
 use std::collections::BTreeMap;
 
-use holdline_model::{NodeId, SlotHome, SlotRecord};
+use holdline_model::{NodeId, PreferredOwnerChange, SlotRecord};
 
 use super::{NodeState, PlanOptions, Presence};
 
 /// Returns the slots that should get a new preferred owner.
 #[must_use]
-pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions) -> Vec<SlotHome> {
+pub fn balance(slots: &[SlotRecord], nodes: &[NodeState], options: &PlanOptions) -> Vec<PreferredOwnerChange> {
     let settled = |state: &NodeState| {
         state.verdict == Presence::Alive
             && state.caught_up
             && u128::from(state.up_for_ms) >= options.failback_delay.as_millis()
     };
     let may = nodes.iter().filter(|state| state.may_own && !state.draining);
-    let mut homes: BTreeMap<NodeId, HomeSlots<'_>> = may
-        .map(|state| (state.node, HomeSlots { slots: Vec::new(), may_take: settled(state) }))
+    let mut shares: BTreeMap<NodeId, Share<'_>> = may
+        .map(|state| (state.node, Share { slots: Vec::new(), may_take: settled(state) }))
         .collect();
     let mut all: Vec<&SlotRecord> = slots.iter().collect();
     all.sort_unstable_by_key(|record| record.slot);
     for record in all {
-        if let Some(home) = homes.get_mut(&record.home) {
-            home.slots.push(record);
+        if let Some(share) = shares.get_mut(&record.preferred_owner) {
+            share.slots.push(record);
         }
     }
     let mut moves = Vec::new();
-    while let Some((from, to)) = pair(&homes) {
-        let Some(record) = homes.get_mut(&from).and_then(|home| home.slots.pop()) else { break };
-        moves.push(SlotHome { slot: record.slot, expected: record.home, home: to });
-        if let Some(home) = homes.get_mut(&to) {
-            home.slots.push(record);
+    while let Some((from, to)) = pair(&shares) {
+        let Some(record) = shares.get_mut(&from).and_then(|share| share.slots.pop()) else { break };
+        moves.push(PreferredOwnerChange { slot: record.slot, expected: record.preferred_owner, preferred_owner: to });
+        if let Some(share) = shares.get_mut(&to) {
+            share.slots.push(record);
         }
     }
     moves.sort_unstable_by_key(|step| step.slot);
     moves
 }
 
-struct HomeSlots<'a> {
+struct Share<'a> {
     slots: Vec<&'a SlotRecord>,
     /// The node has been healthy for long enough to be given more slots.
     may_take: bool,
 }
 
 /// Returns the next donor and recipient, or `None` if no move would improve the balance.
-fn pair(homes: &BTreeMap<NodeId, HomeSlots<'_>>) -> Option<(NodeId, NodeId)> {
-    let takers = homes.iter().filter(|(_, home)| home.may_take);
-    let (to, least) = takers.min_by_key(|(node, home)| (home.slots.len(), **node))?;
-    let (from, most) = homes.iter().max_by_key(|(node, home)| (home.slots.len(), **node))?;
+fn pair(shares: &BTreeMap<NodeId, Share<'_>>) -> Option<(NodeId, NodeId)> {
+    let takers = shares.iter().filter(|(_, share)| share.may_take);
+    let (to, least) = takers.min_by_key(|(node, share)| (share.slots.len(), **node))?;
+    let (from, most) = shares.iter().max_by_key(|(node, share)| (share.slots.len(), **node))?;
     (most.slots.len() > least.slots.len() + 1).then_some((*from, *to))
 }
 
@@ -70,16 +70,16 @@ mod tests {
 
     const OPTIONS: PlanOptions = PlanOptions { failback_delay: Duration::from_millis(1000) };
 
-    fn slots(homes: &[u64]) -> Vec<SlotRecord> {
-        let record = |(slot, home): (u16, &u64)| SlotRecord {
+    fn slots(shares: &[u64]) -> Vec<SlotRecord> {
+        let record = |(slot, preferred_owner): (u16, &u64)| SlotRecord {
             slot: SlotId(slot),
-            home: NodeId(*home),
-            owner: NodeId(*home),
+            preferred_owner: NodeId(*preferred_owner),
+            owner: NodeId(*preferred_owner),
             epoch: Epoch(1),
             history: Vec::new(),
-            origin: NodeId(*home),
+            origin: NodeId(*preferred_owner),
         };
-        (0_u16..).zip(homes).map(record).collect()
+        (0_u16..).zip(shares).map(record).collect()
     }
 
     fn up(node: u64) -> NodeState {
@@ -97,7 +97,7 @@ mod tests {
 
     fn moved(slots: &[SlotRecord], nodes: &[NodeState]) -> Vec<(u16, u64, u64)> {
         let moves = balance(slots, nodes, &OPTIONS);
-        moves.iter().map(|step| (step.slot.0, step.expected.0, step.home.0)).collect()
+        moves.iter().map(|step| (step.slot.0, step.expected.0, step.preferred_owner.0)).collect()
     }
 
     #[test]
@@ -108,7 +108,7 @@ mod tests {
         assert_eq!(moved(&before, &nodes), [(7, 2, 4), (8, 3, 4)]);
         let mut after = before;
         for step in balance(&after.clone(), &nodes, &OPTIONS) {
-            after[usize::from(step.slot.0)].home = step.home;
+            after[usize::from(step.slot.0)].preferred_owner = step.preferred_owner;
         }
         assert_eq!(moved(&after, &nodes), []);
     }

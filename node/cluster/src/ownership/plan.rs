@@ -2,9 +2,9 @@
 //!
 //! | reason | slots | destination |
 //! |---|---|---|
-//! | `Failure` | the owner is dead, or no member any more | one survivor for all of one home |
-//! | `Failback` | the owner is not the home | the home, once it is settled |
-//! | `Drain` | the owner is draining, or may not own any more | one survivor for all of one home |
+//! | `Failure` | the owner is dead or no longer a member | one survivor for each preferred owner |
+//! | `Failback` | the owner is not the preferred owner | the preferred owner, once it is settled |
+//! | `Drain` | the owner is draining or may no longer own slots | one survivor for each preferred owner |
 //!
 //! A node is *settled* when it may own slots, is alive, is caught up, is not draining, and has been
 //! up for [`PlanOptions::failback_delay`]. Learners and witnesses never get slots.
@@ -65,12 +65,12 @@ pub fn plan(
     ordered.sort_unstable_by_key(|record| record.slot);
     for record in ordered {
         if let Some(cause) = planner.cause(record) {
-            groups.entry((cause, record.home)).or_default().push(record);
+            groups.entry((cause, record.preferred_owner)).or_default().push(record);
         }
     }
     let mut transfers: BTreeMap<MoveCause, Vec<SlotMove>> = BTreeMap::new();
-    for ((cause, home), group) in groups {
-        let Some(to) = planner.target(cause, home) else { continue };
+    for ((cause, preferred_owner), group) in groups {
+        let Some(to) = planner.target(cause, preferred_owner) else { continue };
         for record in group {
             planner.count(record, to);
             let step = SlotMove { slot: record.slot, expected: record.epoch, to };
@@ -109,7 +109,7 @@ impl<'a> Planner<'a> {
     fn new(slots: &[SlotRecord], nodes: &'a [NodeState], options: &PlanOptions) -> Self {
         let mut owned = BTreeMap::new();
         for record in slots {
-            *owned.entry((record.home, record.owner)).or_default() += 1;
+            *owned.entry((record.preferred_owner, record.owner)).or_default() += 1;
         }
         let nodes = nodes.iter().map(|state| (state.node, state)).collect();
         Self { nodes, owned, failback_delay_ms: options.failback_delay.as_millis() }
@@ -128,7 +128,7 @@ impl<'a> Planner<'a> {
             Presence::Dead => Some(MoveCause::Failure),
             // The owner's lease may still be valid, and it might not learn of the move.
             Presence::Suspect => None,
-            Presence::Alive if record.owner != record.home && self.is_settled(record.home) => {
+            Presence::Alive if record.owner != record.preferred_owner && self.is_settled(record.preferred_owner) => {
                 Some(MoveCause::Failback)
             }
             Presence::Alive => (owner.draining || !owner.may_own).then_some(MoveCause::Drain),
@@ -150,9 +150,9 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the destination for the slots of one preferred owner, if there is one.
-    fn target(&self, cause: MoveCause, home: NodeId) -> Option<NodeId> {
-        if self.is_settled(home) {
-            return Some(home);
+    fn target(&self, cause: MoveCause, preferred_owner: NodeId) -> Option<NodeId> {
+        if self.is_settled(preferred_owner) {
+            return Some(preferred_owner);
         }
         let may = |state: &&&NodeState| {
             state.may_own
@@ -162,16 +162,16 @@ impl<'a> Planner<'a> {
                     MoveCause::Failure => true,
                     MoveCause::Failback => false,
                     // The owner still serves its slots, so they can wait for a healthy node.
-                    MoveCause::Drain => !state.draining && state.caught_up && state.node != home,
+                    MoveCause::Drain => !state.draining && state.caught_up && state.node != preferred_owner,
                 }
         };
-        let pop = self.nodes.get(&home).map(|state| &state.pop);
+        let pop = self.nodes.get(&preferred_owner).map(|state| &state.pop);
         let rank = |state: &&&NodeState| {
-            let holds_part = self.owned.get(&(home, state.node)).is_some_and(|count| *count > 0);
+            let holds_part = self.owned.get(&(preferred_owner, state.node)).is_some_and(|count| *count > 0);
             (
                 state.draining,
                 !state.caught_up,
-                state.node == home,
+                state.node == preferred_owner,
                 Reverse(holds_part),
                 Reverse(pop == Some(&state.pop)),
                 self.load(state.node),
@@ -186,10 +186,10 @@ impl<'a> Planner<'a> {
     }
 
     fn count(&mut self, record: &SlotRecord, to: NodeId) {
-        if let Some(count) = self.owned.get_mut(&(record.home, record.owner)) {
+        if let Some(count) = self.owned.get_mut(&(record.preferred_owner, record.owner)) {
             *count = count.saturating_sub(1);
         }
-        *self.owned.entry((record.home, to)).or_default() += 1;
+        *self.owned.entry((record.preferred_owner, to)).or_default() += 1;
     }
 }
 

@@ -17,7 +17,7 @@ pub struct Ownership {
     /// The epoch of the current ownership.
     pub epoch: Epoch,
     /// The preferred owner, which owns the slot in a healthy cluster.
-    pub home: NodeId,
+    pub preferred_owner: NodeId,
 }
 
 /// An immutable snapshot of the slot table.
@@ -30,16 +30,16 @@ pub struct SlotTable {
 struct SlotTableState {
     slots: BTreeMap<SlotId, Ownership>,
     all: Vec<SlotId>,
-    by_home: BTreeMap<NodeId, Vec<SlotId>>,
+    by_preferred_owner: BTreeMap<NodeId, Vec<SlotId>>,
     /// The slots for calls that arrive at each node's addresses. This never changes.
     by_origin: BTreeMap<NodeId, Vec<SlotId>>,
     /// The node that inherited each removed node's addresses.
-    heirs: BTreeMap<NodeId, NodeId>,
+    successors: BTreeMap<NodeId, NodeId>,
     /// The preferred owner of each address. Looked up for every datagram, and never iterated.
-    homes: HashMap<SocketAddr, NodeId>,
+    preferred_owners: HashMap<SocketAddr, NodeId>,
     /// The first node that announced each address. It permanently determines which slots are served
     /// there.
-    first_homes: HashMap<SocketAddr, NodeId>,
+    first_announcers: HashMap<SocketAddr, NodeId>,
     addresses: BTreeMap<NodeId, BTreeSet<SocketAddr>>,
     listeners: BTreeMap<NodeId, Vec<Listener>>,
 }
@@ -52,18 +52,18 @@ impl SlotTable {
     pub fn new(slots: &[SlotRecord], nodes: &[NodeRecord]) -> Self {
         let mut inner = SlotTableState::default();
         for record in slots {
-            let &SlotRecord { slot, owner, epoch, home, origin, .. } = record;
-            inner.slots.insert(slot, Ownership { owner, epoch, home });
+            let &SlotRecord { slot, owner, epoch, preferred_owner, origin, .. } = record;
+            inner.slots.insert(slot, Ownership { owner, epoch, preferred_owner });
             inner.by_origin.entry(origin).or_default().push(slot);
         }
         for slots in inner.by_origin.values_mut() {
             slots.sort_unstable();
         }
-        let removed = nodes.iter().filter_map(|node| Some((node.node, node.removed?.heir?)));
-        inner.heirs = removed.collect();
+        let removed = nodes.iter().filter_map(|node| Some((node.node, node.removed?.successor?)));
+        inner.successors = removed.collect();
         for (slot, ownership) in &inner.slots {
             inner.all.push(*slot);
-            inner.by_home.entry(ownership.home).or_default().push(*slot);
+            inner.by_preferred_owner.entry(ownership.preferred_owner).or_default().push(*slot);
         }
         let mut nodes: Vec<_> = nodes.iter().collect();
         nodes.sort_unstable_by_key(|record| (record.removed.is_some(), record.node));
@@ -72,12 +72,12 @@ impl SlotTable {
             let node = record.node;
             inner.listeners.insert(node, record.listeners.clone());
             for addr in &record.sip {
-                let first = inner.first_homes.entry(*addr).or_insert(node);
+                let first = inner.first_announcers.entry(*addr).or_insert(node);
                 *first = node.min(*first);
-                inner.homes.entry(*addr).or_insert(node);
-                let Some(holder) = inner.holder_of_home(node) else { continue };
+                inner.preferred_owners.entry(*addr).or_insert(node);
+                let Some(holder) = inner.holder_for(node) else { continue };
                 if held.insert(*addr) {
-                    inner.homes.insert(*addr, node);
+                    inner.preferred_owners.insert(*addr, node);
                     inner.addresses.entry(holder).or_default().insert(*addr);
                 }
             }
@@ -106,8 +106,8 @@ impl SlotTable {
 
     /// Returns the preferred owner of `addr`, or `None` if it is not a virtual IP.
     #[must_use]
-    pub fn home_of(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.inner.homes.get(&addr).copied()
+    pub fn preferred_owner_of(&self, addr: SocketAddr) -> Option<NodeId> {
+        self.inner.preferred_owners.get(&addr).copied()
     }
 
     /// Returns the slots for calls that arrive at `addr`: those originally assigned to the first
@@ -118,8 +118,8 @@ impl SlotTable {
     /// alone always finds a call's slot.
     #[must_use]
     pub fn slots_at(&self, addr: SocketAddr) -> &[SlotId] {
-        let Some(home) = self.inner.first_homes.get(&addr) else { return &[] };
-        self.inner.by_origin.get(home).unwrap_or(&self.inner.all)
+        let Some(preferred_owner) = self.inner.first_announcers.get(&addr) else { return &[] };
+        self.inner.by_origin.get(preferred_owner).unwrap_or(&self.inner.all)
     }
 
     /// Returns the slot of a new call with this Call-ID that arrived at `addr`.
@@ -138,7 +138,7 @@ impl SlotTable {
     /// Returns the node that should currently hold `addr`, or `None` if no node should.
     #[must_use]
     pub fn holder_of(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.home_of(addr).and_then(|home| self.inner.holder_of_home(home))
+        self.preferred_owner_of(addr).and_then(|preferred_owner| self.inner.holder_for(preferred_owner))
     }
 
     /// Returns the virtual IPs that `node` should currently hold: those of every preferred owner
@@ -167,15 +167,15 @@ impl SlotTableState {
     /// exactly one holder, which forwards the datagrams of the other slots. A removed node's
     /// addresses follow those of its successor. A node without preferred slots, such as one that
     /// has just joined, has no holder.
-    fn holder_of_home(&self, home: NodeId) -> Option<NodeId> {
-        let mut home = home;
+    fn holder_for(&self, preferred_owner: NodeId) -> Option<NodeId> {
+        let mut preferred_owner = preferred_owner;
         // Each step leads to a node that was removed later, so the chain ends. The bound guards
         // against a corrupt table.
-        for _ in 0..=self.heirs.len() {
-            let Some(heir) = self.heirs.get(&home) else { break };
-            home = *heir;
+        for _ in 0..=self.successors.len() {
+            let Some(successor) = self.successors.get(&preferred_owner) else { break };
+            preferred_owner = *successor;
         }
-        let first = self.by_home.get(&home).and_then(|slots| slots.first())?;
+        let first = self.by_preferred_owner.get(&preferred_owner).and_then(|slots| slots.first())?;
         self.slots.get(first).map(|ownership| ownership.owner)
     }
 }
@@ -186,14 +186,14 @@ mod tests {
 
     use super::*;
 
-    fn record(slot: u16, home: u64, owner: u64, epoch: u64) -> SlotRecord {
+    fn record(slot: u16, preferred_owner: u64, owner: u64, epoch: u64) -> SlotRecord {
         SlotRecord {
             slot: SlotId(slot),
-            home: NodeId(home),
+            preferred_owner: NodeId(preferred_owner),
             owner: NodeId(owner),
             epoch: Epoch(epoch),
             history: Vec::new(),
-            origin: NodeId(home),
+            origin: NodeId(preferred_owner),
         }
     }
 
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn returns_owner_epoch_and_preferred_owner() {
-        let expected = Ownership { owner: NodeId(1), epoch: Epoch(7), home: NodeId(2) };
+        let expected = Ownership { owner: NodeId(1), epoch: Epoch(7), preferred_owner: NodeId(2) };
         assert_eq!(table().ownership(SlotId(1)), Some(expected));
         assert_eq!(table().ownership(SlotId(4)), None);
         assert_eq!(table().owned_by(NodeId(1)).count(), 4);
@@ -243,7 +243,7 @@ mod tests {
     fn an_address_follows_the_slots_of_its_preferred_owner() {
         let table = table();
         let lost = addr("127.0.0.12:5060");
-        assert_eq!(table.home_of(lost), Some(NodeId(2)));
+        assert_eq!(table.preferred_owner_of(lost), Some(NodeId(2)));
         assert_eq!(table.holder_of(lost), Some(NodeId(1)));
         assert_eq!(table.slots_at(lost), [SlotId(1), SlotId(3)]);
         let held = ["127.0.0.11:5060", "127.0.0.12:5060", "[::1]:5060"].map(addr);
@@ -271,8 +271,8 @@ mod tests {
         let mut slots = [record(0, 3, 3, 4), record(1, 3, 2, 7)];
         slots[0].origin = NodeId(1);
         let mut nodes = [1, 2, 3].map(|id| node(id, &[&format!("127.0.0.1{id}:5060")]));
-        for (place, heir) in [(0, 2), (1, 3)] {
-            nodes[place].removed = Some(Removal { at: Millis(1), heir: Some(NodeId(heir)) });
+        for (place, successor) in [(0, 2), (1, 3)] {
+            nodes[place].removed = Some(Removal { at: Millis(1), successor: Some(NodeId(successor)) });
         }
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr("127.0.0.11:5060")), Some(NodeId(3)));
@@ -282,25 +282,25 @@ mod tests {
 
     #[test]
     fn a_rejoined_machine_gets_its_address_back_once_it_has_slots() {
-        let (own, heirs) = ("127.0.0.12:5060", "127.0.0.11:5060");
+        let (own, inherited) = ("127.0.0.12:5060", "127.0.0.11:5060");
         let mut old = node(2, &[own]);
-        old.removed = Some(Removal { at: Millis(0), heir: Some(NodeId(1)) });
-        let nodes = [node(1, &[heirs]), old, node(4, &[own])];
+        old.removed = Some(Removal { at: Millis(0), successor: Some(NodeId(1)) });
+        let nodes = [node(1, &[inherited]), old, node(4, &[own])];
         let mut slots = [record(0, 1, 1, 4), record(1, 1, 1, 7)];
         slots[1].origin = NodeId(2);
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr(own)), Some(NodeId(1)), "it has no slots yet");
         let served = table.slots_at(addr(own)).to_vec();
-        (slots[1].home, slots[1].owner) = (NodeId(4), NodeId(4));
+        (slots[1].preferred_owner, slots[1].owner) = (NodeId(4), NodeId(4));
         let table = SlotTable::new(&slots, &nodes);
         assert_eq!(table.holder_of(addr(own)), Some(NodeId(4)));
-        assert_eq!(table.addresses_of(NodeId(1)), [addr(heirs)].into());
+        assert_eq!(table.addresses_of(NodeId(1)), [addr(inherited)].into());
         assert_eq!(table.slots_at(addr(own)), served, "the address serves the same slots as before");
     }
 
     #[test]
     fn the_lower_node_id_wins_an_address_conflict() {
-        assert_eq!(table().home_of(addr("127.0.0.11:5060")), Some(NodeId(1)));
+        assert_eq!(table().preferred_owner_of(addr("127.0.0.11:5060")), Some(NodeId(1)));
     }
 
     #[test]

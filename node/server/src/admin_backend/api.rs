@@ -287,7 +287,7 @@ impl ClusterApi for NodeApi {
     fn listeners(&self) -> Vec<ListenerStatus> {
         let table = self.table.load();
         let open = self.ports.streams().map(Streams::connections);
-        let of_home = |(home, listeners): (NodeId, &[Listener])| {
+        let statuses = |(preferred_owner, listeners): (NodeId, &[Listener])| {
             let facts = listeners.iter().map(|listener| {
                 let Listener { transport, addr, .. } = *listener;
                 let is_open_here = self.ports.is_open(transport, addr);
@@ -295,7 +295,7 @@ impl ClusterApi for NodeApi {
                 let count = count.and_then(|at| open.as_ref()?.get(at).copied());
                 ListenerStatus {
                     listener: *listener,
-                    home,
+                    preferred_owner,
                     owner: table.holder_of(addr),
                     is_open_here,
                     connections: count.filter(|_| is_open_here && transport.is_reliable()),
@@ -303,7 +303,7 @@ impl ClusterApi for NodeApi {
             });
             facts.collect::<Vec<_>>()
         };
-        table.listeners().flat_map(of_home).collect()
+        table.listeners().flat_map(statuses).collect()
     }
 
     fn certificates(&self) -> Vec<NodeCertificate> {
@@ -356,7 +356,7 @@ impl NodeApi {
                 status.entries_behind(*node)
             },
             slots_owned: slots.iter().filter(|slot| slot.owner == *node).count(),
-            slots_preferred: slots.iter().filter(|slot| slot.home == *node).count(),
+            slots_preferred: slots.iter().filter(|slot| slot.preferred_owner == *node).count(),
             calls: 0,
         };
         let members = status.members.iter().map(member).collect();

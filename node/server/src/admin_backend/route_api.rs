@@ -39,8 +39,8 @@ impl RouteApi for NodeApi {
             )
             .with_emergency(self.protection.clone())
             .with_names(Arc::new(KnownNames(self.locator.clone())));
-        let homes = self.table.load().listeners().map(|(_, of_home)| of_home.to_vec()).collect();
-        engine.set_listeners(Arc::new(Listeners::new(homes)));
+        let listeners_by_node = self.table.load().listeners().map(|(_, of_node)| of_node.to_vec()).collect();
+        engine.set_listeners(Arc::new(Listeners::new(listeners_by_node)));
         let now = self.clock.now();
         self.read(move |state| {
             let mut found = engine.test_route(now, hop, &view, &call);

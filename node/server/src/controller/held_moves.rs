@@ -24,20 +24,20 @@ impl LeaderLoop {
     pub(super) async fn due(
         &self,
         held: &mut HeldMoves,
-        homes: &BTreeMap<SlotId, NodeId>,
+        preferred_owners: &BTreeMap<SlotId, NodeId>,
         (reason, moves): (TransferReason, Vec<SlotMove>),
     ) -> Vec<SlotMove> {
         let Some(patience) = patience(reason, &self.plan) else { return moves };
         let now = self.clock.monotonic();
-        let mut by_home: BTreeMap<NodeId, Vec<SlotMove>> = BTreeMap::new();
+        let mut by_preferred_owner: BTreeMap<NodeId, Vec<SlotMove>> = BTreeMap::new();
         for step in moves {
-            if let Some(home) = homes.get(&step.slot) {
-                by_home.entry(*home).or_default().push(step);
+            if let Some(preferred_owner) = preferred_owners.get(&step.slot) {
+                by_preferred_owner.entry(*preferred_owner).or_default().push(step);
             }
         }
         let mut due = Vec::new();
-        for (home, group) in by_home {
-            let waits = match held.wait(home, now, patience) {
+        for (preferred_owner, group) in by_preferred_owner {
+            let waits = match held.wait(preferred_owner, now, patience) {
                 None => false,
                 Some(Held::Looked) => true,
                 Some(Held::Look) => self.has_calls_in_set_up(&group).await,
@@ -71,20 +71,20 @@ impl HeldMoves {
     /// Forgets homes whose slots are to stay.
     pub(super) fn follow(
         &mut self,
-        homes: &BTreeMap<SlotId, NodeId>,
+        preferred_owners: &BTreeMap<SlotId, NodeId>,
         planned: &[(TransferReason, Vec<SlotMove>)],
     ) {
         let moves = planned.iter().flat_map(|(_, moves)| moves);
         let moving: BTreeSet<NodeId> =
-            moves.filter_map(|step| homes.get(&step.slot).copied()).collect();
-        self.0.retain(|home, _| moving.contains(home));
+            moves.filter_map(|step| preferred_owners.get(&step.slot).copied()).collect();
+        self.0.retain(|preferred_owner, _| moving.contains(preferred_owner));
     }
 
     /// `None` if the home has waited for as long as it may.
-    fn wait(&mut self, home: NodeId, now: Instant, patience: Duration) -> Option<Held> {
-        let (since, look_at) = self.0.entry(home).or_insert_with(|| {
+    fn wait(&mut self, preferred_owner: NodeId, now: Instant, patience: Duration) -> Option<Held> {
+        let (since, look_at) = self.0.entry(preferred_owner).or_insert_with(|| {
             info!(
-                event = "slots.move_deferred", %home,
+                event = "slots.move_deferred", %preferred_owner,
                 "failback of this node's slots is deferred until no call is being set up over a connection"
             );
             (now, now)

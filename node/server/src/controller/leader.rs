@@ -127,10 +127,10 @@ impl LeaderLoop {
         let nodes = self.nodes(up);
         let slots = self.state.slots();
         let planned = plan(&slots, &nodes, &self.plan);
-        let homes = slots.iter().map(|record| (record.slot, record.home)).collect();
-        held.follow(&homes, &planned);
+        let preferred_owners = slots.iter().map(|record| (record.slot, record.preferred_owner)).collect();
+        held.follow(&preferred_owners, &planned);
         for (reason, moves) in planned {
-            let moves = self.due(held, &homes, (reason, moves)).await;
+            let moves = self.due(held, &preferred_owners, (reason, moves)).await;
             if moves.is_empty() {
                 continue;
             }

@@ -2,7 +2,7 @@
 //! ones, and finishes the removal of those that are gone.
 
 use holdline_cluster::ownership::{NodeState, PlanOptions, Presence, balance};
-use holdline_model::{Command, Name, NodeId, NodeRole, RemoveNode, SetHomes};
+use holdline_model::{Command, Name, NodeId, NodeRole, RemoveNode, SetPreferredOwners};
 use holdline_raft::{ChangeError, MemberChange, RaftStatus};
 use tracing::{debug, info};
 
@@ -44,21 +44,21 @@ impl LeaderLoop {
     async fn spread(&self, nodes: &[NodeState]) {
         let slots = self.state.slots();
         // One thing at a time: while slots are on their way home, nothing is dealt out anew.
-        let back = |home| nodes.iter().any(|it| it.node == home && it.verdict == Presence::Alive);
-        if slots.iter().any(|slot| slot.owner != slot.home && back(slot.home)) {
+        let back = |preferred_owner| nodes.iter().any(|it| it.node == preferred_owner && it.verdict == Presence::Alive);
+        if slots.iter().any(|slot| slot.owner != slot.preferred_owner && back(slot.preferred_owner)) {
             return;
         }
-        let homes = balance(&slots, nodes, &self.plan);
-        if homes.is_empty() {
+        let preferred_owners = balance(&slots, nodes, &self.plan);
+        if preferred_owners.is_empty() {
             return;
         }
         info!(
             event = "slots.rebalanced",
-            slots = homes.len(),
+            slots = preferred_owners.len(),
             "rebalancing preferred owners so that every member has an equal share of slots"
         );
-        let set = SetHomes { homes, at: self.clock.now() };
-        self.propose(Command::SetHomes(set), "rebalance the slots").await;
+        let set = SetPreferredOwners { preferred_owners, at: self.clock.now() };
+        self.propose(Command::SetPreferredOwners(set), "rebalance the slots").await;
     }
 
     /// Gives a vote to a node that has joined and caught up. `waits`: who was last said to wait for one.
@@ -112,10 +112,10 @@ impl LeaderLoop {
         };
         let known = self.state.nodes().into_iter().filter(|record| record.removed.is_none());
         let Some(node) = known.map(|record| record.node).find(is_gone) else { return false };
-        let homes = |heir: NodeId| slots.iter().filter(|slot| slot.home == heir).count();
+        let preferred_slots = |successor: NodeId| slots.iter().filter(|slot| slot.preferred_owner == successor).count();
         let may = nodes.iter().filter(|state| state.may_own && state.verdict == Presence::Alive);
-        let heir = may.map(|state| state.node).min_by_key(|heir| (homes(*heir), *heir));
-        let remove = RemoveNode { node, heir, at: self.clock.now() };
+        let successor = may.map(|state| state.node).min_by_key(|successor| (preferred_slots(*successor), *successor));
+        let remove = RemoveNode { node, successor, at: self.clock.now() };
         self.propose(Command::RemoveNode(remove), "finish the removal of a node").await;
         true
     }

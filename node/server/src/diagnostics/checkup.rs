@@ -227,12 +227,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_port_that_swallows_datagrams_is_named() {
         let filtered = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let (addr, home) = (filtered.local_addr().unwrap(), NodeId(2));
+        let (addr, preferred_owner) = (filtered.local_addr().unwrap(), NodeId(2));
         let listener = Listener { transport: Transport::Udp, addr, advertised: None };
         let facts = ListenerStatus {
             listener,
-            home,
-            owner: Some(home),
+            preferred_owner,
+            owner: Some(preferred_owner),
             is_open_here: false,
             connections: None,
         };

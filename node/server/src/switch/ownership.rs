@@ -250,8 +250,8 @@ impl SlotReconciler {
             plan.entry(listener.addr).or_default().insert(listener.transport);
         }
         self.ports.set_plan(plan);
-        let homes = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        let found = Listeners::new(homes);
+        let listeners_by_node = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
+        let found = Listeners::new(listeners_by_node);
         if **known == found {
             return;
         }
@@ -373,7 +373,7 @@ impl AppliedConcerns {
                     match action {
                         Action::SlotMoved { .. }
                         | Action::NodeChanged(_)
-                        | Action::HomesChanged
+                        | Action::PreferredOwnersChanged
                         | Action::Formed => self.ownership = true,
                         Action::LimitsChanged(_) => self.limits = true,
                         Action::ConfigChanged(_) | Action::RatesPinned => self.config = true,

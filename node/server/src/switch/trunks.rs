@@ -145,8 +145,8 @@ impl TrunkKeeper {
         let addresses = self.addresses();
         self.feed(TrunkInput::Addresses(addresses));
         let table = self.egress.table.load();
-        let homes = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
-        self.feed(TrunkInput::Listeners(Listeners::new(homes)));
+        let listeners_by_node = table.listeners().map(|(_, listeners)| listeners.to_vec()).collect();
+        self.feed(TrunkInput::Listeners(Listeners::new(listeners_by_node)));
         let says = self.cluster_says();
         self.feed(TrunkInput::Cluster(says));
         let disabled = self.state.disabled_trunks().trunks.into_iter();

@@ -2,7 +2,7 @@
 
 use holdline_model::{
     AdmitNode, Command, HoldNode, MemberStanding, Millis, Name, NodeId, NodeRole, Rejection,
-    Removal, RemoveNode, Reply, SetDraining, SetHomes, SlotHome, SlotId, SlotMove, TransferReason,
+    Removal, RemoveNode, Reply, SetDraining, SetPreferredOwners, PreferredOwnerChange, SlotId, SlotMove, TransferReason,
     TransferSlots,
 };
 
@@ -21,17 +21,17 @@ fn admit(node: Option<u64>, port: u16) -> Command {
     }))
 }
 
-fn remove(node: u64, heir: Option<u64>) -> Command {
-    let heir = heir.map(NodeId);
-    Command::RemoveNode(RemoveNode { node: NodeId(node), heir, at: Millis(3_000) })
+fn remove(node: u64, successor: Option<u64>) -> Command {
+    let successor = successor.map(NodeId);
+    Command::RemoveNode(RemoveNode { node: NodeId(node), successor, at: Millis(3_000) })
 }
 
-fn home(slot: u16, expected: u64, home: u64) -> SlotHome {
-    SlotHome { slot: SlotId(slot), expected: NodeId(expected), home: NodeId(home) }
+fn preferred_owner(slot: u16, expected: u64, preferred_owner: u64) -> PreferredOwnerChange {
+    PreferredOwnerChange { slot: SlotId(slot), expected: NodeId(expected), preferred_owner: NodeId(preferred_owner) }
 }
 
-fn homes(cluster: &Cluster) -> Vec<u64> {
-    cluster.state.slots.values().map(|slot| slot.home.0).collect()
+fn preferred_owners(cluster: &Cluster) -> Vec<u64> {
+    cluster.state.slots.values().map(|slot| slot.preferred_owner.0).collect()
 }
 
 fn empty(cluster: &mut Cluster, node: u64, to: u64) {
@@ -80,17 +80,17 @@ fn a_removed_node_leaves_its_slots_to_its_successor_and_cannot_return() {
     let owns = Reply::Rejected(Rejection::StillOwner { node: NodeId(3), slots: 2 });
     assert_eq!(cluster.run(&remove(3, Some(1))), owns);
     empty(&mut cluster, 3, 2);
-    let no_heir = Reply::Rejected(Rejection::OutOfBounds { what: "heir".to_owned() });
-    assert_eq!(cluster.run(&remove(3, None)), no_heir);
+    let no_successor = Reply::Rejected(Rejection::OutOfBounds { what: "successor".to_owned() });
+    assert_eq!(cluster.run(&remove(3, None)), no_successor);
     let origins: Vec<_> = cluster.state.slots.values().map(|slot| slot.origin).collect();
     cluster.actions.clear();
     assert!(matches!(cluster.run(&remove(3, Some(1))), Reply::At(_)));
     assert_eq!(cluster.actions, [Action::NodeChanged(NodeId(3))]);
-    assert_eq!(homes(&cluster), [1, 2, 1, 1, 2, 1]);
+    assert_eq!(preferred_owners(&cluster), [1, 2, 1, 1, 2, 1]);
     let after: Vec<_> = cluster.state.slots.values().map(|slot| slot.origin).collect();
     assert_eq!(after, origins, "the mapping of calls to slots must not change");
     let removed = cluster.state.nodes[&NodeId(3)].removed;
-    assert_eq!(removed, Some(Removal { at: Millis(3_000), heir: Some(NodeId(1)) }));
+    assert_eq!(removed, Some(Removal { at: Millis(3_000), successor: Some(NodeId(1)) }));
     let gone = Reply::Rejected(Rejection::NodeRemoved { node: NodeId(3) });
     assert_eq!(cluster.run(&node_up(NodeId(3), 99)), gone);
     let step = SlotMove { slot: SlotId(0), expected: holdline_model::Epoch(1), to: NodeId(3) };
@@ -111,20 +111,20 @@ fn a_removed_node_leaves_its_slots_to_its_successor_and_cannot_return() {
 #[test]
 fn a_preferred_owner_changes_only_from_the_expected_one() {
     let mut cluster = Cluster::new();
-    let set = |homes| Command::SetHomes(SetHomes { homes, at: Millis(2_000) });
+    let set = |preferred_owners| Command::SetPreferredOwners(SetPreferredOwners { preferred_owners, at: Millis(2_000) });
     let before = cluster.state.slots.clone();
-    assert_eq!(cluster.run(&set(vec![home(0, 2, 3)])), Reply::Count(0));
+    assert_eq!(cluster.run(&set(vec![preferred_owner(0, 2, 3)])), Reply::Count(0));
     assert_eq!(cluster.state.slots, before);
     assert!(cluster.actions.is_empty());
-    assert_eq!(cluster.run(&set(vec![home(0, 1, 3), home(1, 2, 3)])), Reply::Count(2));
-    assert_eq!(cluster.actions, [Action::HomesChanged]);
-    assert_eq!(homes(&cluster), [3, 3, 3, 1, 2, 3]);
+    assert_eq!(cluster.run(&set(vec![preferred_owner(0, 1, 3), preferred_owner(1, 2, 3)])), Reply::Count(2));
+    assert_eq!(cluster.actions, [Action::PreferredOwnersChanged]);
+    assert_eq!(preferred_owners(&cluster), [3, 3, 3, 1, 2, 3]);
     let owners = |slots: &std::collections::BTreeMap<SlotId, holdline_model::SlotRecord>| {
         slots.values().map(|slot| (slot.owner, slot.epoch)).collect::<Vec<_>>()
     };
     assert_eq!(owners(&cluster.state.slots), owners(&before), "the owners must not change");
     let unknown = Reply::Rejected(Rejection::UnknownNode { node: NodeId(9) });
-    assert_eq!(cluster.run(&set(vec![home(3, 1, 9)])), unknown);
+    assert_eq!(cluster.run(&set(vec![preferred_owner(3, 1, 9)])), unknown);
 }
 
 #[test]

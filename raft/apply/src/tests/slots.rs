@@ -23,7 +23,7 @@ fn forming_assigns_the_slots_round_robin() {
         .state
         .slots
         .values()
-        .map(|slot| (slot.home.0, slot.owner.0, slot.epoch.0))
+        .map(|slot| (slot.preferred_owner.0, slot.owner.0, slot.epoch.0))
         .collect();
     assert_eq!(owners, [(1, 1, 1), (2, 2, 1), (3, 3, 1), (1, 1, 1), (2, 2, 1), (3, 3, 1)]);
 }

@@ -32,7 +32,7 @@ pub enum MemberChange {
         node: NodeId,
         /// The node that inherits its preferred slots and virtual IPs. Chosen automatically if
         /// `None`.
-        heir: Option<NodeId>,
+        successor: Option<NodeId>,
     },
     /// Replaces a node. The new one inherits its vote, preferred slots and virtual IPs.
     Replace {
@@ -137,7 +137,7 @@ pub enum ChangeError {
     NotTakenOver {
         node: NodeId,
     },
-    /// No other member that is up has some of the records.
+    /// The node to be removed has CDRs that no other live member has.
     #[error("node {node} has the only copy of CDRs {records}")]
     HasOnlyCopy {
         node: NodeId,

@@ -108,7 +108,7 @@ impl MembershipLeader {
             MemberChange::Expect { rpc, pop, role } => self.expect(rpc, pop, role).await,
             MemberChange::Promote { node } => self.promote(node).await,
             MemberChange::Demote { node } => self.demote(node).await,
-            MemberChange::Remove { node, heir } => self.remove(node, None, heir).await,
+            MemberChange::Remove { node, successor } => self.remove(node, None, successor).await,
             MemberChange::Replace { old, new } => self.replace(old, new).await,
             MemberChange::Transfer { to } => self.transfer(to).await,
         }
@@ -161,7 +161,7 @@ impl MembershipLeader {
         &self,
         node: NodeId,
         replaced_by: Option<NodeId>,
-        heir: Option<NodeId>,
+        successor: Option<NodeId>,
     ) -> Result<ChangedMembership, ChangeError> {
         let status = self.status();
         let is_member = status.members.contains_key(&node);
@@ -170,7 +170,7 @@ impl MembershipLeader {
         if !is_member && !is_expected {
             return Err(ChangeError::UnknownNode { node });
         }
-        let heir = self.heir(&status, node, heir)?;
+        let successor = self.successor(&status, node, successor)?;
         let add = replaced_by.filter(|new| !status.voters.contains(new));
         let (before, after) = self.check(add, Some(node))?;
         if self.votes().alive.contains(&node) {
@@ -195,7 +195,7 @@ impl MembershipLeader {
             self.drain(node, false).await?;
             return Err(error);
         }
-        self.record_removal(node, heir).await?;
+        self.record_removal(node, successor).await?;
         Ok(ChangedMembership { node, before, after })
     }
 
@@ -210,8 +210,8 @@ impl MembershipLeader {
             return Err(ChangeError::Witness { node: new });
         }
         self.check_eligible(&status, new)?;
-        let heir = (new_role == NodeRole::Full).then_some(new);
-        let done = self.remove(old, Some(new), heir).await?;
+        let successor = (new_role == NodeRole::Full).then_some(new);
+        let done = self.remove(old, Some(new), successor).await?;
         Ok(ChangedMembership { node: new, ..done })
     }
 
@@ -240,9 +240,9 @@ impl MembershipLeader {
     }
 
     /// Records a node's removal, and gives its preferred slots to its successor.
-    pub(crate) async fn record_removal(&self, node: NodeId, heir: Option<NodeId>) -> Result<(), ChangeError> {
+    pub(crate) async fn record_removal(&self, node: NodeId, successor: Option<NodeId>) -> Result<(), ChangeError> {
         let at = self.shared().wall.now();
-        let remove = RemoveNode { node, heir, at };
+        let remove = RemoveNode { node, successor, at };
         self.propose(&Command::RemoveNode(remove)).await.map(drop)
     }
 
@@ -335,32 +335,32 @@ impl MembershipLeader {
 
     /// Returns the node that inherits the preferred slots of `node`: the named one, or else the
     /// eligible node with the fewest.
-    fn heir(
+    fn successor(
         &self,
         status: &RaftStatus,
         node: NodeId,
         named: Option<NodeId>,
     ) -> Result<Option<NodeId>, ChangeError> {
         let slots = self.state().slots();
-        let may = |heir: &NodeId| {
-            *heir != node
-                && status.voters.contains(heir)
-                && status.members.get(heir).is_some_and(|member| member.role == NodeRole::Full)
-                && self.state().node(*heir).is_some()
+        let may = |successor: &NodeId| {
+            *successor != node
+                && status.voters.contains(successor)
+                && status.members.get(successor).is_some_and(|member| member.role == NodeRole::Full)
+                && self.state().node(*successor).is_some()
         };
-        if let Some(heir) = named {
+        if let Some(successor) = named {
             // The named successor need not be a voter yet, because a replacement is promoted by the
             // same change.
-            let known = status.members.get(&heir);
+            let known = status.members.get(&successor);
             return match known.map(|member| member.role) {
-                None => Err(ChangeError::UnknownNode { node: heir }),
-                Some(NodeRole::Witness) => Err(ChangeError::Witness { node: heir }),
-                Some(NodeRole::Full) => Ok(Some(heir)),
+                None => Err(ChangeError::UnknownNode { node: successor }),
+                Some(NodeRole::Witness) => Err(ChangeError::Witness { node: successor }),
+                Some(NodeRole::Full) => Ok(Some(successor)),
             };
         }
-        let homes = |heir: &NodeId| slots.iter().filter(|slot| slot.home == *heir).count();
-        let heir = status.members.keys().copied().filter(may).min_by_key(|it| (homes(it), *it));
-        Ok(heir)
+        let preferred_slots = |successor: &NodeId| slots.iter().filter(|slot| slot.preferred_owner == *successor).count();
+        let successor = status.members.keys().copied().filter(may).min_by_key(|it| (preferred_slots(it), *it));
+        Ok(successor)
     }
 
     /// Drains a node, and waits until it owns no slots.

@@ -33,7 +33,7 @@ pub struct RemoveNode {
     /// The node to remove.
     pub node: NodeId,
     /// The node that becomes the preferred owner of its slots, and so inherits its virtual IPs.
-    pub heir: Option<NodeId>,
+    pub successor: Option<NodeId>,
     /// The proposer's time.
     pub at: Millis,
 }
@@ -41,22 +41,22 @@ pub struct RemoveNode {
 /// Changes the preferred owners of slots. A change is skipped if the slot's preferred owner is not
 /// the expected one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SetHomes {
+pub struct SetPreferredOwners {
     /// The changes, at most [`crate::limits::MAX_SLOTS`].
-    pub homes: Vec<SlotHome>,
+    pub preferred_owners: Vec<PreferredOwnerChange>,
     /// The proposer's time.
     pub at: Millis,
 }
 
 /// The new preferred owner of one slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SlotHome {
+pub struct PreferredOwnerChange {
     /// The slot to change.
     pub slot: SlotId,
     /// The preferred owner that the proposer saw.
     pub expected: NodeId,
     /// The new preferred owner.
-    pub home: NodeId,
+    pub preferred_owner: NodeId,
 }
 
 /// Sets whether a node stays a learner until an administrator promotes it.

@@ -23,7 +23,7 @@ pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs};
 pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, Sweep};
 pub use config::{ConfirmConfig, SetConfig};
 pub use limits::{LimitTick, ResetLimits};
-pub use membership::{AdmitNode, HoldNode, RemoveNode, SetHomes, SlotHome};
+pub use membership::{AdmitNode, HoldNode, RemoveNode, SetPreferredOwners, PreferredOwnerChange};
 pub use registrar::{
     BindingChange, PutUser, Register, RegisterBounds, RemoveBindings, RemoveUser, SweepBindings,
 };
@@ -77,7 +77,7 @@ pub enum Command {
     /// Removes a node permanently.
     RemoveNode(RemoveNode),
     /// Changes the preferred owners of slots.
-    SetHomes(SetHomes),
+    SetPreferredOwners(SetPreferredOwners),
     /// Disables or enables the automatic promotion of a learner.
     HoldNode(HoldNode),
     /// Moves a CDR sink's cursor, or purges CDRs.

@@ -58,7 +58,7 @@ pub struct Removal {
     /// The time of the removal.
     pub at: Millis,
     /// The node that became the preferred owner of its slots, and so inherited its virtual IPs.
-    pub heir: Option<NodeId>,
+    pub successor: Option<NodeId>,
 }
 
 impl NodeRole {

@@ -11,7 +11,7 @@ pub struct SlotRecord {
     /// The ID of the slot.
     pub slot: SlotId,
     /// The node that owns the slot in normal operation. That node's virtual IPs move with the slot.
-    pub home: NodeId,
+    pub preferred_owner: NodeId,
     /// The node that currently handles the slot's calls.
     pub owner: NodeId,
     /// The current epoch.

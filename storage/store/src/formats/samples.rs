@@ -41,7 +41,7 @@ pub(crate) fn node(node: u64) -> NodeRecord {
         }],
         gossip: addr(7001),
         role: NodeRole::Witness,
-        removed: Some(Removal { at: Millis(1000), heir: Some(NodeId(3)) }),
+        removed: Some(Removal { at: Millis(1000), successor: Some(NodeId(3)) }),
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn span() -> OwnerSpan {
 pub(crate) fn slot(slot: u16) -> SlotRecord {
     SlotRecord {
         slot: SlotId(slot),
-        home: NodeId(1),
+        preferred_owner: NodeId(1),
         owner: NodeId(2),
         epoch: Epoch(5),
         history: vec![span()],
@@ -495,11 +495,11 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
         held: true,
         at,
     };
-    let home = SlotHome { slot: SlotId(7), expected: NodeId(1), home: node };
+    let preferred_owner = PreferredOwnerChange { slot: SlotId(7), expected: NodeId(1), preferred_owner: node };
     vec![
         ("admit_node", Command::AdmitNode(Box::new(admit))),
-        ("remove_node", Command::RemoveNode(RemoveNode { node, heir: Some(NodeId(1)), at })),
-        ("set_homes", Command::SetHomes(SetHomes { homes: vec![home], at })),
+        ("remove_node", Command::RemoveNode(RemoveNode { node, successor: Some(NodeId(1)), at })),
+        ("set_preferred_owners", Command::SetPreferredOwners(SetPreferredOwners { preferred_owners: vec![preferred_owner], at })),
         ("hold_node", Command::HoldNode(HoldNode { node, held: true, at })),
     ]
 }

@@ -5,21 +5,21 @@ use super::*;
 
 const OPTIONS: PlanOptions = PlanOptions { failback_delay: Duration::from_millis(1000) };
 
-fn slot(slot: u16, home: u64, owner: u64) -> SlotRecord {
+fn slot(slot: u16, preferred_owner: u64, owner: u64) -> SlotRecord {
     SlotRecord {
         slot: SlotId(slot),
-        home: NodeId(home),
+        preferred_owner: NodeId(preferred_owner),
         owner: NodeId(owner),
         epoch: Epoch(u64::from(slot) + 10),
         history: Vec::new(),
-        origin: NodeId(home),
+        origin: NodeId(preferred_owner),
     }
 }
 
 /// Returns slots assigned round-robin. `owners` lists pairs of preferred owner and current owner.
 fn round_robin(count: u16, owners: &[(u64, u64)]) -> Vec<SlotRecord> {
     let turns = owners.iter().cycle();
-    (0..count).zip(turns).map(|(number, (home, owner))| slot(number, *home, *owner)).collect()
+    (0..count).zip(turns).map(|(number, (preferred_owner, owner))| slot(number, *preferred_owner, *owner)).collect()
 }
 
 fn up(node: u64) -> NodeState {
@@ -140,7 +140,7 @@ fn an_owner_that_is_no_longer_a_member_counts_as_dead() {
 #[test]
 fn slots_fail_back_only_when_the_preferred_owner_is_settled() {
     let slots = round_robin(6, &[(1, 1), (2, 1), (3, 3)]);
-    let with = |home: NodeState| moves(&slots, &[up(1), home, up(3)]);
+    let with = |preferred_owner: NodeState| moves(&slots, &[up(1), preferred_owner, up(3)]);
     assert_eq!(with(up(2)), [(TransferReason::Failback, vec![(1, 2), (4, 2)])]);
     for unsettled in [
         NodeState { up_for_ms: 999, ..up(2) },
@@ -239,7 +239,7 @@ fn any_cluster() -> impl Strategy<Value = (Vec<SlotRecord>, Vec<NodeState>)> {
         let records = prop::collection::vec((1..=count + 1, 1..=count + 1), 0..40);
         let records = records.prop_map(|pairs| {
             let numbered = (0u16..).zip(pairs);
-            numbered.map(|(number, (home, owner))| slot(number, home, owner)).collect()
+            numbered.map(|(number, (preferred_owner, owner))| slot(number, preferred_owner, owner)).collect()
         });
         (records, nodes)
     })
@@ -283,7 +283,7 @@ proptest! {
                     }
                     TransferReason::Failback => {
                         prop_assert_eq!(owner, Some(Presence::Alive));
-                        prop_assert_eq!(step.to, record.home);
+                        prop_assert_eq!(step.to, record.preferred_owner);
                         prop_assert!(to.up_for_ms >= 1000 && to.caught_up && !to.draining);
                     }
                     TransferReason::Drain => {
