@@ -71,7 +71,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     .await;
     let id = began(&cluster, "trunk_down", "nobody").await["id"].clone();
     let failing = began(&cluster, "receiver_failing", "pager").await;
-    assert!(failing.to_string().contains("it answers 503"), "{failing}");
+    assert!(failing.to_string().contains("HTTP status 503"), "{failing}");
     say(&cluster, &format!("alarm ack {id} --comment ticket-7"));
     assert!(!say(&cluster, "config show").contains(SECRET));
 
@@ -85,7 +85,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     assert!(say(&cluster, "alarm list").contains("by root: ticket-7"));
     say(&cluster, "trunk disable nobody");
     assert_eq!(ended(&cluster, "trunk_down", "nobody").await["id"], id);
-    assert!(say(&cluster, "alarm history").contains("it answers no OPTIONS"));
+    assert!(say(&cluster, "alarm history").contains("OPTIONS ping timed out"));
     let admin = cluster.any_admin().unwrap();
     let ledger = until("nothing is owed", async || sink.ledger(&admin).await).await;
     assert_eq!(ledger.faults(), [""; 0]);
@@ -222,7 +222,7 @@ async fn a_carrier_that_turns_busy_is_a_breakaway() {
     let good = minute();
     until("the next minute", async || (minute() > good).then_some(())).await;
     call("uac_busy.xml", "uas_busy.xml").await;
-    let alarm = began(&cluster, "anomaly", "+33 by b").await;
+    let alarm = began(&cluster, "anomaly", "+33 via b").await;
     assert!(alarm.to_string().contains("→ 0 %, 486 since"), "{alarm}");
     cluster.pass().unwrap();
 }

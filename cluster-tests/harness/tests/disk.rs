@@ -208,7 +208,7 @@ async fn disks_fill_in_turn_and_snapshots_without_room_raise_an_alarm_and_end_no
     }
     until("an alarm says what is missing", async || {
         let alarms = stage.cluster.admin(1).request("GET", "/v1/alarms").await.unwrap();
-        alarms.body.contains("MiB for a snapshot")
+        alarms.body.contains("more disk space for a snapshot")
     })
     .await;
     let verdict = stage.judge_answered(held[..30].to_vec()).await.unwrap();

@@ -99,11 +99,11 @@ async fn kill_in(phases: &[StagePhase]) {
         .await;
         for number in &batch.numbers {
             let ladder = assert_complete(&stage, number, |at| at > dead);
-            assert_says(&ladder["gaps"].to_string(), &[&format!("node {node} does not answer")]);
+            assert_says(&ladder["gaps"].to_string(), &[&format!("node {node} did not respond")]);
         }
         Scene::bring_back(&mut stage, node).await.unwrap();
         until("it answers", async || {
-            !trace(&stage.cluster, &["-o", "json"]).contains("does not answer")
+            !trace(&stage.cluster, &["-o", "json"]).contains("did not respond")
         })
         .await;
         for number in &batch.numbers {
@@ -154,9 +154,9 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
         agent.order(vec![Order::Script("2".into(), CalleeScript::refuse(status))]).await.unwrap();
     }
     let failover = [
-        "had room: class \"acme\"",
-        "trunk callee answered 503, next is backup",
-        "The trunk's fault: trunk backup",
+        "within limits: class \"acme\"",
+        "trunk callee responded with 503, failing over to backup",
+        "Trunk problem: trunk backup",
     ];
     for (agent, number, words, logged) in [
         (
@@ -168,19 +168,19 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
         (
             &stage.caller,
             "500077702",
-            ["INVITE", "404", "doing: no route"],
+            ["INVITE", "404", "Configuration: no route"],
             "trunk_in=caller status=404 cause=no_route phase=routing",
         ),
         (
             &stage.caller,
             "100077703",
-            ["INVITE", "503", "doing: limit acme had no room"],
+            ["INVITE", "503", "Configuration: limit \"acme\" was reached"],
             "trunk_in=caller status=503 cause=limited phase=admission",
         ),
         (
             &stranger,
             "100077704",
-            ["INVITE", "403", "The caller's fault: its address"],
+            ["INVITE", "403", "Caller problem: the source address"],
             "status=403 cause=unknown_source phase=admission",
         ),
     ] {

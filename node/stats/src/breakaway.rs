@@ -1,7 +1,9 @@
-//! Breakaways: change points in the figures of a trunk, a destination, or a destination by a trunk.
+//! Anomaly detection: finds change points in the statistics of a trunk, a destination, or a
+//! destination via one trunk.
 //!
-//! Each figure is a share of good attempts. Its series is split where a likelihood-ratio test (G-test) finds the two
-//! parts most different. That counts if chance does not explain it, it is large enough to matter, and it lasts.
+//! Each monitored metric is a share of good attempts. Its time series is split at the point where a
+//! likelihood-ratio test (G-test) finds the greatest difference between the two parts. The split is
+//! an anomaly if it is statistically significant, large enough to matter, and still ongoing.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -15,53 +17,55 @@ use crate::{
     Subject, Tally,
 };
 
-/// What has broken away.
+/// The result of comparing recent calls with their baseline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Comparison {
-    /// From when on calls were looked at.
+    /// Start of the period that was examined.
     pub from: Millis,
-    /// Whether calls are missing. While a node catches up it judges nothing.
+    /// Whether calls are missing. A node that is catching up evaluates no subjects.
     pub coverage: Coverage,
-    /// Subjects with calls enough.
+    /// Number of subjects that had enough calls to be evaluated.
     pub judged: usize,
-    /// That which has harmed most calls first.
+    /// Sorted by the number of affected calls, highest first.
     pub breakaways: Vec<Breakaway>,
 }
 
-/// A figure that has become worse, and still is. Shown, it is one sentence.
+/// A metric that has degraded and not recovered. `Display` formats it as one sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Breakaway {
-    /// Whose.
     pub subject: Subject,
-    /// Which.
     pub figure: BrokenFigure,
-    /// The first bad minute, or hour.
+    /// Start of the first degraded step of the time series.
     pub since: Millis,
-    /// The failure that has grown most.
+    /// The failure status code whose share grew most. `None` for a PDD anomaly.
     pub status: Option<u16>,
-    /// Until then.
+    /// The baseline: statistics before `since`.
     pub before: Figures,
-    /// From then on.
+    /// Statistics from `since` onward.
     pub after: Figures,
 }
 
-/// A figure that is watched.
+/// A metric that is monitored for anomalies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrokenFigure {
     /// Answer-seizure ratio.
     Asr,
     /// Network effectiveness ratio.
     Ner,
-    /// Post-dial delay: the share of calls that ring within so many milliseconds.
+    /// Post-dial delay, measured as the share of calls that ring within the given number of
+    /// milliseconds.
     Pdd(u64),
 }
 
 impl<S: RollupStore> Reading<'_, S> {
-    /// What has broken away in the last `before_ms`, of a tenant's destinations or of all. `known`: what was found
-    /// the last time; it keeps its baseline for a day, so that an outage does not become normal by lasting.
+    /// Finds the anomalies of the last `before_ms`, in the destinations of one tenant or in all
+    /// calls.
+    ///
+    /// `known` is the previous result. A known anomaly keeps its baseline for a day, so that a long
+    /// outage does not become the new baseline.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if the store cannot be read.
     pub fn compare(
         &self,
         before_ms: u64,
@@ -76,42 +80,43 @@ impl<S: RollupStore> Reading<'_, S> {
             limit: MAX_SUBJECTS,
             ..StatsQuery::default()
         };
-        let (mut found, mut judged, mut flaw) = (Vec::new(), 0, None);
-        let named: Vec<_> = known.iter().map(|it| &it.subject).collect();
+        let (mut found, mut judged, mut defect) = (Vec::new(), 0, None);
+        let reported: Vec<_> = known.iter().map(|it| &it.subject).collect();
         for by in [vec![Destination], vec![Trunk], vec![Destination, Trunk]] {
             if self.is_behind || (query.filter.has(Tenant) && by.contains(&Trunk)) {
                 continue;
             }
             query.by = by;
-            let mut set = self.sums(&query, &named)?;
-            flaw = set.flaw.max(flaw);
+            let mut set = self.sums(&query, &reported)?;
+            defect = set.defect.max(defect);
             set.rows.retain(|subject, row| {
                 let is_mixed = query
                     .by
                     .iter()
                     .any(|it| subject.value(*it).is_some_and(|it| it.as_str() == OTHER));
-                let is_known = named.contains(&subject);
+                let is_known = reported.contains(&subject);
                 !is_mixed && (is_known || row.figures.tally.attempts() >= MIN_BEFORE + MIN_AFTER)
             });
             self.add_series(&mut set)?;
             judged += set.rows.len();
-            found.extend(set.rows.values().filter_map(|row| judge(self.now, row, known)));
+            found.extend(set.rows.values().filter_map(|row| detect(self.now, row, known)));
         }
         let from = query.period(self.now).start;
         Ok(Comparison {
             from,
-            coverage: self.coverage(from, flaw),
+            coverage: self.coverage(from, defect),
             judged,
-            breakaways: causes(&found, &named),
+            breakaways: root_causes(&found, &reported),
         })
     }
 }
 
-fn judge(now: Millis, row: &FigureRow, known: &[Breakaway]) -> Option<Breakaway> {
+fn detect(now: Millis, row: &FigureRow, known: &[Breakaway]) -> Option<Breakaway> {
     let known = known.iter().find(|it| it.subject == row.subject);
-    let known = known.filter(|it| now.since(it.since) < Resolution::Day.ms() && it.lasts(row));
+    let known = known.filter(|it| now.since(it.since) < Resolution::Day.ms() && it.is_ongoing(row));
     let known = known.map(|it| Breakaway::new(row, it.figure, it.since, it.before.clone()));
-    // At first its begin is still being found out; later its baseline leaves the period.
+    // A new anomaly is detected again each time, which refines its start. An older one is kept as
+    // it is, because its baseline moves out of the examined period.
     if known.as_ref().is_some_and(|it| now.since(it.since) > SETTLED_MS) {
         return known;
     }
@@ -119,12 +124,12 @@ fn judge(now: Millis, row: &FigureRow, known: &[Breakaway]) -> Option<Breakaway>
     let found = figures.chain(slow_ms(row).map(BrokenFigure::Pdd)).find_map(|figure| {
         let shares: Vec<_> = row.series.iter().map(|(_, it)| figure.good(&it.tally)).collect();
         let (before, after) = row.series.split_at(change_point(&shares, figure)?);
-        Some(Breakaway::new(row, figure, after.first()?.0, sum(before))).filter(|it| it.lasts(row))
+        Some(Breakaway::new(row, figure, after.first()?.0, sum(before))).filter(|it| it.is_ongoing(row))
     });
     found.or(known)
 }
 
-/// The first index of the worse part.
+/// Returns the index at which the series becomes significantly worse, if there is one.
 fn change_point(shares: &[Ratio], figure: BrokenFigure) -> Option<usize> {
     let all = shares.iter().copied().fold(Ratio::default(), Ratio::plus);
     let (mut before, mut best, mut most) = (Ratio::default(), None, 0.0);
@@ -144,14 +149,16 @@ fn change_point(shares: &[Ratio], figure: BrokenFigure) -> Option<usize> {
     best.filter(|index| most >= MIN_G * dispersion(&shares[..*index]))
 }
 
-/// The binomial log-likelihood at the observed share.
+/// Returns the binomial log-likelihood at the observed share.
 fn likelihood(ratio: Ratio) -> f64 {
     let counts = [ratio.part, ratio.whole - ratio.part].into_iter().filter(|count| *count > 0);
     counts.map(|count| count as f64 * (count as f64 / ratio.whole as f64).ln()).sum()
 }
 
-/// How much more neighbouring steps differ than independent calls would: people redial, diallers come in bursts.
-/// From neighbours, so that an earlier outage does not hide the next.
+/// Estimates overdispersion: how much more the steps vary than they would if calls were
+/// independent. People redial, and dialers send bursts.
+///
+/// Only adjacent steps are compared, so that an earlier outage does not mask the next one.
 fn dispersion(shares: &[Ratio]) -> f64 {
     let shares: Vec<_> = shares.iter().copied().filter(|it| it.whole > 0).collect();
     let g = |two: &[Ratio]| {
@@ -160,7 +167,8 @@ fn dispersion(shares: &[Ratio]) -> f64 {
     (shares.windows(2).map(g).sum::<f64>() / shares.len().max(1) as f64).max(1.0)
 }
 
-/// What is slow for a subject: twice the median of its first calls, and two seconds more at least.
+/// Returns the PDD above which a call counts as slow: twice the median of the subject's earliest
+/// calls, and at least two seconds above that median.
 fn slow_ms(row: &FigureRow) -> Option<u64> {
     let mut first = Tally::default();
     let usual = row.series.iter().find_map(|(_, point)| {
@@ -176,15 +184,18 @@ fn sum(points: &[(Millis, Figures)]) -> Figures {
     all
 }
 
-/// One fault shows in several subjects. A trunk is named unless one of its destinations makes up most of the harm;
-/// a destination alone, if no trunk is to blame. What was `named` before is preferred, so that alarms do not flap.
-fn causes(found: &[Breakaway], named: &[&Subject]) -> Vec<Breakaway> {
+/// Reduces the anomalies to their root causes, since one failure shows up in several subjects.
+///
+/// A whole trunk is reported unless one of its destinations accounts for most affected calls. A
+/// destination is reported by itself only if no trunk explains it. Subjects that were `reported`
+/// last time are preferred, so that alarms do not flap.
+fn root_causes(found: &[Breakaway], reported: &[&Subject]) -> Vec<Breakaway> {
     let pairs = || found.iter().filter(|it| it.subject.has(Trunk) && it.subject.has(Destination));
     let is_whole_trunk = |trunk: &Breakaway| {
         let mut own = pairs().filter(|it| it.subject.only(&[Trunk]) == trunk.subject);
-        let fifths = |pair: &Breakaway| if named.contains(&&pair.subject) { 3 } else { 4 };
-        named.contains(&&trunk.subject)
-            || own.all(|pair| pair.harmed() * 5 < trunk.harmed() * fifths(pair))
+        let fifths = |pair: &Breakaway| if reported.contains(&&pair.subject) { 3 } else { 4 };
+        reported.contains(&&trunk.subject)
+            || own.all(|pair| pair.affected_calls() * 5 < trunk.affected_calls() * fifths(pair))
     };
     let is_cause = |one: &&Breakaway| match (one.subject.has(Trunk), one.subject.has(Destination)) {
         (true, true) => {
@@ -193,9 +204,9 @@ fn causes(found: &[Breakaway], named: &[&Subject]) -> Vec<Breakaway> {
         (true, false) => is_whole_trunk(one),
         (false, _) => pairs().all(|it| it.subject.only(&[Destination]) != one.subject),
     };
-    let mut causes: Vec<_> = found.iter().filter(is_cause).cloned().collect();
-    causes.sort_by_key(|it| Reverse(it.harmed()));
-    causes
+    let mut root_causes: Vec<_> = found.iter().filter(is_cause).cloned().collect();
+    root_causes.sort_by_key(|it| Reverse(it.affected_calls()));
+    root_causes
 }
 
 impl Breakaway {
@@ -211,8 +222,9 @@ impl Breakaway {
         Self { subject: row.subject.clone(), figure, since, status, before, after }
     }
 
-    /// Whether the latest attempts are nearer to the bad share than to the good one: as many as tell the two apart.
-    fn lasts(&self, row: &FigureRow) -> bool {
+    /// Returns whether the latest attempts are closer to the degraded share than to the baseline.
+    /// It samples just enough attempts to distinguish the two.
+    fn is_ongoing(&self, row: &FigureRow) -> bool {
         let [good, bad] = [&self.before, &self.after].map(|it| self.figure.of(&it.tally).share());
         let middle = f64::midpoint(good, bad);
         let enough = 36.0 * middle * (1.0 - middle) / (good - bad).powi(2);
@@ -223,12 +235,12 @@ impl Breakaway {
                 break;
             }
         }
-        // What is known already ends a little later than it would begin, so that it does not flap.
+        // Half of the drop that starts an anomaly is enough to keep it, so that it does not flap.
         latest.whole > 0 && latest.share() < middle && self.figure.matters(good, 2.0 * bad - good)
     }
 
-    /// Calls that would have gone well before.
-    fn harmed(&self) -> u64 {
+    /// Estimates how many more calls would have been good at the baseline share.
+    fn affected_calls(&self) -> u64 {
         let [before, after] = [&self.before, &self.after].map(|it| self.figure.of(&it.tally));
         ((before.share() - after.share()) * after.whole as f64) as u64
     }
@@ -236,25 +248,23 @@ impl Breakaway {
 
 impl fmt::Display for Breakaway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {} ", self.subject, self.figure.as_str())?;
+        write!(f, "{}: ", self.subject)?;
         let both = [&self.before.tally, &self.after.tally];
         if let BrokenFigure::Pdd(_) = self.figure {
             let [before, after] = both.map(|it| it.pdd_ms(50).unwrap_or(0) as f64 / 1_000.0);
-            write!(f, "{before:.1} → {after:.1} s")?;
+            write!(f, "median PDD rose from {before:.1} s to {after:.1} s")?;
         } else {
             let [before, after] = both.map(|it| self.figure.of(it).share() * 100.0);
-            write!(f, "{before:.0} → {after:.0} %")?;
-        }
-        if let Some(status) = self.status {
-            write!(f, ", {status}")?;
+            write!(f, "{} fell from {before:.0}% to {after:.0}%", self.figure.as_str())?;
         }
         let minutes = self.since.0 / 60_000;
-        write!(f, " since {:02}:{:02} UTC", minutes / 60 % 24, minutes % 60)
+        write!(f, " since {:02}:{:02} UTC", minutes / 60 % 24, minutes % 60)?;
+        self.status.map_or(Ok(()), |status| write!(f, ", with more {status} responses"))
     }
 }
 
 impl BrokenFigure {
-    /// Its abbreviation.
+    /// Returns the abbreviation, such as `ASR`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -272,12 +282,14 @@ impl BrokenFigure {
         }
     }
 
-    /// Failures come sooner than answers, so what still rings counts as good.
+    /// Returns the share of good attempts. Pending attempts count as good: failures arrive sooner
+    /// than answers, so omitting them would bias the latest step.
     fn good(self, tally: &Tally) -> Ratio {
         self.of(tally).plus(Ratio { part: tally.pending, whole: tally.pending })
     }
 
-    /// With many calls every small change is significant.
+    /// Returns whether a drop is large enough to report. With many calls, even a tiny change is
+    /// statistically significant.
     fn matters(self, before: f64, after: f64) -> bool {
         let least = match self {
             Self::Asr => (before / 3.0).max(0.05),
@@ -288,17 +300,18 @@ impl BrokenFigure {
     }
 }
 
-/// Chance gives so much in one of some 40 million tests; a thousand subjects are tested at a hundred splits all day.
+/// Threshold of the G statistic. Chance exceeds it in about one of 40 million tests. It must be
+/// this strict because a thousand subjects are tested at a hundred split points all day.
 const MIN_G: f64 = 30.0;
 
-/// Attempts on either side of a change point, at least.
+/// Minimum number of attempts before and after a change point.
 const MIN_BEFORE: u64 = 20;
 const MIN_AFTER: u64 = 10;
 
-/// The busiest subjects of each kind are judged.
+/// Only this many of the busiest subjects of each kind are evaluated.
 const MAX_SUBJECTS: usize = 500;
 
-/// A longer period is looked at by the next resolution.
+/// A period with more steps is examined at the next coarser resolution.
 const MAX_STEPS: u64 = 360;
 
 const SETTLED_MS: u64 = 30 * 60_000;

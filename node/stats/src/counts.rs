@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Counts by a key below 1024, in the order of the keys. Each is one word: the count above the key.
+/// Counts by key, sorted by key. Keys above 1023 are clamped. Each entry is packed as `count * KEYS
+/// + key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SparseCounts(Vec<u64>);
 
@@ -19,7 +20,7 @@ impl SparseCounts {
         other.iter().for_each(|(key, count)| self.add(key, count));
     }
 
-    /// Each key with its count.
+    /// Returns the `(key, count)` pairs in key order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
         self.0.iter().map(|word| (word % KEYS, word / KEYS))
     }

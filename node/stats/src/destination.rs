@@ -1,10 +1,12 @@
-//! The destination prefix of a dialled number: one of a bounded set, and too short to name a person.
+//! Maps a dialed number to its destination prefix. The set of prefixes is bounded, and a prefix is
+//! too short to identify a person.
 
 use holdline_model::Name;
 
-/// Its country code (ITU-T E.164), or the prefix of its route if that is longer. A national number has three digits.
+/// Returns the number's country code (ITU-T E.164), or its route's prefix if that is longer. A
+/// national number with a leading 0 yields its first three digits.
 pub(crate) fn destination(number: &str, route: Option<&str>) -> Name {
-    // RFC 3966 section 5.1.1: a record has the number as it was written.
+    // A CDR has the number as dialed, possibly with visual separators (RFC 3966 section 5.1.1).
     let number = &*number.replace(['-', '.', '(', ')'], "");
     let international = number.strip_prefix('+').or_else(|| number.strip_prefix("00"));
     let rest = international.unwrap_or(number);
@@ -39,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_the_country_or_the_prefix_of_the_route_and_nothing_else_that_a_caller_wrote() {
+    fn is_only_ever_the_country_code_or_the_route_prefix() {
         for (number, route, expected) in [
             ("+33612345678", None, "+33"),
             ("+33612345678", Some("france"), "+33"),

@@ -1,10 +1,13 @@
-//! Figures of calls (RFC 6076, ITU-T E.425), from call detail records. PURE.
+//! Call statistics (RFC 6076, ITU-T E.425), computed from CDRs. This crate performs no I/O.
 //!
-//! A call is one [`Seizure`] as its caller saw it, and one for each trunk that it tried. [`Rollups`] adds them up by
-//! the minute, hour and day in which they began. A [`Reading`] joins that with the calls that are up, and answers.
+//! A call yields one [`Seizure`] for the caller's view and one for each trunk that was tried.
+//! [`Rollups`] aggregates seizures by the minute, hour and day in which they started. A
+//! [`StatsReader`] combines the rollups with the active calls to serve queries.
 //!
-//! Invariant: figures depend on the records and their order alone, not on when a node checkpoints or crashes.
-//! Invariant: memory is bounded, whatever is dialled and however many records there are.
+//! Invariants:
+//! - The statistics depend only on the CDRs and their order, not on when a node checkpoints or
+//!   crashes.
+//! - Memory use is bounded, regardless of the dialed numbers and the number of CDRs.
 #![warn(clippy::wildcard_enum_match_arm, clippy::iter_over_hash_type)]
 
 mod breakaway;

@@ -1,16 +1,16 @@
-//! The load of one minute, second by second: calls begun, and calls at once.
+//! CPS and concurrent calls within one minute, at one-second resolution.
 
 use holdline_model::Millis;
 use serde::{Deserialize, Serialize};
 
 use crate::counts::SparseCounts;
 
-/// The highest load. Further calls only ever raise it.
+/// The peak load of a period. Adding calls never lowers it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peak {
-    /// Calls begun in one second.
+    /// Highest number of calls started in one second.
     pub cps: u32,
-    /// Calls at once at a full second; at least 1 if any began.
+    /// Highest number of concurrent calls, sampled once per second. At least 1 if any call started.
     pub calls: u32,
 }
 
@@ -20,36 +20,37 @@ impl Peak {
     }
 }
 
-/// For each second, how many calls have gone and come by its begin, and how many begin in it.
+/// Three counts per second: the calls that left and joined the set of concurrent calls at the start
+/// of that second, and the calls that started during it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MinuteLoad(SparseCounts);
 
 impl MinuteLoad {
-    /// Adds what a call has in the minute that begins at `minute`.
-    pub(crate) fn add(&mut self, minute: Millis, began_at: Millis, ended_at: Option<Millis>) {
-        if began_at >= minute && began_at.since(minute) < 60_000 {
-            self.0.add(began_at.since(minute) / 1_000 * KINDS + BEGUN, 1);
+    /// Adds the part of a call that falls in the minute starting at `minute`.
+    pub(crate) fn add(&mut self, minute: Millis, started_at: Millis, ended_at: Option<Millis>) {
+        if started_at >= minute && started_at.since(minute) < 60_000 {
+            self.0.add(started_at.since(minute) / 1_000 * KINDS + STARTED, 1);
         }
         let second = |at: Millis| at.since(minute).div_ceil(1_000).min(60);
-        let (came, went) = (second(began_at), ended_at.map_or(60, second));
-        if came < went {
-            self.0.add(came * KINDS + CAME, 1);
-            self.0.add(went * KINDS + WENT, 1);
+        let (joined, left) = (second(started_at), ended_at.map_or(60, second));
+        if joined < left {
+            self.0.add(joined * KINDS + JOINED, 1);
+            self.0.add(left * KINDS + LEFT, 1);
         }
     }
 
-    /// Adds calls that last all through it.
+    /// Adds calls that span the whole minute.
     pub(crate) fn carry(&mut self, calls: u64) {
-        self.0.add(CAME, calls);
+        self.0.add(JOINED, calls);
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
         self.0.merge(&other.0);
     }
 
-    /// Calls begun in these of its seconds.
-    pub(crate) fn begun(&self, is_second: impl Fn(u64) -> bool) -> u64 {
-        self.0.sum(|key| key % KINDS == BEGUN && is_second(key / KINDS))
+    /// Returns the number of calls that started in the selected seconds (0 to 59).
+    pub(crate) fn started(&self, is_second: impl Fn(u64) -> bool) -> u64 {
+        self.0.sum(|key| key % KINDS == STARTED && is_second(key / KINDS))
     }
 
     pub(crate) fn peak(&self) -> Peak {
@@ -57,8 +58,8 @@ impl MinuteLoad {
         for (key, count) in self.0.iter() {
             let count = u32::try_from(count).unwrap_or(u32::MAX);
             match key % KINDS {
-                WENT => calls = calls.saturating_sub(count),
-                CAME => calls = calls.saturating_add(count),
+                LEFT => calls = calls.saturating_sub(count),
+                JOINED => calls = calls.saturating_add(count),
                 _ => peak.raise(Peak { cps: count, calls: 1 }),
             }
             peak.calls = peak.calls.max(calls);
@@ -67,7 +68,7 @@ impl MinuteLoad {
     }
 }
 
-const WENT: u64 = 0;
-const CAME: u64 = 1;
-const BEGUN: u64 = 2;
+const LEFT: u64 = 0;
+const JOINED: u64 = 1;
+const STARTED: u64 = 2;
 const KINDS: u64 = 3;

@@ -1,4 +1,4 @@
-//! A query for figures, and its answer.
+//! Statistics queries and their results.
 
 use std::ops::Range;
 
@@ -7,113 +7,108 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Dimension, Peak, Resolution, Subject, Tally};
 
-/// Which figures are wanted.
+/// Selects and groups calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatsQuery {
-    /// Of calls that began then or later; `None`: `last_ms` before the end.
+    /// Includes calls that started at or after this time. `None` means `last_ms` before `to`.
     pub from: Option<Millis>,
-    /// And before then; `None`: until now.
+    /// Includes calls that started before this time. `None` means now.
     pub to: Option<Millis>,
-    /// How long the period is without `from`.
+    /// Length of the period if `from` is not set.
     pub last_ms: u64,
-    /// A row for each combination of values in these.
+    /// The result has one row for each combination of values in these dimensions.
     pub by: Vec<Dimension>,
-    /// Only calls with these values.
+    /// Includes only calls that have these values.
     pub filter: Subject,
-    /// Each row with a series.
+    /// If set, each row includes a time series at this resolution.
     pub step: Option<Resolution>,
-    /// Rows at most.
+    /// Maximum number of rows.
     pub limit: usize,
 }
 
-/// Why a query has no answer.
+/// The reason why a query is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StatsQueryError {
-    /// Its step is not kept for so long.
-    #[error("minutes are kept for 25 hours and hours for 35 days, and the period begins earlier")]
+    #[error("the period is too old for this step: data is retained for 25 hours by minute and for 35 days by hour")]
     TooFine,
-    /// Its answer would be too large.
-    #[error("the series would have {0} points together, and {MAX_POINTS} are the most")]
+    #[error("the time series would have {0} points in total, but the maximum is {MAX_POINTS}")]
     TooManyPoints(usize),
-    /// It names both.
-    #[error("the attempts at a trunk are not kept by source")]
-    TrunkAndSource,
+    #[error("statistics cannot combine the outbound trunk with the inbound trunk")]
+    TrunkAndTrunkIn,
 }
 
 impl StatsQueryError {
-    /// What to do about it.
+    /// Returns advice on how to fix the query.
     #[must_use]
     pub const fn next_step(self) -> &'static str {
         match self {
-            Self::TooFine => "take a longer step",
-            Self::TooManyPoints(_) => "take a longer step, a shorter period or a lower limit",
-            Self::TrunkAndSource => "name the tenant in place of the source",
+            Self::TooFine => "use a longer step",
+            Self::TooManyPoints(_) => "use a longer step, a shorter period or a lower limit",
+            Self::TrunkAndTrunkIn => "filter or group by tenant instead of by inbound trunk",
         }
     }
 }
 
-/// The answer.
+/// The result of a query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StatsReport {
-    /// The period, widened to whole rollups.
+    /// The requested period, widened to rollup boundaries.
     pub period: Range<Millis>,
-    /// Whether calls are missing.
     pub coverage: Coverage,
-    /// All that passes the filter.
+    /// All calls that match the filter.
     pub total: FigureRow,
-    /// That with most attempts first.
+    /// Sorted by number of attempts, highest first.
     pub rows: Vec<FigureRow>,
-    /// Rows beyond the limit.
+    /// Number of rows omitted because of the limit.
     pub omitted: usize,
 }
 
-/// Whether an answer has all calls.
+/// Whether a result includes all calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    /// It has.
     Whole,
-    /// Only those that had ended by then are counted yet.
+    /// The node is still reading CDRs. Only calls that ended by this time are included.
     CatchingUp(Option<Millis>),
-    /// Some from before then were purged uncounted.
+    /// Some CDRs from before this time were purged before they were counted.
     PurgedUntil(Millis),
-    /// It has, but some stand under [`crate::OTHER`].
+    /// All calls are included, but some are grouped under [`crate::OTHER`].
     Crowded,
     /// A rollup could not be read.
     Unreadable,
 }
 
-/// The figures of one subject.
+/// The statistics of one subject.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FigureRow {
-    /// Whose.
     pub subject: Subject,
-    /// Over the period.
+    /// Totals over the period.
     pub figures: Figures,
-    /// Calls that are up or being set up.
+    /// Calls that are established or being set up.
     pub calls_now: u64,
-    /// Calls begun per second, over the last ten; `None` where peaks are not kept.
+    /// Average CPS over the last ten seconds. `None` for subjects that have no peaks.
     pub cps_now: Option<f64>,
-    /// By the begin of each step.
+    /// The start time and statistics of each step.
     pub series: Vec<(Millis, Figures)>,
 }
 
-/// The figures of one subject and period.
+/// The statistics of one subject over one period.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Figures {
-    /// The sums.
     pub tally: Tally,
-    /// `None` for a subject of several dimensions: peaks cannot be added up.
+    /// `None` for a subject with several dimensions. Peaks are stored only for single dimensions
+    /// and cannot be summed.
     pub peak: Option<Peak>,
 }
 
 impl StatsQuery {
-    /// Whether it groups or filters by a dimension.
+    /// Returns whether the query groups or filters by `dimension`.
     #[must_use]
     pub fn names(&self, dimension: Dimension) -> bool {
         self.by.contains(&dimension) || self.filter.has(dimension)
     }
 
-    /// In whole rollups that are kept.
+    /// Returns the period, aligned to the finest resolution that is retained for it and is not
+    /// finer than the step.
     pub(crate) fn period(&self, now: Millis) -> Range<Millis> {
         let to = self.to.unwrap_or(Millis(u64::MAX)).min(now.plus_ms(1));
         let from = self.from.unwrap_or(Millis(to.0.saturating_sub(self.last_ms)));
@@ -124,17 +119,18 @@ impl StatsQuery {
         unit.floor(from)..unit.floor(to.plus_ms(unit.ms() - 1))
     }
 
-    /// The row in which seizures of this subject count, if any.
+    /// Returns the row that a seizure with this subject belongs to, or `None` if the query excludes
+    /// it.
     pub(crate) fn row_of(&self, subject: &Subject) -> Option<Subject> {
         let is_its_kind = subject.has(Dimension::Trunk) == self.names(Dimension::Trunk);
-        (is_its_kind && subject.passes(&self.filter)).then(|| subject.only(&self.by))
+        (is_its_kind && subject.matches(&self.filter)).then(|| subject.only(&self.by))
     }
 
-    /// Under which subject the load of a row is kept, if it is.
+    /// Returns the subject under which the load of `row` is stored, if there is one.
     pub(crate) fn load_of(&self, row: &Subject) -> Option<Subject> {
         let is_single = Dimension::ALL.into_iter().filter(|it| self.names(*it)).count() <= 1;
         match self.by.is_empty() {
-            // Many destinations may begin so.
+            // A destination filter is a prefix, so it may match many stored subjects.
             true if self.filter.has(Dimension::Destination) => None,
             true => is_single.then(|| self.filter.clone()),
             false => is_single.then(|| row.clone()),

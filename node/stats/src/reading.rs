@@ -1,7 +1,7 @@
-//! A reading: the rollups and the calls that are up, as of one moment.
+//! Serves queries from the rollups and the active calls at one point in time.
 //!
-//! A failed call has its record at once, an answered one minutes later. Without the calls that are up, the last
-//! minutes would always look like an outage.
+//! A failed call has a CDR at once, but an answered call only when it ends. Without the active
+//! calls, the latest minutes would always look like an outage.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,47 +12,47 @@ use holdline_model::Millis;
 use crate::Resolution::Minute;
 use crate::load::MinuteLoad;
 use crate::query::MAX_POINTS;
-use crate::rollup::RollupFlaw;
+use crate::rollup::RollupDefect;
 use crate::rollups::{RollupKey, recent};
 use crate::{
     Coverage, Dimension, FigureRow, Figures, Peak, Resolution, Rollup, RollupStore, Rollups,
     Seizure, StatsQuery, StatsQueryError, StatsReport, Subject,
 };
 
-/// What answers are made of.
+/// A consistent view of ended and active calls.
 #[derive(Debug)]
 pub struct Reading<'a, S> {
-    /// The calls that have ended.
+    /// Calls that have ended.
     pub rollups: &'a Rollups<S>,
-    /// Those that have not.
+    /// Seizures of the active calls.
     pub live: &'a [Seizure],
-    /// The moment.
+    /// The time at which the active calls were read.
     pub now: Millis,
-    /// There are records that the rollups lack.
+    /// True if some CDRs have not been added to the rollups yet.
     pub is_behind: bool,
 }
 
-/// Rows in the making.
+/// The rows of a result while it is being built.
 pub(crate) struct RowSet<'a> {
     query: &'a StatsQuery,
     period: Range<Millis>,
     pub(crate) rows: BTreeMap<Subject, FigureRow>,
     omitted: usize,
-    pub(crate) flaw: Option<RollupFlaw>,
+    pub(crate) defect: Option<RollupDefect>,
 }
 
 impl<S: RollupStore> Reading<'_, S> {
-    /// Answers a query, or says what is wrong with it.
+    /// Runs a query. The inner error reports an invalid query.
     ///
     /// # Errors
-    /// The store's.
+    /// Fails if the store cannot be read.
     pub fn report(
         &self,
         query: &StatsQuery,
     ) -> Result<Result<StatsReport, StatsQueryError>, S::Error> {
         let period = query.period(self.now);
         if query.names(Dimension::Trunk) && query.names(Dimension::Source) {
-            return Ok(Err(StatsQueryError::TrunkAndSource));
+            return Ok(Err(StatsQueryError::TrunkAndTrunkIn));
         }
         if query
             .step
@@ -67,8 +67,8 @@ impl<S: RollupStore> Reading<'_, S> {
             return Ok(Err(StatsQueryError::TooManyPoints(points)));
         }
         let is_total = !Dimension::ALL.into_iter().any(|it| query.names(it));
-        let flaw = set.flaw.filter(|it| !is_total || *it != RollupFlaw::Crowded);
-        let (coverage, omitted) = (self.coverage(period.start, flaw), set.omitted);
+        let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Crowded);
+        let (coverage, omitted) = (self.coverage(period.start, defect), set.omitted);
         let mut rows = self.finished(set)?;
         if !query.by.is_empty() {
             let all = StatsQuery { by: Vec::new(), ..query.clone() };
@@ -78,29 +78,29 @@ impl<S: RollupStore> Reading<'_, S> {
         Ok(Ok(StatsReport { period, coverage, total, rows, omitted }))
     }
 
-    pub(crate) fn coverage(&self, from: Millis, flaw: Option<RollupFlaw>) -> Coverage {
+    pub(crate) fn coverage(&self, from: Millis, defect: Option<RollupDefect>) -> Coverage {
         let progress = self.rollups.progress();
         match progress.purged_until {
             _ if self.is_behind => Coverage::CatchingUp(progress.ended_at),
             Some(until) if from < until => Coverage::PurgedUntil(until),
-            _ if flaw == Some(RollupFlaw::Unreadable) => Coverage::Unreadable,
-            _ if flaw.is_some() => Coverage::Crowded,
+            _ if defect == Some(RollupDefect::Unreadable) => Coverage::Unreadable,
+            _ if defect.is_some() => Coverage::Crowded,
             _ => Coverage::Whole,
         }
     }
 
-    /// The busiest rows and some more, with their tallies.
+    /// Returns the busiest rows, plus the rows in `also`, with their totals.
     pub(crate) fn sums<'q>(
         &self,
         query: &'q StatsQuery,
         also: &[&Subject],
     ) -> Result<RowSet<'q>, S::Error> {
         let (period, rows) = (query.period(self.now), BTreeMap::new());
-        let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, flaw: None };
+        let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, defect: None };
         set.rows.extend(query.by.is_empty().then(<(Subject, FigureRow)>::default));
         for key in set.keys() {
             let rollup = self.rollups.read(key)?;
-            set.flaw = set.flaw.max(rollup.flaw);
+            set.defect = set.defect.max(rollup.defect);
             for (subject, tally) in &rollup.tallies {
                 if let Some(row) = set.row(subject) {
                     row.figures.tally.merge(tally);
@@ -110,7 +110,7 @@ impl<S: RollupStore> Reading<'_, S> {
         for seizure in self.live {
             let Some(row) = set.row(&seizure.subject) else { continue };
             row.calls_now += u64::from(seizure.ended_at.is_none());
-            if period.contains(&seizure.began_at) {
+            if period.contains(&seizure.started_at) {
                 row.figures.tally.add(seizure);
             }
         }
@@ -132,7 +132,7 @@ impl<S: RollupStore> Reading<'_, S> {
             }
         }
         for seizure in self.live {
-            if let Some(point) = set.point(&seizure.subject, seizure.began_at) {
+            if let Some(point) = set.point(&seizure.subject, seizure.started_at) {
                 point.tally.add(seizure);
             }
         }
@@ -142,7 +142,8 @@ impl<S: RollupStore> Reading<'_, S> {
     fn finished(&self, mut set: RowSet<'_>) -> Result<Vec<FigureRow>, S::Error> {
         self.add_series(&mut set)?;
         if set.query.load_of(&Subject::default()).is_some() {
-            // Hours and days lack the peaks of the minutes that are not written yet.
+            // Hour and day rollups do not include the peaks of minutes that have not been written
+            // yet.
             let minutes = self.rollups.cached.keys().filter(|key| key.0 == Minute);
             let minutes = minutes.filter(|key| set.period.contains(&key.1)).copied();
             for key in minutes.chain(set.keys()).collect::<BTreeSet<_>>() {
@@ -153,15 +154,15 @@ impl<S: RollupStore> Reading<'_, S> {
         Ok(busiest_first(set.rows))
     }
 
-    /// Raises the peaks of the recent minutes by the calls that are up, and finds the present rate.
+    /// Adds the active calls to the peaks of recent minutes, and computes the current CPS.
     fn add_live_load(&self, set: &mut RowSet<'_>) -> Result<(), S::Error> {
         let second = self.now.0 / 1_000;
-        let lately = second.saturating_sub(CPS_OVER_S)..second;
-        let mut first = Millis(lately.start * 1_000);
+        let recent_seconds = second.saturating_sub(CPS_OVER_S)..second;
+        let mut first = Millis(recent_seconds.start * 1_000);
         let mut live = BTreeMap::<Subject, LiveLoad>::new();
         for seizure in self.live {
             let Some(row) = set.query.row_of(&seizure.subject) else { continue };
-            let from = seizure.began_at.max(recent(self.now));
+            let from = seizure.started_at.max(recent(self.now));
             first = first.min(from);
             live.entry(row).or_default().add(from, seizure);
         }
@@ -175,8 +176,8 @@ impl<S: RollupStore> Reading<'_, S> {
                 {
                     load.merge(ended);
                 }
-                own.begun_lately += load.begun(|second| lately.contains(&(at.0 / 1_000 + second)));
-                row.cps_now = Some(own.begun_lately as f64 / CPS_OVER_S as f64);
+                own.started_recently += load.started(|second| recent_seconds.contains(&(at.0 / 1_000 + second)));
+                row.cps_now = Some(own.started_recently as f64 / CPS_OVER_S as f64);
                 if set.period.contains(&at) {
                     row.raise(at, load.peak());
                 }
@@ -187,7 +188,8 @@ impl<S: RollupStore> Reading<'_, S> {
 }
 
 impl RowSet<'_> {
-    /// The fewest rollups that make up the period, none longer than the step.
+    /// Returns the rollups that cover the period: one per step, or the fewest possible if the query
+    /// has no step.
     fn keys(&self) -> Vec<RollupKey> {
         let (mut keys, mut at) = (Vec::new(), self.period.start);
         while at < self.period.end {
@@ -204,7 +206,7 @@ impl RowSet<'_> {
     fn row(&mut self, subject: &Subject) -> Option<&mut FigureRow> {
         let mut subject = self.query.row_of(subject)?;
         if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&subject) {
-            self.flaw.get_or_insert(RollupFlaw::Crowded);
+            self.defect.get_or_insert(RollupDefect::Crowded);
             subject = self
                 .query
                 .by
@@ -244,25 +246,25 @@ impl FigureRow {
     }
 }
 
-/// The load of one row's calls that are up.
+/// The load from the active calls of one row.
 #[derive(Default)]
 struct LiveLoad {
-    /// With how many of a minute's calls last through all later ones.
+    /// Each minute's load, and the number of its calls that continue through all later minutes.
     minutes: BTreeMap<Millis, (MinuteLoad, u64)>,
     carried: u64,
-    begun_lately: u64,
+    started_recently: u64,
 }
 
 impl LiveLoad {
     fn add(&mut self, from: Millis, seizure: &Seizure) {
         for at in Minute.within(from..seizure.ended_at.unwrap_or(from).plus_ms(1)) {
             let (load, lasting) = self.minutes.entry(at).or_default();
-            load.add(at, seizure.began_at, seizure.ended_at);
+            load.add(at, seizure.started_at, seizure.ended_at);
             *lasting += u64::from(seizure.ended_at.is_none());
         }
     }
 
-    /// For one minute after the other.
+    /// Removes and returns the load of a minute. Must be called for each minute in order.
     fn take(&mut self, at: Millis) -> MinuteLoad {
         let (mut load, lasting) = self.minutes.remove(&at).unwrap_or_default();
         load.carry(self.carried);
@@ -277,7 +279,8 @@ fn busiest_first(rows: BTreeMap<Subject, FigureRow>) -> Vec<FigureRow> {
     rows
 }
 
-/// Rows that a query keeps apart before the busiest are chosen.
+/// Maximum number of distinct rows before the busiest are selected. Further subjects are grouped
+/// under [`crate::OTHER`].
 const MAX_ROWS: usize = 32_768;
 
 const CPS_OVER_S: u64 = 10;

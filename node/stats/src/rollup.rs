@@ -1,6 +1,6 @@
-//! A rollup: the seizures that began in one minute, hour or day (UTC).
+//! A rollup aggregates the seizures that started in one minute, hour or day (UTC).
 //!
-//! Invariant: the order of fields is the format on a node's disk.
+//! The order of the fields is part of the on-disk format.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,26 +11,26 @@ use serde::{Deserialize, Serialize};
 use crate::load::MinuteLoad;
 use crate::{Dimension, OTHER, Peak, Seizure, Subject, Tally};
 
-/// How long a rollup is.
+/// The length of a rollup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resolution {
-    /// Kept for 25 hours.
+    /// Retained for 25 hours.
     Minute,
-    /// Kept for 35 days.
+    /// Retained for 35 days.
     Hour,
-    /// Kept for 400 days.
+    /// Retained for 400 days.
     Day,
 }
 
 impl Resolution {
-    /// The finest first.
+    /// All resolutions, finest first.
     pub const ALL: [Self; 3] = [Self::Minute, Self::Hour, Self::Day];
 
     pub(crate) const fn ms(self) -> u64 {
         [60_000, 3_600_000, 86_400_000][self as usize]
     }
 
-    /// The begin of the oldest that is kept.
+    /// Returns the start of the oldest rollup that is retained.
     pub(crate) const fn oldest(self, now: Millis) -> Millis {
         let kept: u64 = [25 * 60, 35 * 24, 400][self as usize];
         self.floor(Millis(now.0.saturating_sub(kept * self.ms())))
@@ -40,7 +40,7 @@ impl Resolution {
         Millis(at.0 - at.0 % self.ms())
     }
 
-    /// The begins of those that a period touches.
+    /// Returns the start time of each rollup that overlaps `period`.
     pub(crate) fn within(self, period: Range<Millis>) -> impl Iterator<Item = Millis> {
         (period.start.0 / self.ms()..period.end.0.div_ceil(self.ms()))
             .map(move |n| Millis(n * self.ms()))
@@ -50,82 +50,85 @@ impl Resolution {
 /// The seizures of a minute, an hour or a day.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rollup {
-    /// The last record in it. So none counts twice, and rollups need not be written together.
+    /// The last CDR counted. It prevents double counting after a crash, so rollups need not be
+    /// written atomically together.
     through: Option<CdrId>,
     pub(crate) tallies: BTreeMap<Subject, Tally>,
-    /// Of a minute: for all calls, and for each value of each dimension.
+    /// Minute rollups only: the load of all calls, and of each value of each dimension.
     pub(crate) loads: BTreeMap<Subject, MinuteLoad>,
-    /// Of an hour or a day: the highest of its minutes, as they were last written.
+    /// Hour and day rollups only: the highest peaks of their minutes, as last written.
     pub(crate) peaks: BTreeMap<Subject, Peak>,
-    pub(crate) flaw: Option<RollupFlaw>,
+    pub(crate) defect: Option<RollupDefect>,
 }
 
-/// What a rollup lacks; the worse last.
+/// The way in which a rollup is incomplete, least severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum RollupFlaw {
-    /// Some subject found no room.
+pub(crate) enum RollupDefect {
+    /// The rollup was full, so some subjects were merged or lack their load.
     Crowded,
-    /// It was begun anew.
+    /// The stored rollup could not be decoded, so counting restarted from zero.
     Unreadable,
 }
 
 impl Rollup {
-    /// What takes the place of one that cannot be read.
+    /// Returns an empty rollup that replaces one that cannot be decoded.
     #[must_use]
     pub fn unreadable() -> Self {
-        Self { flaw: Some(RollupFlaw::Unreadable), ..Self::default() }
+        Self { defect: Some(RollupDefect::Unreadable), ..Self::default() }
     }
 
-    /// Whether a record is new to it; from now on it is not.
+    /// Marks a CDR as counted, and returns whether it was new to this rollup.
     pub(crate) fn admits(&mut self, id: CdrId) -> bool {
         let is_new = self.through < Some(id);
         self.through = self.through.max(Some(id));
         is_new
     }
 
-    /// The fuller it is, the more dimensions a new subject loses: sums over those stay exact.
+    /// Adds a seizure. As the rollup fills, new subjects have more of their values replaced by
+    /// [`OTHER`]. Totals by the remaining dimensions stay exact.
     pub(crate) fn count(&mut self, seizure: &Seizure) {
         if let Some(tally) = self.tallies.get_mut(&seizure.subject) {
             return tally.add(seizure);
         }
         let mut subject = seizure.subject.clone();
-        for (dimension, room) in ROOM {
-            if self.tallies.len() >= room
+        for (dimension, capacity) in TALLY_LIMITS {
+            if self.tallies.len() >= capacity
                 && subject.has(dimension)
                 && !self.tallies.contains_key(&subject)
             {
                 subject = subject.with(dimension, Some(OTHER.into()));
-                self.flaw.get_or_insert(RollupFlaw::Crowded);
+                self.defect.get_or_insert(RollupDefect::Crowded);
             }
         }
         self.tallies.entry(subject).or_default().add(seizure);
     }
 
     pub(crate) fn load(&mut self, minute: Millis, subject: &Subject, seizure: &Seizure) {
-        let add = |load: &mut MinuteLoad| load.add(minute, seizure.began_at, seizure.ended_at);
+        let add = |load: &mut MinuteLoad| load.add(minute, seizure.started_at, seizure.ended_at);
         if !change(&mut self.loads, MAX_LOADS, subject, add) {
-            self.flaw.get_or_insert(RollupFlaw::Crowded);
+            self.defect.get_or_insert(RollupDefect::Crowded);
         }
     }
 
     pub(crate) fn raise(&mut self, subject: &Subject, peak: Peak) {
         if !change(&mut self.peaks, MAX_PEAKS, subject, |it| it.raise(peak)) {
-            self.flaw.get_or_insert(RollupFlaw::Crowded);
+            self.defect.get_or_insert(RollupDefect::Crowded);
         }
     }
 }
 
-/// False if there is no room. Callers choose destinations, so those leave a quarter to the rest.
+/// Applies `change` to the subject's entry, or returns false if the map is full. Callers control
+/// the destinations, so these may fill only three quarters of it.
 fn change<T: Default>(
     all: &mut BTreeMap<Subject, T>,
-    room: usize,
+    capacity: usize,
     subject: &Subject,
     change: impl FnOnce(&mut T),
 ) -> bool {
-    let room = if subject.has(Dimension::Destination) { room / 4 * 3 } else { room };
+    let capacity = if subject.has(Dimension::Destination) { capacity / 4 * 3 } else { capacity };
     if let Some(known) = all.get_mut(subject) {
         change(known);
-    } else if all.len() < room {
+    } else if all.len() < capacity {
         change(all.entry(subject.clone()).or_default());
     } else {
         return false;
@@ -133,8 +136,9 @@ fn change<T: Default>(
     true
 }
 
-/// From how many tallies on a new one loses a dimension.
-const ROOM: [(Dimension, usize); 5] = [
+/// For each dimension, the number of tallies at which a new subject's value is replaced by
+/// [`OTHER`].
+const TALLY_LIMITS: [(Dimension, usize); 5] = [
     (Dimension::Destination, 2_048),
     (Dimension::Source, 3_072),
     (Dimension::Tenant, 3_584),

@@ -1,4 +1,4 @@
-//! The fold of call detail records into rollups, with a write-back cache of the recent ones.
+//! Aggregates CDRs into rollups, with a write-back cache for the recent ones.
 
 use std::borrow::Cow;
 use std::collections::btree_map::Entry;
@@ -8,41 +8,41 @@ use holdline_model::{Cdr, CdrId, Millis};
 use serde::{Deserialize, Serialize};
 
 use crate::Resolution::{Day, Hour, Minute};
-use crate::rollup::RollupFlaw;
+use crate::rollup::RollupDefect;
 use crate::{Dimension, Resolution, Rollup, RollupStore, Seizure, Subject};
 
-/// All rollups of a node. Every error is the store's; what failed may be done again.
+/// All rollups of a node. Methods fail only if the store fails, and a failed call may be retried.
 #[derive(Debug)]
 pub struct Rollups<S> {
     pub(crate) store: S,
     progress: FoldProgress,
     pub(crate) cached: BTreeMap<RollupKey, Rollup>,
     unwritten: BTreeSet<RollupKey>,
-    /// The checkpoint that is under way, and those of the unwritten that it waits for.
+    /// The checkpoint in progress. It completes when the rollups in `due` are written.
     saving: Option<FoldProgress>,
     due: BTreeSet<RollupKey>,
 }
 
 pub(crate) type RollupKey = (Resolution, Millis);
 
-/// How far the fold has come.
+/// The position of the aggregation in the sequence of CDRs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FoldProgress {
-    /// The last record that was counted or passed over.
+    /// The last CDR that was counted or skipped.
     pub cursor: Option<CdrId>,
-    /// When the call ended that was counted last.
+    /// End time of the last call that was counted.
     pub ended_at: Option<Millis>,
-    /// Calls that ended before may have been purged uncounted.
+    /// CDRs of calls that ended before this time may have been purged without being counted.
     pub purged_until: Option<Millis>,
 }
 
 impl FoldProgress {
-    /// The tier in which a store keeps it, after those of the resolutions.
+    /// The storage tier of this record. Tiers 0 to 2 hold the rollups of each resolution.
     pub const TIER: u8 = 3;
 }
 
 impl<S: RollupStore> Rollups<S> {
-    /// Goes on from the last checkpoint.
+    /// Opens the rollups and resumes from the last checkpoint.
     pub fn open(store: S) -> Result<Self, S::Error> {
         let (progress, mut cached) = (store.progress()?, BTreeMap::new());
         let last = progress.ended_at.unwrap_or_default();
@@ -59,23 +59,23 @@ impl<S: RollupStore> Rollups<S> {
         })
     }
 
-    /// How far it has come.
+    /// Returns the current position, which may be ahead of the last checkpoint.
     #[must_use]
     pub const fn progress(&self) -> FoldProgress {
         self.progress
     }
 
-    /// Counts the next record of the log; what it was counted as.
+    /// Counts the next CDR in log order and returns its seizures.
     pub fn fold(&mut self, now: Millis, cdr: &Cdr) -> Result<Vec<Seizure>, S::Error> {
         if self.cached.len() > MAX_CACHED {
             self.evict(now)?;
         }
-        let seizures = Seizure::of_record(cdr);
+        let seizures = Seizure::from_cdr(cdr);
         let lasted = cdr.started_at.max(recent(cdr.ended_at))..cdr.ended_at;
         let mut keys: Vec<_> = Minute.within(lasted).map(|at| (Minute, at)).collect();
         let mut loads = Vec::with_capacity(8);
         for seizure in &seizures {
-            keys.extend(Resolution::ALL.map(|it| (it, it.floor(seizure.began_at))));
+            keys.extend(Resolution::ALL.map(|it| (it, it.floor(seizure.started_at))));
             let subject = &seizure.subject;
             loads.extend((!subject.has(Dimension::Trunk)).then(|| (Subject::default(), seizure)));
             loads.extend(subject.counts_in().map(|(it, _)| (subject.only(&[it]), seizure)));
@@ -85,8 +85,8 @@ impl<S: RollupStore> Rollups<S> {
             if !rollup.admits(cdr.id) {
                 continue;
             }
-            let begun = seizures.iter().filter(|it| resolution.floor(it.began_at) == at);
-            begun.for_each(|seizure| rollup.count(seizure));
+            let started = seizures.iter().filter(|it| resolution.floor(it.started_at) == at);
+            started.for_each(|seizure| rollup.count(seizure));
             if resolution == Minute {
                 loads.iter().for_each(|(subject, seizure)| rollup.load(at, subject, seizure));
             }
@@ -95,12 +95,14 @@ impl<S: RollupStore> Rollups<S> {
         Ok(seizures)
     }
 
-    /// The records up to `last` were purged before they were counted; their calls had ended by `until`.
-    pub fn pass_over(&mut self, last: CdrId, until: Millis) {
+    /// Skips the CDRs up to `last`, which were purged before they were counted. Their calls had
+    /// ended by `until`.
+    pub fn skip_purged(&mut self, last: CdrId, until: Millis) {
         (self.progress.cursor, self.progress.purged_until) = (Some(last), Some(until));
     }
 
-    /// Begins a checkpoint of what was counted so far; false if the last one is still under way.
+    /// Starts a checkpoint of everything counted so far. Returns false if one is already in
+    /// progress.
     pub fn begin_checkpoint(&mut self) -> bool {
         if self.is_saving() {
             return false;
@@ -109,14 +111,16 @@ impl<S: RollupStore> Rollups<S> {
         true
     }
 
-    /// Whether a checkpoint is under way.
+    /// Returns whether a checkpoint is in progress.
     #[must_use]
     pub const fn is_saving(&self) -> bool {
         self.saving.is_some()
     }
 
-    /// Writes rollups of the checkpoint until they had so many `entries`; counting may go on in between. After the
-    /// last one: how far it had come, and what is too old is removed.
+    /// Continues the checkpoint by writing rollups with about `entries` entries in total. Counting
+    /// may continue between calls.
+    ///
+    /// After the last rollup, it saves the progress and removes expired rollups.
     pub fn save_some(&mut self, now: Millis, mut entries: usize) -> Result<(), S::Error> {
         let Some(progress) = self.saving else { return Ok(()) };
         while let Some(key) = self.due.first().copied() {
@@ -130,7 +134,8 @@ impl<S: RollupStore> Rollups<S> {
         self.store.set_progress(progress)?;
         self.saving = None;
         self.evict(now)?;
-        // While old records are counted, their recent minutes are needed after a crash.
+        // While old CDRs are being counted, the minutes around them must survive a crash even if
+        // they have expired.
         let needed = recent(progress.ended_at.unwrap_or_default());
         let mut all = Resolution::ALL.into_iter();
         all.try_for_each(|it| self.store.remove_before(it, it.oldest(now).min(it.floor(needed))))
@@ -143,7 +148,7 @@ impl<S: RollupStore> Rollups<S> {
         })
     }
 
-    /// Lets go of those that the next records are not likely to touch.
+    /// Evicts the cached rollups that the next CDRs are unlikely to touch.
     fn evict(&mut self, now: Millis) -> Result<(), S::Error> {
         let last = self.progress.ended_at.unwrap_or_default();
         let is_cold = |(resolution, at): &RollupKey| {
@@ -158,18 +163,19 @@ impl<S: RollupStore> Rollups<S> {
         Ok(())
     }
 
-    /// A minute hands its peaks to its hour and its day, which sort after it.
-    fn write(&mut self, key: RollupKey, is_kept: bool) -> Result<(), S::Error> {
+    /// Writes a rollup if `is_retained`. A minute also passes its peaks to its hour and day, which sort
+    /// after it and so are written later.
+    fn write(&mut self, key: RollupKey, is_retained: bool) -> Result<(), S::Error> {
         let rollup = &self.cached[&key];
-        if is_kept {
+        if is_retained {
             self.store.write(key.0, key.1, rollup)?;
         }
         let peaks: Vec<_> =
             rollup.loads.iter().map(|(it, load)| (it.clone(), load.peak())).collect();
-        let flaw = rollup.flaw.filter(|it| *it == RollupFlaw::Crowded);
+        let defect = rollup.defect.filter(|it| *it == RollupDefect::Crowded);
         for resolution in [Hour, Day].into_iter().filter(|_| key.0 == Minute) {
             let longer = self.changed((resolution, resolution.floor(key.1)))?;
-            longer.flaw = longer.flaw.max(flaw);
+            longer.defect = longer.defect.max(defect);
             peaks.iter().for_each(|(subject, peak)| longer.raise(subject, *peak));
             if self.due.contains(&key) {
                 self.due.insert((resolution, resolution.floor(key.1)));
@@ -192,13 +198,14 @@ impl<S: RollupStore> Rollups<S> {
     }
 }
 
-/// The first of the recent minutes.
+/// Returns the start of the first minute within [`RECENT_MS`] of `now`.
 pub(crate) const fn recent(now: Millis) -> Millis {
     Minute.floor(Millis(now.0.saturating_sub(RECENT_MS)))
 }
 
-/// So far back rollups stay in memory, and a call counts among those at once.
+/// How long rollups stay cached. Also the longest time for which an ended call counts toward
+/// concurrent calls.
 pub const RECENT_MS: u64 = 2 * 3_600_000;
 
-/// With more in memory, those that are not recent go.
+/// Above this number of cached rollups, those that are not recent are evicted.
 const MAX_CACHED: usize = 144;

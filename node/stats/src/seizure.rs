@@ -1,4 +1,5 @@
-//! A seizure (ITU-T E.425): a call as its caller saw it, or as one of the trunks that it tried.
+//! A seizure (ITU-T E.425) is one call attempt, as seen by the caller or by one of the trunks that
+//! were tried.
 
 use holdline_limit::ActiveCall;
 use holdline_model::{Cdr, HangupBy, Millis, Name, TrunkAttempt};
@@ -6,42 +7,42 @@ use holdline_model::{Cdr, HangupBy, Millis, Name, TrunkAttempt};
 use crate::destination::destination;
 use crate::{Dimension, Subject};
 
-/// What is counted.
+/// The unit that statistics count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seizure {
-    /// Destination, tenant and site; and the trunk that was tried, or else the source.
+    /// Destination, tenant and PoP, plus the outbound trunk for an attempt on a trunk, or the
+    /// inbound trunk for the caller's view.
     pub subject: Subject,
-    /// When it began.
-    pub began_at: Millis,
-    /// When it ended; `None` while it lasts.
+    pub started_at: Millis,
+    /// `None` while the seizure is active.
     pub ended_at: Option<Millis>,
-    /// Its final status; `None` while it has none.
+    /// The final SIP status code, once there is one.
     pub status: Option<u16>,
-    /// Until it rang or was answered, if it did and that is known.
+    /// Post-dial delay: time until ringing, or until the answer if there was no ringing.
     pub pdd_ms: Option<u32>,
-    /// What is billed, once an answered call has ended.
+    /// The billed duration, set when an answered call has ended.
     pub duration_ms: Option<u64>,
-    /// It was answered, and hung up by caller or callee.
+    /// True if the call was answered and then hung up by the caller or the callee.
     pub is_completed: bool,
-    /// Its status is the switch's own verdict.
-    is_ours: bool,
-    /// It rang at the trunk that had it last.
+    /// True if the switch or an operator, not a peer, ended the call.
+    is_ended_locally: bool,
+    /// True if the last trunk that was tried signaled ringing.
     has_rung: bool,
 }
 
-/// How far a seizure came.
+/// The result of a seizure, as classified for ASR and NER.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SeizureOutcome {
-    /// Answered.
     Answered,
-    /// The network did its part: busy, declined, no such number, or it rang in vain.
+    /// The network reached the callee's side: busy, declined, unknown number, or no answer after
+    /// ringing.
     Reached,
-    /// Anything else.
+    /// Any other failure.
     Failed,
 }
 
 impl SeizureOutcome {
-    /// The word used in metrics.
+    /// Returns the value of the `outcome` metric label.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         ["answered", "reached", "failed"][self as usize]
@@ -49,70 +50,72 @@ impl SeizureOutcome {
 }
 
 impl Seizure {
-    /// Those of a call that has ended.
+    /// Returns the seizures of a call that has ended.
     #[must_use]
-    pub fn of_record(cdr: &Cdr) -> Vec<Self> {
+    pub fn from_cdr(cdr: &Cdr) -> Vec<Self> {
         let decision = cdr.decision.as_ref();
         let to = destination(cdr.callee(), decision.and_then(|it| it.route.as_deref()));
         let attempts = &*cdr.attempts;
         let is_answered = cdr.answered_at.is_some();
         let call = Self {
             subject: subject(to, &cdr.trunk_in, &cdr.tenant, cdr.pop.clone()),
-            began_at: cdr.started_at,
+            started_at: cdr.started_at,
             ended_at: Some(cdr.ended_at),
             status: Some(if is_answered { 200 } else { cdr.cause.status }),
             pdd_ms: attempts.iter().filter_map(progress_ms).min(),
             duration_ms: is_answered.then_some(cdr.duration_ms),
             is_completed: is_answered
                 && matches!(cdr.hangup_by, HangupBy::Caller | HangupBy::Callee),
-            is_ours: matches!(cdr.hangup_by, HangupBy::Switch | HangupBy::Admin),
+            is_ended_locally: matches!(cdr.hangup_by, HangupBy::Switch | HangupBy::Admin),
             has_rung: attempts
                 .iter()
                 .any(|it| it.rang_ms.is_some() && Some(&it.trunk) == cdr.trunk_out.as_ref()),
         };
         let mut all = call.at_trunks(attempts, cdr.trunk_out.as_ref());
         // A call whose redirection we follow goes on as another record, and its caller sees one call.
-        if !(call.is_ours && matches!(call.status, Some(300..=399))) {
+        if !(call.is_ended_locally && matches!(call.status, Some(300..=399))) {
             all.push(call);
         }
         all
     }
 
-    /// Those of a call that is up or being set up.
+    /// Returns the seizures of a call that is established or being set up.
     #[must_use]
     pub fn of_live(up: &ActiveCall) -> Vec<Self> {
         let to = destination(&up.called, up.route.as_deref());
         let attempts = &*up.attempts;
         let call = Self {
             subject: subject(to, &up.trunk, &up.tenant, up.pop.clone()),
-            began_at: up.started_at,
+            started_at: up.started_at,
             status: attempts.iter().any(is_success).then_some(200),
             pdd_ms: attempts.iter().filter_map(progress_ms).min(),
             ..Self::default()
         };
-        let present = up.trunk_out.as_ref();
-        let mut all = call.at_trunks(attempts, present);
-        // Nothing was committed since its INVITE left.
-        let unheard = present.filter(|trunk| attempts.iter().all(|it| it.trunk != **trunk));
-        all.extend(unheard.map(|trunk| call.at(trunk)));
+        let current = up.trunk_out.as_ref();
+        let mut all = call.at_trunks(attempts, current);
+        // The current trunk has no attempt in the record if nothing was committed since its INVITE
+        // was sent.
+        let uncommitted = current.filter(|trunk| attempts.iter().all(|it| it.trunk != **trunk));
+        all.extend(uncommitted.map(|trunk| call.at(trunk)));
         all.push(call);
         all
     }
 
-    /// How far it came; `None` while it has no final status.
+    /// Returns the outcome, or `None` if there is no final status code yet.
     #[must_use]
     pub fn outcome(&self) -> Option<SeizureOutcome> {
         Some(match self.status? {
             200..=299 => SeizureOutcome::Answered,
-            _ if self.is_ours => SeizureOutcome::Failed,
+            _ if self.is_ended_locally => SeizureOutcome::Failed,
             404 | 410 | 480 | 484 | 486 | 600 | 603 | 604 => SeizureOutcome::Reached,
             408 | 487 if self.has_rung => SeizureOutcome::Reached,
             _ => SeizureOutcome::Failed,
         })
     }
 
-    /// One for each trunk: challenges, forks and further addresses of a trunk are one attempt at it.
-    fn at_trunks(&self, attempts: &[TrunkAttempt], present: Option<&Name>) -> Vec<Self> {
+    /// Returns one seizure per trunk. Authentication retries, forks and failovers between the
+    /// addresses of a trunk count as one attempt.
+    fn at_trunks(&self, attempts: &[TrunkAttempt], current: Option<&Name>) -> Vec<Self> {
         let mut all = Vec::with_capacity(2);
         for (index, first) in attempts.iter().enumerate() {
             if attempts.iter().take(index).any(|it| it.trunk == first.trunk) {
@@ -121,18 +124,19 @@ impl Seizure {
             let own = || attempts.iter().filter(|it| it.trunk == first.trunk);
             let last = own().max_by_key(|it| is_success(it)).unwrap_or(first);
             let mut seizure = self.at(&first.trunk);
-            seizure.began_at = self.began_at.plus_ms(first.sent_ms.into());
+            seizure.started_at = self.started_at.plus_ms(first.sent_ms.into());
             seizure.pdd_ms =
                 own().filter_map(progress_ms).min().map(|ms| ms.saturating_sub(first.sent_ms));
             seizure.has_rung = seizure.pdd_ms.is_some();
             let has_the_call =
-                present == Some(&first.trunk) && matches!(self.status, None | Some(200));
+                current == Some(&first.trunk) && matches!(self.status, None | Some(200));
             if !has_the_call {
-                let over_at = last.over_ms.map(|ms| self.began_at.plus_ms(ms.into()));
-                // Silence is a timeout; who was not waited for was cancelled.
+                let over_at = last.over_ms.map(|ms| self.started_at.plus_ms(ms.into()));
+                // Without a final response, an attempt that ended counts as a timeout, and one that
+                // did not as canceled.
                 seizure.status = last.status.or(Some(if over_at.is_some() { 408 } else { 487 }));
                 seizure.ended_at = over_at.or(self.ended_at);
-                (seizure.duration_ms, seizure.is_completed, seizure.is_ours) = (None, false, false);
+                (seizure.duration_ms, seizure.is_completed, seizure.is_ended_locally) = (None, false, false);
             }
             all.push(seizure);
         }
@@ -157,7 +161,7 @@ const fn is_success(attempt: &TrunkAttempt) -> bool {
     matches!(attempt.status, Some(200..=299))
 }
 
-/// When it rang, or was answered without ringing.
+/// Returns when the attempt started ringing, or when it was answered without ringing.
 fn progress_ms(attempt: &TrunkAttempt) -> Option<u32> {
     attempt.rang_ms.or(attempt.over_ms.filter(|_| is_success(attempt)))
 }

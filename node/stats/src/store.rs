@@ -1,4 +1,4 @@
-//! The store of rollups: the seam between counting and a disk.
+//! The storage interface for rollups.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -7,15 +7,15 @@ use holdline_model::Millis;
 
 use crate::{FoldProgress, Resolution, Rollup};
 
-/// Keeps rollups by resolution and begin. A crash may lose the last writes, but none before one that it leaves.
+/// Stores rollups by resolution and start time. A crash may lose the latest writes, but if a write
+/// survives, all earlier ones must too.
 pub trait RollupStore {
-    /// Why it fails.
     type Error;
 
-    /// One rollup.
+    /// Reads the rollup that starts at `at`.
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, Self::Error>;
 
-    /// Replaces one.
+    /// Creates or replaces the rollup that starts at `at`.
     fn write(
         &mut self,
         resolution: Resolution,
@@ -23,17 +23,17 @@ pub trait RollupStore {
         rollup: &Rollup,
     ) -> Result<(), Self::Error>;
 
-    /// Removes those that begin earlier.
+    /// Removes the rollups that start before `at`.
     fn remove_before(&mut self, resolution: Resolution, at: Millis) -> Result<(), Self::Error>;
 
-    /// The last checkpoint; the default before the first.
+    /// Returns the last checkpoint, or the default if there is none.
     fn progress(&self) -> Result<FoldProgress, Self::Error>;
 
-    /// Replaces it.
+    /// Saves a checkpoint.
     fn set_progress(&mut self, progress: FoldProgress) -> Result<(), Self::Error>;
 }
 
-/// A store of maps, for tests.
+/// An in-memory store for tests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemoryRollups {
     pub(crate) rollups: BTreeMap<(Resolution, Millis), Rollup>,

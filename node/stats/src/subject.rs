@@ -1,50 +1,48 @@
-//! The subject of figures: a value in each of some dimensions.
+//! The subject of statistics: a value in each of zero or more dimensions.
 
 use std::fmt;
 
 use holdline_model::Name;
 use serde::{Deserialize, Serialize};
 
-/// What figures are grouped and filtered by.
+/// An attribute by which statistics are grouped and filtered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Dimension {
-    /// What the dialled number begins with.
+    /// The prefix of the dialed number.
     Destination,
-    /// The trunk that was tried.
+    /// The outbound trunk that was tried.
     Trunk,
-    /// The trunk that the call came from.
+    /// The trunk on which the call arrived.
     Source,
-    /// Whose call it is.
     Tenant,
-    /// The site that it came in at.
+    /// The PoP at which the call arrived.
     Pop,
 }
 
 impl Dimension {
-    /// In the order in which they are stored.
+    /// All dimensions, in storage order.
     pub const ALL: [Self; 5] =
         [Self::Destination, Self::Trunk, Self::Source, Self::Tenant, Self::Pop];
 
-    /// The word used in the API and in metrics.
+    /// Returns the name used in the API and in metric labels.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         ["destination", "trunk", "trunk_in", "tenant", "pop"][self as usize]
     }
 }
 
-/// Whose figures; without any value, those of all calls.
+/// Identifies a set of calls. The default subject has no values and stands for all calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Subject([Option<Name>; 5]);
 
 impl Subject {
-    /// The same with another value, or none.
+    /// Returns the subject with the value of one dimension set or cleared.
     #[must_use]
     pub fn with(mut self, dimension: Dimension, value: Option<Name>) -> Self {
         self.0[dimension as usize] = value;
         self
     }
 
-    /// Its value in a dimension.
     #[must_use]
     pub const fn value(&self, dimension: Dimension) -> Option<&Name> {
         self.0[dimension as usize].as_ref()
@@ -58,8 +56,8 @@ impl Subject {
         dimensions.iter().fold(Self::default(), |only, it| only.with(*it, self.value(*it).cloned()))
     }
 
-    /// Whether it has the values of a filter; a destination need only begin so.
-    pub(crate) fn passes(&self, filter: &Self) -> bool {
+    /// Returns whether the subject has every value of `filter`. Destinations match by prefix.
+    pub(crate) fn matches(&self, filter: &Self) -> bool {
         Dimension::ALL.into_iter().all(|it| match (filter.value(it), self.value(it)) {
             (None, _) => true,
             (Some(prefix), Some(own)) if it == Dimension::Destination => {
@@ -69,7 +67,8 @@ impl Subject {
         })
     }
 
-    /// The single dimensions in which a seizure of this subject counts: an attempt in its trunk's alone.
+    /// Returns the single dimensions in which a seizure with this subject counts. An attempt on a
+    /// trunk counts only for that trunk, and the caller's view counts in all other dimensions.
     pub fn counts_in(&self) -> impl Iterator<Item = (Dimension, &Name)> {
         let is_attempt = self.has(Dimension::Trunk);
         let own =
@@ -80,12 +79,12 @@ impl Subject {
 
 impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let values = self.0.iter().zip(["to", "by", "from", "of", "at"]);
+        let values = self.0.iter().zip(["to", "via", "from", "for", "in"]);
         let mut values = values.filter_map(|(value, word)| Some((value.as_deref()?, word)));
         f.write_str(values.next().map_or("all calls", |(value, _)| value))?;
         values.try_for_each(|(value, word)| write!(f, " {word} {value}"))
     }
 }
 
-/// Stands for the values that there was no room for.
+/// Replaces the values that exceed a cardinality limit.
 pub const OTHER: &str = "(other)";

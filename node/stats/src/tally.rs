@@ -1,11 +1,11 @@
-//! Seizures added up, and the ratios of RFC 6076 section 4 and ITU-T E.425 that follow.
+//! Sums over seizures, and the ratios derived from them (RFC 6076 section 4, ITU-T E.425).
 
 use serde::{Deserialize, Serialize};
 
 use crate::counts::SparseCounts;
 use crate::{Seizure, SeizureOutcome};
 
-/// Sums, which can be added to each other.
+/// Counters for a set of seizures. Tallies can be merged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
     statuses: SparseCounts,
@@ -13,26 +13,24 @@ pub struct Tally {
     reached: u64,
     /// Answered calls that have ended.
     ended: u64,
-    /// Those of them that caller or callee hung up.
+    /// Answered calls that the caller or the callee hung up.
     pub completed: u64,
-    /// The durations of the answered calls that have ended.
+    /// Total duration of the answered calls that have ended.
     pub duration_ms: u64,
-    /// Seizures without a final status; they are in nothing else.
+    /// Seizures that have no final status code yet. No other counter includes them.
     #[serde(skip)]
     pub pending: u64,
 }
 
-/// A part of a whole.
+/// A fraction of two counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ratio {
-    /// The numerator.
     pub part: u64,
-    /// The denominator.
     pub whole: u64,
 }
 
 impl Ratio {
-    /// 0 to 100, to two decimals; `None` of nothing.
+    /// Returns the percentage, rounded to two decimals, or `None` if `whole` is 0.
     #[must_use]
     pub fn percent(self) -> Option<f64> {
         (self.whole > 0).then(|| (self.share() * 10_000.0).round() / 100.0)
@@ -73,36 +71,36 @@ impl Tally {
         self.pending += other.pending;
     }
 
-    /// Each final status with its count, the lowest first.
+    /// Returns each final status code with its count, in ascending order.
     pub fn statuses(&self) -> impl Iterator<Item = (u16, u64)> {
         self.statuses.iter().map(|(status, count)| (status as u16, count))
     }
 
-    /// Seizures with a final status.
+    /// Returns the number of seizures that have a final status code.
     #[must_use]
     pub fn attempts(&self) -> u64 {
         self.statuses.sum(|_| true)
     }
 
-    /// Those with a 2xx.
+    /// Returns the number of seizures with a 2xx status code.
     #[must_use]
     pub fn answered(&self) -> u64 {
         self.asr().part
     }
 
-    /// Answer-seizure ratio.
+    /// Returns the answer-seizure ratio (ASR).
     #[must_use]
     pub fn asr(&self) -> Ratio {
         self.ratio(|status| status / 100 == 2)
     }
 
-    /// Network effectiveness ratio.
+    /// Returns the network effectiveness ratio (NER).
     #[must_use]
     pub fn ner(&self) -> Ratio {
         Ratio { part: self.answered() + self.reached, whole: self.attempts() }
     }
 
-    /// Session establishment effectiveness ratio (section 4.7).
+    /// Returns the session establishment effectiveness ratio (SEER, RFC 6076 section 4.7).
     #[must_use]
     pub fn seer(&self) -> Ratio {
         Ratio {
@@ -111,19 +109,20 @@ impl Tally {
         }
     }
 
-    /// Ineffective session attempts (section 4.8).
+    /// Returns the share of ineffective session attempts (ISA, RFC 6076 section 4.8).
     #[must_use]
     pub fn isa(&self) -> Ratio {
         self.ratio(|status| matches!(status, 408 | 500 | 503 | 504))
     }
 
-    /// Average call duration.
+    /// Returns the average call duration (ACD).
     #[must_use]
     pub const fn acd_ms(&self) -> Option<u64> {
         self.duration_ms.checked_div(self.ended)
     }
 
-    /// A percentile (1 to 100) of the post-dial delay, by nearest rank; off by a sixteenth at most.
+    /// Returns a percentile (1 to 100) of the post-dial delay, by nearest rank. The error is at
+    /// most 1/16 of the value.
     #[must_use]
     pub fn pdd_ms(&self, percentile: u64) -> Option<u64> {
         let rank = (self.pdd.sum(|_| true) * percentile).div_ceil(100);
@@ -134,7 +133,8 @@ impl Tally {
         })
     }
 
-    /// Those with this post-dial delay at most, of all that have one.
+    /// Returns the share of seizures whose post-dial delay is at most `ms`, among those that have
+    /// one.
     pub(crate) fn rang_within(&self, ms: u64) -> Ratio {
         Ratio { part: self.pdd.sum(|it| it <= bin(ms)), whole: self.pdd.sum(|_| true) }
     }
@@ -144,7 +144,7 @@ impl Tally {
     }
 }
 
-/// Eight bins for each power of two.
+/// Returns the histogram bin of a delay. Each power of two has eight bins.
 fn bin(ms: u64) -> u64 {
     let shift = u64::from(ms.max(8).ilog2() - 3);
     shift * 8 + (ms >> shift)
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_is_off_by_a_sixteenth_at_most() {
+    fn the_error_of_a_binned_delay_is_at_most_one_sixteenth() {
         for ms in (0..70_000).chain([u64::from(u32::MAX)]) {
             assert!(middle_ms(bin(ms)).abs_diff(ms) * 16 <= ms && bin(ms) < 256, "{ms}");
         }

@@ -1,6 +1,6 @@
-//! Where lines of the log go besides standard error: to the ring that a support bundle gets, and to OTLP.
+//! Copies log events to an in-memory buffer for support bundles, and to the OTLP exporter.
 //!
-//! Invariant: the ring holds no text that was made at run time, and so no personal data.
+//! Invariant: the buffer holds no strings built at run time, and therefore no personal data.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
@@ -16,7 +16,8 @@ use tracing_subscriber::layer::Context;
 
 use crate::otlp::OtlpExporter;
 
-/// The latest named events of this process, oldest first: time, level, name, and the fields that are no text.
+/// Returns this process's latest log events, oldest first. Each line has the time, level, event
+/// name, and the numeric and boolean fields.
 #[must_use]
 pub fn recent_events() -> Vec<String> {
     let recent = RECENT.lock();
@@ -25,19 +26,21 @@ pub fn recent_events() -> Vec<String> {
     lines
 }
 
-/// By name, so that a flood of one kind evicts no other. Names are literals in the source.
+/// The latest lines for each event name, so that a flood of one event evicts no other. Names are
+/// string literals, which bounds their number.
 static RECENT: Mutex<Vec<(String, VecDeque<String>)>> = Mutex::new(Vec::new());
 
 #[derive(Debug)]
 pub(crate) struct EventLayer(pub(crate) Option<OtlpExporter>);
 
-/// The fields of a line.
+/// The fields of one log event.
 #[derive(Debug, Default)]
 pub(crate) struct EventFields(pub(crate) Vec<(&'static str, Value)>);
 
 impl<S: Subscriber> Layer<S> for EventLayer {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
-        // Below that are the lines of the exporter's own HTTP client.
+        // Skip debug and trace events: the exporter's own HTTP client emits them, which would cause
+        // a loop.
         let level = *event.metadata().level();
         if level > Level::INFO {
             return;
@@ -76,7 +79,7 @@ impl EventFields {
         match recent.iter_mut().find(|(known, _)| known == name) {
             Some((_, lines)) => {
                 lines.push_front(line);
-                lines.truncate(KEPT_OF_EACH);
+                lines.truncate(LINES_PER_EVENT);
             }
             None => recent.push((name.to_owned(), [line].into())),
         }
@@ -105,9 +108,9 @@ impl Visit for EventFields {
     }
 }
 
-/// Numbers of ours that are logged as text.
+/// Fields that hold numeric IDs but are logged as strings.
 const IDS: [&str; 4] = ["node", "leader", "slot", "epoch"];
-const KEPT_OF_EACH: usize = 32;
+const LINES_PER_EVENT: usize = 32;
 
 #[cfg(test)]
 mod tests {
@@ -116,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ring_keeps_no_text_and_a_flood_evicts_only_its_own_kind() {
+    fn the_buffer_stores_no_text_and_a_flood_evicts_only_its_own_event() {
         tracing::subscriber::with_default(
             tracing_subscriber::registry().with(EventLayer(None)),
             || {
@@ -130,6 +133,6 @@ mod tests {
             lines.iter().any(|it| it.ends_with("Z WARN test.rare node=2 status=503")),
             "{lines:?}"
         );
-        assert_eq!(lines.iter().filter(|it| it.contains("test.often")).count(), KEPT_OF_EACH);
+        assert_eq!(lines.iter().filter(|it| it.contains("test.often")).count(), LINES_PER_EVENT);
     }
 }

@@ -1,4 +1,4 @@
-//! The log: text or JSON lines on standard error, and perhaps to a collector.
+//! Sets up logging: text or JSON lines on standard error, and optionally export over OTLP.
 
 use std::io::IsTerminal;
 
@@ -11,36 +11,32 @@ use tracing_subscriber::{EnvFilter, fmt};
 use crate::events::EventLayer;
 use crate::otlp::OtlpExporter;
 
-/// The log cannot be set up.
+/// An error while setting up logging.
 #[derive(Debug, thiserror::Error)]
 pub enum LogSetupError {
-    /// The level cannot be read.
-    #[error("log.level: \"{level}\" is not a level or filter: {source}")]
+    #[error("invalid log.level \"{level}\": {source}; use a level such as \"info\", or a filter")]
     Level {
-        /// As configured.
         level: String,
-        /// Why not.
         source: ParseError,
     },
-    /// The exporter has no thread.
-    #[error("log.otlp: {0}; look at the process's limits (ulimit -a)")]
+    #[error("cannot start the thread for log.otlp: {0}; check the process limits (ulimit -a)")]
     Exporter(#[from] std::io::Error),
-    /// The process has a log already.
-    #[error("the log was set up before: {0}")]
-    Twice(#[from] TryInitError),
+    #[error("logging is already initialized: {0}")]
+    AlreadyInitialized(#[from] TryInitError),
 }
 
-/// Sets up the process's log. Once per process.
+/// Installs the global `tracing` subscriber. Call it once per process.
 ///
 /// # Errors
-/// The level cannot be read, or there is a log already.
+/// Fails if the level is invalid, the OTLP thread cannot start, or a subscriber is already
+/// installed.
 pub fn init(node: &Config) -> Result<(), LogSetupError> {
     let config = &node.log;
     let resource = [
         ("service.name", "holdline".into()),
         ("service.version", env!("CARGO_PKG_VERSION").into()),
         ("service.namespace", node.cluster.name.as_str().into()),
-        // A node that joins has no number yet.
+        // The RPC address identifies the instance, because a joining node has no ID yet.
         ("service.instance.id", node.cluster.rpc.to_string().into()),
     ];
     let exporter = config.otlp.clone().map(|url| OtlpExporter::start(url, &resource));
@@ -58,10 +54,11 @@ pub fn init(node: &Config) -> Result<(), LogSetupError> {
     Ok(())
 }
 
-/// What is logged at a configured level. openraft warns of every heartbeat that took longer than its
-/// own share of the interval, which on a busy host is noise: at `info` and `warn` only its errors are
-/// shown. rustls would let any stranger write a line with each handshake.
-/// Whoever names a filter, or asks for `debug`, gets what it says.
+/// Returns the filter directives for a configured level.
+///
+/// The plain levels `info` and `warn` silence two libraries. openraft warns about every slow
+/// heartbeat, which is noise on a busy host. rustls would let any unauthenticated peer add a log
+/// line per handshake. Other levels and explicit filters are used unchanged.
 fn directives(level: &str) -> String {
     match level.trim() {
         plain @ ("info" | "warn") => format!("{plain},openraft=error,rustls=off"),
@@ -74,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_levels_quieten_openraft() {
+    fn only_plain_levels_silence_libraries() {
         assert_eq!(directives("info"), "info,openraft=error,rustls=off");
         assert_eq!(directives("debug"), "debug");
         assert_eq!(directives("info,openraft=warn"), "info,openraft=warn");

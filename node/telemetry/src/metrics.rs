@@ -1,5 +1,4 @@
-//! The recorder behind `metrics`: every metric of the catalog is described, and those whose zero
-//! says something are there from the start.
+//! Installs the Prometheus recorder, with the help texts and buckets from `holdline-metrics`.
 
 use std::time::Duration;
 
@@ -7,32 +6,33 @@ use holdline_metrics::{Metric, MetricKind};
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio_util::sync::CancellationToken;
 
-/// The recorder cannot be installed.
+/// An error while installing the recorder.
 #[derive(Debug, thiserror::Error)]
 pub enum MetricsError {
-    /// The process has a recorder already, or a histogram has no buckets.
-    #[error("metrics cannot be recorded: {0}")]
+    /// A recorder is already installed, or a histogram has no buckets.
+    #[error("cannot install the metrics recorder: {0}")]
     Build(#[from] BuildError),
 }
 
-/// Installs the process's recorder. Once per process.
+/// Installs the global recorder. Call it once per process.
 ///
 /// # Errors
-/// There is a recorder already.
+/// Fails if a recorder is already installed.
 pub fn install() -> Result<PrometheusHandle, MetricsError> {
     let handle = builder()?.install_recorder()?;
     describe_all();
     Ok(handle)
 }
 
-/// Describes every metric to the current recorder.
+/// Registers every metric's help text with the current recorder, and initializes the counters that
+/// have no labels.
 pub(super) fn describe_all() {
     holdline_metrics::all().for_each(describe);
     holdline_metrics::all().filter(|metric| metric.labels.is_empty()).for_each(zero);
 }
 
-/// Moves recorded values out of the recorder's buffers, which grow until that happens; ends when
-/// `stop` is cancelled.
+/// Periodically drains the recorder's histogram buffers, which would otherwise grow without limit.
+/// Returns when `stop` is canceled.
 pub async fn upkeep(handle: PrometheusHandle, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(UPKEEP);
     loop {
@@ -61,7 +61,7 @@ fn describe(metric: &Metric) {
     }
 }
 
-/// A rate over a counter that appears with its first event misses that event.
+/// Exports a counter as 0 from startup. Otherwise `rate()` would miss its first increment.
 fn zero(metric: &Metric) {
     if matches!(metric.kind, MetricKind::Counter) {
         metrics::counter!(metric.name).increment(0);

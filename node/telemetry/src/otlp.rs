@@ -1,6 +1,7 @@
-//! The log's export to an OpenTelemetry collector: OTLP over HTTP, in JSON.
+//! Exports log events to an OpenTelemetry collector, using OTLP/HTTP with JSON encoding.
 //!
-//! Invariant: whoever logs never waits for the collector. What finds the queue full is dropped and counted.
+//! Invariant: logging never waits for the collector. When the queue is full, events are dropped and
+//! counted.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,7 +18,7 @@ pub(crate) struct OtlpExporter(SyncSender<LogRecord>);
 type LogRecord = (SystemTime, Level, EventFields);
 
 impl OtlpExporter {
-    /// Starts its thread. `resource`: what tells this node from others.
+    /// Starts the export thread. `resource` holds the attributes that identify this node.
     pub(crate) fn start(url: String, resource: &[(&str, Value)]) -> std::io::Result<Self> {
         let (queue, queued) = sync_channel(QUEUE);
         let resource = json!({ "attributes": attributes(resource.iter()) });
@@ -26,7 +27,7 @@ impl OtlpExporter {
         Ok(Self(queue))
     }
 
-    #[expect(clippy::disallowed_methods, reason = "a log has the host's time")]
+    #[expect(clippy::disallowed_methods, reason = "log records use the system clock")]
     pub(crate) fn offer(&self, level: Level, fields: EventFields) {
         if self.0.try_send((SystemTime::now(), level, fields)).is_err() {
             dropped(1);
@@ -34,7 +35,7 @@ impl OtlpExporter {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "the exporter has a thread for itself")]
+#[expect(clippy::disallowed_methods, reason = "the exporter runs on its own thread")]
 fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
     let agent: Agent =
         Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None).build().into();
@@ -52,9 +53,10 @@ fn export(url: &str, resource: &Value, queued: &Receiver<LogRecord>) {
                 break;
             };
             if !std::mem::replace(&mut is_failing, true) {
-                tracing::warn!(event = "otlp.export_failed", %error, "the collector takes no logs; see log.otlp");
+                tracing::warn!(event = "otlp.export_failed", %error, "cannot export logs to the OTLP collector; check log.otlp");
             }
-            // OTLP/HTTP, "Retryable Response Codes".
+            // Retry only the status codes listed under "Retryable Response Codes" in the OTLP/HTTP
+            // specification.
             if matches!(error, ureq::Error::StatusCode(status) if !matches!(status, 429 | 502..=504))
             {
                 dropped(records.len());
@@ -93,7 +95,7 @@ fn dropped(lines: usize) {
     holdline_metrics::otlp_dropped_total().increment(lines as u64);
 }
 
-/// Lines that may wait.
+/// Maximum number of queued log records.
 const QUEUE: usize = 4_096;
 const BATCH: usize = 512;
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,12 +1,14 @@
-//! A panic ends the process: a node that lost a task would hold its lease and its addresses while
-//! doing half of its work. Dead, it is replaced within a second.
+//! Aborts the process on any panic.
+//!
+//! A node that lost one task would keep its lease and virtual IPs while doing only part of its
+//! work. If it exits instead, another node takes over within a second.
 
 use std::backtrace::Backtrace;
 use std::panic::{self, PanicHookInfo};
 
-/// Logs every panic, in whichever thread or task, and aborts the process.
+/// Installs a hook that logs a panic in any thread or task and then aborts the process.
 ///
-/// Call it after the log is set up. It replaces the hook that was there.
+/// Call it after logging is set up. It replaces the previous hook.
 pub fn install() {
     panic::set_hook(Box::new(|info| {
         report(info);
@@ -20,10 +22,10 @@ fn report(info: &PanicHookInfo<'_>) {
     let thread = thread.name().unwrap_or("unnamed");
     tracing::error!(
         event = "node.panicked",
-        message = info.payload_as_str().unwrap_or("a payload that is no text"),
+        message = info.payload_as_str().unwrap_or("non-string panic payload"),
         location,
         thread,
         backtrace = %Backtrace::force_capture(),
-        "panic: the process ends, so that another node takes over; please report this",
+        "panic: aborting so that another node takes over; please report this bug",
     );
 }

@@ -1,4 +1,4 @@
-//! What the kernel knows of this process, with the names that Prometheus' client libraries use.
+//! The standard `process_*` metrics of the Prometheus client libraries.
 
 use std::fs;
 
@@ -38,15 +38,16 @@ pub fn render() -> String {
     samples.collect()
 }
 
-/// `VmRSS` of `/proc/PID/status`, in bytes.
+/// Parses `VmRSS` from `/proc/PID/status` and returns it in bytes.
 fn resident(status: &str) -> Option<f64> {
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     Some(float(kib.checked_mul(1024)?))
 }
 
-/// User and system time of `/proc/PID/stat` (fields 14 and 15), in seconds. The second field is the
-/// program's name in brackets, which may hold spaces and brackets.
+/// Parses the user and system CPU time (fields 14 and 15) from `/proc/PID/stat` and returns the sum
+/// in seconds. Field 2 is the executable's name in parentheses, and may itself contain spaces and
+/// parentheses.
 fn cpu(stat: &str) -> Option<f64> {
     let after_name = stat.rsplit_once(')')?.1;
     let mut fields = after_name.split_ascii_whitespace().skip(11);
@@ -55,7 +56,7 @@ fn cpu(stat: &str) -> Option<f64> {
     Some(float(ticks) / float(rustix::param::clock_ticks_per_second()))
 }
 
-/// Exact up to 2^53, which no count here reaches.
+/// Converts a count to a metric value. The result is exact up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "metrics are floating-point numbers")]
 const fn float(number: u64) -> f64 {
     number as f64
@@ -66,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_memory_and_time() {
+    fn parses_memory_and_cpu_time() {
         assert_eq!(resident("Name:\tx\nVmRSS:\t   2048 kB\n"), Some(2_097_152.0));
         assert_eq!(resident("Name:\tx\n"), None);
         let stat = "7 (a ) b) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20";
@@ -75,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_can_be_read() {
+    fn renders_every_metric_for_this_process() {
         let status = fs::read_to_string("/proc/self/status").unwrap();
         assert!(resident(&status).unwrap() > 1e6);
         let stat = fs::read_to_string("/proc/self/stat").unwrap();

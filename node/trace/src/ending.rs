@@ -1,4 +1,4 @@
-//! How a call ended: what its verdict and its line in the log are made of.
+//! Classifies how a call ended, for the trace's verdict and the `call.failed` log event.
 
 use std::borrow::Cow;
 
@@ -8,39 +8,39 @@ use serde::{Deserialize, Serialize};
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallEnding {
-    /// The SIP status that says it best.
+    /// The SIP status code that best describes the outcome.
     pub status: u16,
-    /// A stable word for programs; docs/traces.md lists them.
+    /// A stable, machine-readable cause, such as `no_route`.
     pub cause: Cow<'static, str>,
-    /// A reason phrase, a limit's name or a rule's words. It may hold numbers: not for logs.
+    /// A reason phrase, a limit's name or a rule's description. It may contain phone numbers, so it
+    /// must not be logged.
     pub detail: Name,
-    /// How far the call had come.
     pub phase: EndingPhase,
-    /// The trunk that it went to last.
+    /// The last outbound trunk that was tried.
     pub trunk: Option<Name>,
 }
 
-/// How far a call had come when it ended.
+/// The phase in which a call ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EndingPhase {
-    /// It was not admitted.
+    /// The call was not admitted.
     Admission,
-    /// It had no target.
+    /// The call was admitted but had no target.
     Routing,
-    /// Targets were tried.
+    /// At least one target was tried, and none answered.
     Inviting,
-    /// One had answered.
+    /// A target answered.
     Answered,
 }
 
 impl CallEnding {
-    /// Of a call that was not admitted.
+    /// Returns the ending of a call that was rejected at admission.
     #[must_use]
-    pub fn refused(status: u16, cause: &'static str, detail: Name) -> Self {
+    pub fn rejected(status: u16, cause: &'static str, detail: Name) -> Self {
         Self { status, cause: cause.into(), detail, phase: EndingPhase::Admission, trunk: None }
     }
 
-    /// Of a tombstone; `None` for a call that is up.
+    /// Returns the ending recorded in a tombstone, or `None` if the call is still active.
     #[must_use]
     pub fn of(record: &CallRecord) -> Option<Self> {
         use EndingPhase::{Answered, Inviting, Routing};
@@ -72,7 +72,8 @@ impl CallEnding {
         Some(Self { status, cause: cause.into(), detail, phase, trunk })
     }
 
-    /// Whether it was not answered, or was cut off. A call that is challenged or redirected goes on.
+    /// Returns whether the call went unanswered or was dropped. A challenged or redirected call
+    /// continues, so it has not failed.
     #[must_use]
     pub fn is_failure(&self) -> bool {
         self.status >= 300 && !matches!(&*self.cause, "challenged" | "redirected")
@@ -80,7 +81,7 @@ impl CallEnding {
 }
 
 impl EndingPhase {
-    /// The word used in logs.
+    /// Returns the name used in logs.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

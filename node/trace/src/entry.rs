@@ -1,6 +1,7 @@
-//! An entry of a trace, as it lies in the ring and travels between nodes.
+//! Trace entries, as stored in the ring and sent between nodes.
 //!
-//! Invariant: the order of fields and variants is the format. A block that cannot be decoded is named as a gap.
+//! The order of fields and variants is part of the format. A block that cannot be decoded appears
+//! in the ladder as a gap.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -11,97 +12,90 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CallEnding, TraceId};
 
-/// One thing that a node saw or decided.
+/// One event of a trace, with its time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceEntry {
-    /// In which trace.
     pub trace: TraceId,
-    /// When.
     pub at: Millis,
-    /// What.
     pub event: TraceEvent,
 }
 
-/// What a node saw or decided.
+/// A message or decision that a node recorded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TraceEvent {
-    /// A message came or went.
+    /// A SIP message was received or sent.
     Message(CapturedMessage),
-    /// The message before was not acted upon, for this reason.
+    /// The preceding message was ignored for this reason.
     Ignored(Cow<'static, str>),
-    /// An admission is proposed.
+    /// The call was routed and its admission was proposed.
     Routed(Box<RouteTaken>),
-    /// A change is committed.
+    /// A change to the call's record was committed.
     Committed {
-        /// Its name.
+        /// The name of the change, such as `Answer`.
         change: Cow<'static, str>,
-        /// Since it was proposed.
+        /// Time from proposal to commit.
         took_us: u64,
     },
-    /// The limits let the call pass.
+    /// The limits admitted the call.
     Passed {
-        /// How long it is held back.
+        /// How long a limit delays the call.
         hold_ms: u64,
-        /// It is over a limit that marks.
+        /// True if the call exceeded a limit that marks calls instead of rejecting them.
         is_marked: bool,
-        /// Targets that had too many calls.
+        /// Number of targets skipped because they reached a concurrent call limit.
         skipped: u16,
     },
-    /// These targets are tried next.
+    /// The call failed over to these targets.
     FailedOver(Vec<(Name, SocketAddr)>),
-    /// Something rare, in words.
+    /// An uncommon event, as free text.
     Remark(String),
-    /// This node goes on with the call, whose target this is.
+    /// This node took over the call. Includes the call's current target.
     TakenOver(Handover, Option<(Name, SocketAddr)>),
-    /// The caller's INVITE, from the replicated record.
+    /// The caller's INVITE, restored from the replicated record.
     RecoveredInvite(CapturedMessage),
-    /// The call began just after this node had failed.
+    /// The call started just after the given node failed.
     AfterFailureOf(NodeId),
-    /// Entries that waited in memory had no room.
-    Forgotten,
-    /// The call is over.
+    /// Buffered entries were discarded because the memory limit was reached.
+    Discarded,
     Ended(Box<CallEnding>),
-    /// The trace is as long as it may be.
+    /// The trace reached its maximum size.
     Truncated,
 }
 
-/// A message, redacted.
+/// A SIP message after redaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CapturedMessage {
-    /// On which leg.
     pub leg: Side,
-    /// It is ours.
+    /// True if this node sent the message, false if it received it.
     pub is_sent: bool,
-    /// How it went.
+    /// The flow on which the message traveled.
     pub hop: Hop,
-    /// What is kept of it.
     pub bytes: Bytes,
 }
 
-/// Where a new call is to go.
+/// The routing decision for a new call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteTaken {
     /// The route's name or prefix.
     pub route: Option<Name>,
-    /// Of the configuration.
+    /// Version of the configuration that was used.
     pub version: u64,
-    /// Trunks and their addresses, in order.
+    /// Trunk names and addresses, in the order in which they are tried.
     pub targets: Vec<(Name, SocketAddr)>,
-    /// The limits that are asked, in words.
+    /// Descriptions of the limits that apply to the call.
     pub limits: Vec<String>,
 }
 
-/// From whom a slot came, and why.
+/// The transfer of a slot to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
-    /// The owner before.
+    /// The previous owner.
     pub from: NodeId,
-    /// Why.
     pub reason: TransferReason,
 }
 
 impl TraceEntry {
-    /// About how much memory it takes.
+    /// Returns the approximate memory size of the entry.
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>()
             + match &self.event {
@@ -112,7 +106,7 @@ impl TraceEntry {
 }
 
 impl CapturedMessage {
-    /// Source and destination.
+    /// Returns the source and destination addresses.
     #[must_use]
     pub const fn ends(&self) -> (SocketAddr, SocketAddr) {
         let Hop { local, peer, .. } = self.hop;

@@ -1,16 +1,18 @@
-//! One pass over a message's header fields (RFC 3261 section 7.3): whose it is, and what has to be left out.
+//! Scans a message's header fields (RFC 3261 section 7.3) in one pass, to find its trace and to
+//! redact it.
 //!
-//! It checks nothing: the message was parsed or built before, and parsing it again would cost more than all the rest.
+//! It validates nothing. The switch has already parsed or built the message, and a full parse would
+//! cost more than the rest of tracing.
 
 use bytes::Bytes;
 
 use crate::TraceOptions;
 
-/// What a trace needs of a message; what that lacks is empty.
+/// The parts of a message that tracing needs. A missing part is empty.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MessageHead<'a> {
     pub(crate) start: &'a [u8],
-    /// Of the CSeq.
+    /// The method in the CSeq header.
     pub(crate) method: &'a [u8],
     pub(crate) call_id: &'a [u8],
     pub(crate) from_tag: &'a [u8],
@@ -41,7 +43,7 @@ impl<'a> MessageHead<'a> {
         Self { body: lines.0, ..head }
     }
 
-    /// Status and reason phrase of a response.
+    /// Returns the status code and reason phrase, or `None` for a request.
     pub(crate) fn status_line(&self) -> Option<&'a [u8]> {
         let (version, rest) = split(self.start, b' ');
         is(version, &["SIP/2.0"]).then_some(rest)
@@ -51,12 +53,13 @@ impl<'a> MessageHead<'a> {
         std::str::from_utf8(self.status_line()?.get(..3)?).ok()?.parse().ok()
     }
 
-    /// Whether it begins a call.
+    /// Returns whether the message is an INVITE outside a dialog.
     pub(crate) fn is_initial_invite(&self) -> bool {
         self.to_tag.is_empty() && self.start.starts_with(b"INVITE ")
     }
 
-    /// The message without what is not to be kept, and still well-formed; `None` if it has nothing of that.
+    /// Returns a well-formed copy without the body and credentials that `options` excludes, or
+    /// `None` if the message needs no redaction.
     pub(crate) fn redacted(&self, message: &[u8], options: &TraceOptions) -> Option<Bytes> {
         let cuts_body = !options.bodies && !self.body.is_empty();
         if !cuts_body && (options.credentials || !self.has_credentials && self.body.is_empty()) {
@@ -84,7 +87,8 @@ impl<'a> MessageHead<'a> {
     }
 }
 
-/// The start line and each header field, with folds and line ends. What is left afterwards is the body.
+/// Iterates over the start line and the header fields, including continuation lines and line
+/// endings. Afterward, the remaining bytes are the body.
 struct HeadLines<'a>(&'a [u8]);
 
 impl<'a> Iterator for HeadLines<'a> {
@@ -101,12 +105,12 @@ impl<'a> Iterator for HeadLines<'a> {
     }
 }
 
-/// The body keeps its length.
+/// Appends the body to `kept`, with secrets replaced by `X` so that its length does not change.
 fn mask_keys(body: &[u8], kept: &mut Vec<u8>) {
     for line in body.split_inclusive(|byte| *byte == b'\n') {
         let begins = |word: &&&str| line.get(..word.len()).is_some_and(|it| is(it, &[**word]));
         let shown = SECRET_LINES.iter().find(begins).map_or(line.len(), |word| {
-            // Which suite was offered is what people look for.
+            // Keep the crypto suite visible, because it is needed to debug SRTP negotiation.
             memchr::memmem::find(line, b"inline:").map_or(word.len(), |at| at + "inline:".len())
         });
         let (shown, secret) = line.split_at(shown);
@@ -133,7 +137,8 @@ fn is(name: &[u8], names: &[&str]) -> bool {
 const CREDENTIALS: &[&str] =
     &["authorization", "proxy-authorization", "authentication-info", "proxy-authentication-info"];
 
-/// RFC 4568, 4567, 8839 and 8866; and what a `message/sipfrag` may quote.
+/// Prefixes of body lines that hold secrets: SDP keys (RFC 4568, 4567, 8839 and 8866), and
+/// credentials quoted in a `message/sipfrag`.
 const SECRET_LINES: [&str; 6] =
     ["a=crypto:", "a=key-mgmt:", "a=ice-pwd:", "k=", "authorization:", "proxy-authorization:"];
 
@@ -154,14 +159,14 @@ mod tests {
     }
 
     #[test]
-    fn reads_compact_and_folded_fields() {
+    fn parses_compact_and_folded_header_fields() {
         let head = MessageHead::read(INVITE.as_bytes());
         assert_eq!([head.from_tag, head.call_id, head.method], [&b"yes"[..], b"c", b"INVITE"]);
         assert!(head.is_initial_invite());
     }
 
     #[test]
-    fn keeps_only_what_was_asked_for_and_stays_well_formed() {
+    fn redacts_according_to_the_options_and_stays_well_formed() {
         for (bodies, credentials, secrets, body) in
             [(false, false, 0, 0), (true, false, 0, 35), (false, true, 1, 0), (true, true, 2, 35)]
         {
@@ -172,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_breaks_off_anywhere_shows_no_secret() {
+    fn a_message_truncated_at_any_byte_reveals_no_secret() {
         for end in 0..INVITE.len() {
             let kept = kept(&INVITE.as_bytes()[..end], true, false);
             assert!(!String::from_utf8_lossy(&kept).contains("sec"), "{end}");

@@ -1,4 +1,5 @@
-//! HEP3, the encapsulation that HOMER's collectors take (sipcapture's "HEP3 Network Protocol Specification").
+//! Encodes SIP messages as HEP3 for collectors such as HOMER. See sipcapture's "HEP3 Network
+//! Protocol Specification".
 
 use std::net::IpAddr;
 
@@ -7,7 +8,7 @@ use holdline_model::{Millis, NodeId};
 use crate::pcap::as_v6;
 use crate::{CapturedMessage, HepCollector, TraceBatch, TraceEvent};
 
-/// Makes the packets for one collector.
+/// Encodes the packets for one collector.
 #[derive(Debug)]
 pub struct HepEncoder {
     collector: HepCollector,
@@ -16,20 +17,21 @@ pub struct HepEncoder {
 }
 
 impl HepEncoder {
-    /// For what `node` sends.
+    /// Creates an encoder. The capture agent ID defaults to the ID of `node`.
     #[must_use]
     pub fn new(collector: HepCollector, node: NodeId) -> Self {
         let capture_id = collector.capture_id.unwrap_or(u32::try_from(node.0).unwrap_or(u32::MAX));
         Self { collector, capture_id, last_us: 0 }
     }
 
-    /// A packet for each message; one that is too long for a datagram is cut off.
+    /// Returns one packet per message. A message that does not fit in a datagram is truncated.
     pub fn packets(&mut self, batch: &TraceBatch) -> Vec<Vec<u8>> {
         batch.messages().map(|(at, message, call_id)| self.packet(at, message, call_id)).collect()
     }
 
     fn packet(&mut self, at: Millis, message: &CapturedMessage, correlation: &str) -> Vec<u8> {
-        // Collectors sort by time, and ours has milliseconds: the microseconds keep the order.
+        // Collectors sort by timestamp, but ours have only millisecond resolution. Incrementing the
+        // microseconds preserves the order.
         let next_us = self.last_us + 1;
         self.last_us = if next_us / 1_000 == at.0 { next_us } else { at.0.saturating_mul(1_000) };
         let (from, to) = message.ends();
@@ -41,7 +43,7 @@ impl HepEncoder {
             packet.extend_from_slice(&(value.len() as u16 + 6).to_be_bytes());
             packet.extend_from_slice(value);
         };
-        // In the order of the first agents, which some collectors rely on.
+        // Some collectors rely on the chunk order of the original capture agents.
         chunk(FAMILY, &[if from.is_ipv4() && to.is_ipv4() { 2 } else { 10 }]);
         chunk(PROTOCOL, &[if message.hop.transport.is_reliable() { 6 } else { 17 }]);
         chunk(SOURCE_PORT, &from.port().to_be_bytes());
@@ -69,7 +71,8 @@ impl HepEncoder {
 }
 
 impl TraceBatch {
-    /// What collectors get: each message with its caller's Call-ID.
+    /// Returns each message with its time and the caller's Call-ID, which collectors use to
+    /// correlate the legs.
     pub fn messages(&self) -> impl Iterator<Item = (Millis, &CapturedMessage, &str)> {
         self.entries.iter().zip(&self.call_ids).filter_map(|(entry, call_id)| match &entry.event {
             TraceEvent::Message(message) => Some((entry.at, message, call_id.as_str())),

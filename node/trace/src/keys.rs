@@ -1,4 +1,4 @@
-//! The keys of traces, and the hashes that are made with them: ids, and terms of the index.
+//! The keys for traces, and the keyed hashes that serve as trace IDs and index terms.
 
 use std::fmt;
 use std::hash::Hasher as _;
@@ -10,33 +10,35 @@ use siphasher::sip::SipHasher13;
 
 use crate::head::MessageHead;
 
-/// What a caller's INVITE began: a keyed hash of its Call-ID, From tag and source address.
+/// Identifies a trace: a keyed hash of the Call-ID, From tag and source address of the caller's
+/// INVITE.
 ///
-/// It is there before a call has an id, and all nodes come to the same. So a challenge, an admission that was never
-/// committed and the call that a redirection leads to are in one trace.
+/// It exists before the call has an ID, and every node computes the same value. One trace therefore
+/// covers an authentication challenge, an admission that was never committed, and the call that
+/// follows a redirect.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct TraceId(pub u64);
 
 impl TraceId {
-    /// In the form of a call's id, with a slot that no cluster has.
+    /// Returns the trace ID in the form of a call ID, with a slot number that no cluster uses.
     #[must_use]
     pub const fn as_call(self) -> CallId {
         CallId { slot: SlotId(u16::MAX), nonce: self.0 }
     }
 }
 
-/// The keys. The debug form hides them.
+/// The secret keys for traces. `Debug` hides them.
 #[derive(Clone)]
 pub struct TraceKeys {
-    /// For hashes; the same on all nodes.
+    /// The key for hashes, identical on all nodes.
     pub hashing: [u8; 16],
-    /// For the ring: the first writes, all read.
-    pub sealing: Vec<[u8; 32]>,
+    /// The keys for the ring. The first encrypts, and all are tried for decryption.
+    pub encryption: Vec<[u8; 32]>,
 }
 
-/// What blocks of the ring are found by.
+/// A term under which the ring's index lists a block.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum IndexTerm<'a> {
     Entries(TraceId),
@@ -45,14 +47,14 @@ pub(crate) enum IndexTerm<'a> {
     Failed,
     Tenant(&'a str),
     Call(CallId),
-    /// A number or a Call-ID.
+    /// A phone number or a Call-ID.
     Text(&'a str),
 }
 
 impl TraceKeys {
-    /// The trace and the status of a response that refuses an INVITE without keeping state.
+    /// Returns the trace and status code of a response if it is a stateless rejection of an INVITE.
     #[must_use]
-    pub fn refused_invite(&self, hop: Hop, response: &[u8]) -> Option<(TraceId, u16)> {
+    pub fn rejected_invite(&self, hop: Hop, response: &[u8]) -> Option<(TraceId, u16)> {
         let head = MessageHead::read(response);
         let is_stateless = CallToken::from_tag(head.to_tag)?.kind == TokenKind::Stateless;
         let status = head.status().filter(|_| is_stateless && head.method == b"INVITE")?;

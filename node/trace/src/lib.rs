@@ -1,13 +1,14 @@
-//! Traces of calls: what each node saw and decided, kept on its disk and put together when somebody asks.
+//! SIP call tracing. Each node records the messages and decisions of its calls on its own disk, and
+//! the parts are merged on request.
 //!
 //! ```text
 //! Observation ─► Recorder ─► TraceBatch ─┬─► TraceWriter ─► ring ─► TraceReader ─► NodeTraces ─► Ladder ─► pcapng
 //!                                        └─► HEP3
 //! ```
 //!
-//! It has no task, clock or socket: those are `node/server`'s.
+//! This crate has no tasks, clocks or sockets. `node/server` provides them.
 //!
-//! Invariant: bodies and credentials that were not asked for never leave the [`Recorder`].
+//! Invariant: bodies and credentials leave the [`Recorder`] only if [`TraceOptions`] enables them.
 
 mod ending;
 mod entry;
@@ -31,13 +32,13 @@ pub use hep::HepEncoder;
 pub use keys::{TraceId, TraceKeys};
 pub use ladder::parts::{Blame, Participant, ParticipantRole, RowKind, TraceVerdict};
 pub use ladder::{Ladder, LadderRow, printable};
-pub use observation::{CallFacts, Observation, RecoveredCall};
+pub use observation::{AdmittedCall, Observation, RecoveredCall};
 pub use options::{HepCollector, HepTransport, TraceOptions};
 pub use recorder::{Recorder, TraceBatch};
-pub use store::{GatheredTraces, NodeTraces, TraceLoss, TraceQuestion, TraceReader, TraceWriter};
+pub use store::{GatheredTraces, NodeTraces, TraceLoss, TraceRequest, TraceReader, TraceWriter};
 pub use summary::{CallSummary, TraceSearch};
 
-/// Counts messages and notes that are in no trace although they should be.
+/// Counts trace entries that should have been recorded but were dropped.
 pub fn count_dropped(reason: &'static str, count: usize) {
     holdline_metrics::trace_dropped_total(reason).increment(count as u64);
 }

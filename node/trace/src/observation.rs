@@ -1,4 +1,5 @@
-//! What a shard hands to the recorder: copies and shared bytes, nothing worked out yet.
+//! The raw events that a shard passes to the recorder. They are cheap to create: all processing
+//! happens in the recorder.
 
 use std::net::SocketAddr;
 
@@ -10,30 +11,30 @@ use holdline_model::{
 
 use crate::{CallEnding, Handover, TraceEvent, TraceId};
 
-/// Something that happened in a shard.
+/// An event in a shard.
 #[derive(Debug)]
 pub enum Observation {
-    /// A message came.
+    /// A SIP message was received.
     Received(Hop, Bytes),
-    /// A message goes.
+    /// A SIP message was sent.
     Sent(Hop, Bytes),
-    /// The last message was not acted upon, for this reason.
+    /// The last message was ignored for this reason.
     Ignored(&'static str),
-    /// An INVITE is refused without state; with trunk and tenant, if its source has any.
-    Refused(TraceId, Box<CallEnding>, Option<(Name, Name)>),
-    /// An admission is proposed.
-    Began(Box<CallFacts>),
-    /// Something happened to a call.
+    /// An INVITE was rejected statelessly. Includes the trunk and tenant of its source, if known.
+    Rejected(TraceId, Box<CallEnding>, Option<(Name, Name)>),
+    /// A call's admission was proposed.
+    Began(Box<AdmittedCall>),
+    /// An event of a known call.
     Call(CallId, TraceEvent),
-    /// A slot is ours, with these calls.
+    /// This node gained a slot that contains these calls.
     Gained(SlotId, Handover, Vec<RecoveredCall>),
-    /// A slot is not ours any more.
+    /// This node lost a slot.
     Lost(SlotId),
 }
 
-/// What an admission says of a call.
+/// The data that tracing needs from a call's admission.
 #[derive(Debug)]
-pub struct CallFacts {
+pub struct AdmittedCall {
     pub(crate) call: CallId,
     pub(crate) tenant: Name,
     pub(crate) trunk: Name,
@@ -45,10 +46,10 @@ pub struct CallFacts {
     pub(crate) targets: Vec<(Name, SocketAddr)>,
 }
 
-/// A call that another node had.
+/// A call that this node took over.
 #[derive(Debug)]
 pub struct RecoveredCall {
-    pub(crate) facts: CallFacts,
+    pub(crate) admitted: AdmittedCall,
     pub(crate) started: Millis,
     pub(crate) attempt: u16,
     pub(crate) invite: Bytes,
@@ -56,21 +57,21 @@ pub struct RecoveredCall {
 }
 
 impl Observation {
-    /// About how much memory it holds on to.
+    /// Returns the approximate amount of memory that the observation keeps alive.
     #[must_use]
     pub fn bytes(&self) -> usize {
         size_of::<Self>()
             + match self {
                 Self::Received(_, bytes) | Self::Sent(_, bytes) => bytes.len(),
                 Self::Gained(_, _, calls) => size_of_val(calls.as_slice()),
-                Self::Began(_) => size_of::<CallFacts>(),
-                Self::Ignored(_) | Self::Refused(..) | Self::Call(..) | Self::Lost(_) => 0,
+                Self::Began(_) => size_of::<AdmittedCall>(),
+                Self::Ignored(_) | Self::Rejected(..) | Self::Call(..) | Self::Lost(_) => 0,
             }
     }
 }
 
-impl CallFacts {
-    /// Of a call that is about to be admitted.
+impl AdmittedCall {
+    /// Extracts the data from a proposed admission.
     #[must_use]
     pub fn new(call: CallId, admit: &Admit) -> Self {
         Self {
@@ -82,7 +83,7 @@ impl CallFacts {
             hop: admit.hop,
             demand: admit.demand.clone(),
             decision: decision(admit.terms.as_deref()),
-            targets: places(&admit.targets),
+            targets: target_addresses(&admit.targets),
         }
     }
 }
@@ -90,7 +91,7 @@ impl CallFacts {
 impl From<&CallRecord> for RecoveredCall {
     fn from(record: &CallRecord) -> Self {
         let admission = &record.admission;
-        let facts = CallFacts {
+        let admitted = AdmittedCall {
             call: record.call,
             tenant: admission.tenant.clone(),
             trunk: admission.trunk.clone(),
@@ -99,19 +100,19 @@ impl From<&CallRecord> for RecoveredCall {
             hop: admission.hop,
             demand: admission.demand.clone(),
             decision: decision(record.terms()),
-            targets: places(&record.targets),
+            targets: target_addresses(&record.targets),
         };
         let (invite, ending) = (record.invite.clone(), CallEnding::of(record));
-        Self { facts, started: admission.at, attempt: record.attempt, invite, ending }
+        Self { admitted, started: admission.at, attempt: record.attempt, invite, ending }
     }
 }
 
 impl TraceEvent {
-    /// The call has gone on to its present targets.
+    /// Returns the event for a failover to the record's current targets.
     #[must_use]
     pub fn failed_over(record: &CallRecord) -> Self {
         let round = usize::from(record.attempt)..usize::from(record.round().end);
-        Self::FailedOver(places(record.targets.get(round).unwrap_or_default()))
+        Self::FailedOver(target_addresses(record.targets.get(round).unwrap_or_default()))
     }
 }
 
@@ -119,6 +120,6 @@ fn decision(terms: Option<&CallTerms>) -> RouteDecision {
     terms.map(|terms| terms.decision.clone()).unwrap_or_default()
 }
 
-fn places(targets: &[Target]) -> Vec<(Name, SocketAddr)> {
+fn target_addresses(targets: &[Target]) -> Vec<(Name, SocketAddr)> {
     targets.iter().map(|target| (target.trunk.clone(), target.hop.peer)).collect()
 }

@@ -1,4 +1,4 @@
-//! Which calls are traced, what is kept of them, and who else gets it.
+//! Options that select the traced calls, the recorded content and the HEP collectors.
 
 use std::fmt;
 use std::num::NonZeroU64;
@@ -10,28 +10,28 @@ use serde::Deserialize;
 
 use crate::CallSummary;
 
-/// What is traced. A call has to meet every condition; an empty list is none.
+/// The tracing options. A call is traced if it meets every condition. An empty list matches all
+/// calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceOptions {
-    /// Whether anything is.
     pub enabled: bool,
-    /// Whose calls.
+    /// Traces only the calls of these tenants.
     pub tenants: Vec<Name>,
-    /// Calls from these trunks, or routed to them.
+    /// Traces only calls that come from these trunks or are routed to them.
     pub trunks: Vec<Name>,
-    /// Calls from or to these numbers.
+    /// Traces only calls from or to these numbers.
     pub numbers: Vec<NumberPattern>,
-    /// Only calls that fail or change their owner.
+    /// Keeps only the traces of calls that fail or change owner.
     pub failures_only: bool,
-    /// One of so many; every node chooses the same ones.
+    /// Samples one in this many calls. Every node selects the same calls.
     pub one_in: NonZeroU64,
-    /// Bodies are kept.
+    /// Records message bodies.
     pub bodies: bool,
-    /// Digest responses and the keys in SDP are kept.
+    /// Records digest credentials and the keys in SDP.
     pub credentials: bool,
-    /// For how long at most.
+    /// Maximum age of a stored trace.
     pub keep: Duration,
-    /// Who gets the messages, too.
+    /// HEP collectors that receive a copy of the traced messages.
     pub collectors: Vec<HepCollector>,
 }
 
@@ -53,46 +53,44 @@ impl Default for TraceOptions {
 }
 
 impl TraceOptions {
-    /// Whether a call to these trunks is traced, however it ends.
+    /// Returns whether a call to `targets` meets all conditions other than `failures_only`.
     pub(crate) fn selects(&self, call: &CallSummary, targets: &[Name]) -> bool {
         let mut trunks = call.trunk.iter().chain(targets);
-        let is_meant = |number| self.numbers.iter().any(|pattern| pattern.matches(number));
+        let is_selected = |number| self.numbers.iter().any(|pattern| pattern.matches(number));
         (self.tenants.is_empty() || call.tenant.iter().any(|it| self.tenants.contains(it)))
             && (self.trunks.is_empty() || trunks.any(|it| self.trunks.contains(it)))
-            && (self.numbers.is_empty() || call.numbers().any(is_meant))
+            && (self.numbers.is_empty() || call.numbers().any(is_selected))
             && call.trace.0.is_multiple_of(self.one_in.get())
     }
 }
 
-/// A collector of HEP3, such as HOMER. Its debug form hides the password.
+/// A HEP3 collector, such as HOMER. `Debug` hides the password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HepCollector {
-    /// In metrics and logs.
+    /// Identifies the collector in metrics and logs.
     pub name: Name,
-    /// A name or an address.
+    /// A host name or an IP address.
     pub host: String,
-    /// Its port.
     pub port: u16,
-    /// How it is reached.
     pub transport: HepTransport,
-    /// The auth key.
+    /// The HEP authentication key.
     pub password: Option<String>,
-    /// The capture agent's id; `None`: the node's.
+    /// The capture agent ID. Defaults to the node ID.
     pub capture_id: Option<u32>,
-    /// The authorities that its certificate is checked by, in PEM.
+    /// PEM file with the CA certificates that verify the collector's certificate.
     pub tls_ca: PathBuf,
 }
 
-/// How a collector is reached.
+/// The transport to a collector.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HepTransport {
-    /// A datagram for each message.
+    /// One datagram per message.
     #[default]
     Udp,
-    /// One connection.
+    /// A single TCP connection.
     Tcp,
-    /// The same, encrypted.
+    /// A single TLS connection.
     Tls,
 }
 

@@ -1,5 +1,8 @@
-//! A ladder as pcapng. Each message is one UDP datagram between its real addresses, whatever its transport was, so that
-//! what came over TLS is read as SIP, too. Transport, node and notes are comments of the packets.
+//! Exports a ladder as a pcapng file.
+//!
+//! Each message becomes one UDP datagram between its real addresses, regardless of its transport,
+//! so that messages received over TLS are also decoded as SIP. The transport, the node and the
+//! ladder's notes become packet comments.
 
 use std::io;
 use std::net::IpAddr;
@@ -15,10 +18,10 @@ use crate::head::MessageHead;
 use crate::{CapturedMessage, Ladder, printable};
 
 impl Ladder {
-    /// The file's bytes.
+    /// Returns the contents of the pcapng file.
     ///
     /// # Errors
-    /// A time or a length does not fit the format.
+    /// Fails if a timestamp or length does not fit the format.
     pub fn pcapng(&self) -> io::Result<Vec<u8>> {
         let comment =
             |text: String| EnhancedPacketOption::Common(CommonOption::Comment(text.into()));
@@ -53,7 +56,7 @@ impl Ladder {
     }
 }
 
-/// RFC 768 in RFC 791 or 8200.
+/// Wraps a message in a UDP datagram (RFC 768) and an IPv4 (RFC 791) or IPv6 (RFC 8200) packet.
 fn datagram(message: &CapturedMessage) -> Vec<u8> {
     let (payload, (from, to)) = (escaped(&message.bytes), message.ends());
     let length = payload.len() as u16 + 8;
@@ -75,21 +78,22 @@ fn datagram(message: &CapturedMessage) -> Vec<u8> {
     ip
 }
 
-/// Viewers show messages in terminals. A body keeps its length; one that is no text stays as it is.
+/// Escapes control characters, because tools such as sngrep print messages in a terminal. A text
+/// body keeps its length, and a binary body is left unchanged.
 fn escaped(message: &[u8]) -> Vec<u8> {
     let (head, body) = message.split_at(message.len() - MessageHead::read(message).body.len());
     let head: String =
         String::from_utf8_lossy(head).lines().map(|it| printable(it) + "\r\n").collect();
     let is_text =
         body.starts_with(b"v=0") || std::str::from_utf8(body).is_ok() && !body.contains(&0);
-    let steers = |byte: u8| is_text && byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    let is_control = |byte: u8| is_text && byte.is_ascii_control() && !byte.is_ascii_whitespace();
     head.bytes()
-        .chain(body.iter().map(|byte| if steers(*byte) { b'?' } else { *byte }))
+        .chain(body.iter().map(|byte| if is_control(*byte) { b'?' } else { *byte }))
         .take(MAX_PAYLOAD_BYTES)
         .collect()
 }
 
-/// RFC 1071; only the last part may have an odd length.
+/// Computes the Internet checksum (RFC 1071). Only the last part may have an odd length.
 fn checksum(parts: &[&[u8]]) -> [u8; 2] {
     let words = parts.iter().flat_map(|part| part.chunks(2));
     let sum: u64 =

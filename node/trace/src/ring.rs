@@ -1,13 +1,18 @@
-//! The ring on the disk: blocks, compressed and sealed, in segments of which the oldest are removed.
+//! The on-disk ring buffer: compressed and encrypted blocks, grouped in segments. The oldest
+//! segment is removed first.
 //!
-//! A segment is two files named `FIRST_MS-SALT`. `.data` holds the blocks: zstd, then AES-256-GCM with a key made of
-//! the name, and the block's offset as nonce. `.index` has for each block, in little endian: time (8 bytes), length
-//! (4), number of terms (4), and the terms (4 each), which are keyed hashes.
+//! A segment consists of two files named `FIRST_MS-SALT`:
+//! - `.data` holds the blocks. Each is compressed with zstd and then encrypted with AES-256-GCM.
+//!   The key is derived from the segment's name, and the nonce is the block's offset.
+//! - `.index` holds one little-endian record per block: time (8 bytes), length (4), number of terms
+//!   (4), and the terms (4 each), which are keyed hashes.
 //!
-//! Nothing is synced. Readers share nothing with the writer but the files.
+//! Nothing is synced to disk. Readers share only the files with the writer.
 //!
-//! Invariant: the files together are never longer than the budget.
-//! Invariant: after a restart or an error a new segment begins, so no nonce is used twice and only a tail is torn.
+//! Invariants:
+//! - The total size of the files never exceeds the budget.
+//! - A new segment starts after every restart or error, so no nonce is reused and only the end of a
+//!   segment can be torn.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -19,13 +24,13 @@ use holdline_model::Millis;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-/// Appends to a ring. Everything blocks on the disk.
+/// Appends blocks to a ring. All methods block on disk I/O.
 pub(crate) struct RingWriter {
-    folder: PathBuf,
+    directory: PathBuf,
     key: [u8; 32],
-    /// With their bytes, the oldest first.
+    /// Each segment with its size in bytes, oldest first.
     segments: VecDeque<(Segment, u64)>,
-    /// The files of the last one.
+    /// The open files of the newest segment.
     open: Option<OpenSegment>,
     compressor: zstd::bulk::Compressor<'static>,
 }
@@ -39,29 +44,29 @@ struct OpenSegment {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Segment {
-    /// When its first block was written.
+    /// The time of the first block.
     pub(crate) first: Millis,
-    /// Without an extension.
+    /// The path of the segment's files, without the extension.
     path: PathBuf,
 }
 
-/// Where a block lies in its segment.
+/// The location of a block in its segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BlockPlace {
+pub(crate) struct BlockLocation {
     pub(crate) at: Millis,
     offset: u64,
     length: u32,
 }
 
 impl RingWriter {
-    pub(crate) fn open(folder: &Path, key: [u8; 32]) -> io::Result<Self> {
-        let segments = Segment::list(folder)?.into_iter().map(|segment| {
+    pub(crate) fn open(directory: &Path, key: [u8; 32]) -> io::Result<Self> {
+        let segments = Segment::list(directory)?.into_iter().map(|segment| {
             let lengths = segment.files().map(|file| fs::metadata(file).map_or(0, |it| it.len()));
             (segment, lengths.iter().sum())
         });
         let compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
         Ok(Self {
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             key,
             segments: segments.collect(),
             open: None,
@@ -73,7 +78,8 @@ impl RingWriter {
         self.segments.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Removes segments until the rest is within `budget`, and none has only what is older than `oldest`.
+    /// Removes the oldest segments until the ring fits in `budget` and no segment lies entirely
+    /// before `oldest`.
     pub(crate) fn trim(&mut self, budget: u64, oldest: Millis) -> io::Result<()> {
         while let Some((segment, _)) = self.segments.front()
             && (self.bytes() > budget || segment.last() < oldest)
@@ -104,19 +110,19 @@ impl RingWriter {
         }
         let bytes = (length + line.len()) as u64;
         self.trim(budget.checked_sub(bytes).ok_or(io::ErrorKind::StorageFull)?, Millis(0))?;
-        let has_room = self.segments.back().is_some_and(|(segment, bytes)| {
+        let has_space = self.segments.back().is_some_and(|(segment, bytes)| {
             *bytes < (budget / SEGMENTS).min(MAX_SEGMENT_BYTES) && at <= segment.last()
         });
         let mut open = match self.open.take() {
-            Some(open) if has_room => open,
+            Some(open) if has_space => open,
             Some(_) | None => self.begin(at)?,
         };
         if let Some((_, total)) = self.segments.back_mut() {
             *total += bytes;
         }
         let context = Aad::from(at.0.to_le_bytes());
-        let sealed = open.key.seal_in_place_append_tag(nonce(open.offset), context, &mut block);
-        sealed.map_err(|_| io::ErrorKind::InvalidInput)?;
+        let encrypted = open.key.seal_in_place_append_tag(nonce(open.offset), context, &mut block);
+        encrypted.map_err(|_| io::ErrorKind::InvalidInput)?;
         open.data.write_all(&block)?;
         open.index.write_all(&line)?;
         open.offset += length as u64;
@@ -126,15 +132,15 @@ impl RingWriter {
 
     fn begin(&mut self, at: Millis) -> io::Result<OpenSegment> {
         let mut salt = [0; 16];
-        SystemRandom::new().fill(&mut salt).map_err(|_| io::Error::other("no random numbers"))?;
-        // Names keep the order of writing, whatever the clock does.
+        SystemRandom::new().fill(&mut salt).map_err(|_| io::Error::other("the system RNG failed"))?;
+        // Segment names must sort in write order, even if the clock steps back.
         let first = self.segments.back().map_or(at, |(last, _)| at.max(last.first.plus_ms(1)));
         let name = format!("{}-{:032x}", first.0, u128::from_le_bytes(salt));
-        let segment = Segment { first, path: self.folder.join(name) };
+        let segment = Segment { first, path: self.directory.join(name) };
         let (key, [index, data]) = (segment.key(&self.key), segment.files());
-        // Not its parents: a data folder that was removed stays so.
-        if !self.folder.exists() {
-            fs::create_dir(&self.folder)?;
+        // Do not create parent directories: a data directory that was deleted must stay deleted.
+        if !self.directory.exists() {
+            fs::create_dir(&self.directory)?;
         }
         let data = File::create_new(data)?;
         self.segments.push_back((segment, 0));
@@ -144,59 +150,60 @@ impl RingWriter {
 
 impl std::fmt::Debug for RingWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RingWriter").field("folder", &self.folder).finish_non_exhaustive()
+        f.debug_struct("RingWriter").field("folder", &self.directory).finish_non_exhaustive()
     }
 }
 
 impl Segment {
-    /// The oldest first.
-    pub(crate) fn list(folder: &Path) -> io::Result<Vec<Self>> {
-        let files = unless_gone(fs::read_dir(folder))?.into_iter().flatten().flatten();
+    /// Returns the segments in a directory, oldest first.
+    pub(crate) fn list(directory: &Path) -> io::Result<Vec<Self>> {
+        let files = unless_gone(fs::read_dir(directory))?.into_iter().flatten().flatten();
         let segments = files.filter_map(|file| {
             let name = file.file_name();
             let name = name.to_str()?.strip_suffix(".data")?;
             let first = Millis(name.split_once('-')?.0.parse().ok()?);
-            Some(Self { first, path: folder.join(name) })
+            Some(Self { first, path: directory.join(name) })
         });
         let mut segments: Vec<_> = segments.collect();
         segments.sort();
         Ok(segments)
     }
 
-    /// No block of it is younger.
+    /// Returns the latest time that a block of this segment can have.
     pub(crate) fn last(&self) -> Millis {
         self.first.plus_ms(SEGMENT_MS)
     }
 
-    /// The blocks that have one of these terms, in order.
-    pub(crate) fn find(&self, wanted: &[u32]) -> io::Result<Vec<BlockPlace>> {
+    /// Returns the blocks that have at least one of the `wanted` terms, in write order.
+    pub(crate) fn find(&self, wanted: &[u32]) -> io::Result<Vec<BlockLocation>> {
         let [index, _] = self.files();
         let index = unless_gone(fs::read(index))?.unwrap_or_default();
         let (mut rest, mut offset, mut found) = (index.as_slice(), 0, Vec::new());
         while let Some((at, length, terms)) = index_line(&mut rest) {
             let has = |term| terms.binary_search_by_key(term, |it| u32::from_le_bytes(*it)).is_ok();
             if wanted.iter().any(has) {
-                found.push(BlockPlace { at, offset, length });
+                found.push(BlockLocation { at, offset, length });
             }
             offset += u64::from(length);
         }
         Ok(found)
     }
 
-    /// `None`: it is damaged, gone, or sealed with another key.
-    pub(crate) fn read(&self, place: BlockPlace, keys: &[[u8; 32]]) -> Option<Vec<u8>> {
+    /// Returns a block's plaintext, or `None` if the block is damaged, was removed, or was
+    /// encrypted with another key.
+    pub(crate) fn read(&self, location: BlockLocation, keys: &[[u8; 32]]) -> Option<Vec<u8>> {
         let [_, data] = self.files();
-        let mut sealed = vec![0; (place.length as usize).min(holdline_codec::MAX_MESSAGE_BYTES)];
-        File::open(data).ok()?.read_exact_at(&mut sealed, place.offset).ok()?;
+        let mut encrypted = vec![0; (location.length as usize).min(holdline_codec::MAX_MESSAGE_BYTES)];
+        File::open(data).ok()?.read_exact_at(&mut encrypted, location.offset).ok()?;
         keys.iter().find_map(|key| {
-            let (mut block, context) = (sealed.clone(), Aad::from(place.at.0.to_le_bytes()));
+            let (mut block, context) = (encrypted.clone(), Aad::from(location.at.0.to_le_bytes()));
             let packed =
-                self.key(key).open_in_place(nonce(place.offset), context, &mut block).ok()?;
+                self.key(key).open_in_place(nonce(location.offset), context, &mut block).ok()?;
             zstd::decode_all(&*packed).ok()
         })
     }
 
-    /// In the order of their removal.
+    /// Returns the index and data files, in the order in which they are removed.
     fn files(&self) -> [PathBuf; 2] {
         ["index", "data"].map(|extension| self.path.with_extension(extension))
     }
@@ -204,7 +211,7 @@ impl Segment {
     fn key(&self, key: &[u8; 32]) -> LessSafeKey {
         let name = self.path.file_name().unwrap_or_default().as_encoded_bytes();
         let key = ring::hmac::sign(&ring::hmac::Key::new(ring::hmac::HMAC_SHA256, key), name);
-        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_ref()).expect("both have 32 bytes"))
+        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, key.as_ref()).expect("HMAC-SHA256 yields a 32-byte AES key"))
     }
 }
 
@@ -228,10 +235,10 @@ fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
-/// A full ring loses such a part at a time.
+/// A full ring has at least this many segments, and discards one at a time.
 const SEGMENTS: u64 = 16;
 const MAX_SEGMENT_BYTES: u64 = 64 << 20;
 const SEGMENT_MS: u64 = 600_000;
 
-/// Below zero literals are not entropy-coded: SIP shrinks by what it repeats.
+/// Negative levels skip entropy coding of literals. SIP compresses well through repetition alone.
 const ZSTD_LEVEL: i32 = -1;

@@ -1,4 +1,4 @@
-//! Traces in a node's ring: what is written there, and the questions that it answers.
+//! Writes traces to a node's ring and queries them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -12,51 +12,51 @@ use crate::keys::IndexTerm;
 use crate::ring::{RingWriter, Segment};
 use crate::{CallSummary, TraceBatch, TraceEntry, TraceId, TraceKeys, TraceSearch};
 
-/// What a node is asked.
+/// A query to one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TraceQuestion {
-    /// For summaries.
+pub enum TraceRequest {
+    /// Returns the summaries that match a search.
     SearchTraces(TraceSearch),
-    /// For all of a trace that began at about this time.
+    /// Returns the whole trace that started at about this time.
     ReadTrace(TraceId, Millis),
 }
 
-/// What a node answers.
+/// One node's response to a query.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeTraces {
-    /// Since when it has traces.
+    /// The time from which the node has traces.
     pub since: Option<Millis>,
-    /// The newest first.
+    /// Newest first.
     pub summaries: Vec<CallSummary>,
-    /// In order.
+    /// Oldest first.
     pub entries: Vec<TraceEntry>,
-    /// When it could not keep everything.
+    /// Periods in which the node dropped entries.
     pub losses: Vec<TraceLoss>,
-    /// Blocks were unreadable.
+    /// True if some blocks could not be read.
     pub is_damaged: bool,
-    /// There was no time or no room for what is older.
+    /// True if older data was omitted because the query reached its time or size limit.
     pub is_cut: bool,
 }
 
-/// A time in which entries were dropped.
+/// A period in which entries were dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceLoss {
-    /// The first one's.
+    /// Time of the first dropped entry.
     pub from: Millis,
-    /// The last one's.
+    /// Time of the last dropped entry.
     pub until: Millis,
 }
 
-/// What all nodes answer.
+/// The responses of all nodes to a query.
 #[derive(Clone, Debug, Default)]
 pub struct GatheredTraces {
-    /// Those that did.
     pub nodes: BTreeMap<NodeId, NodeTraces>,
-    /// Those that did not.
+    /// Nodes that did not respond.
     pub silent: Vec<NodeId>,
 }
 
-/// A block of the ring. Summaries lie apart, so that a search opens no messages.
+/// A block of the ring. Summaries have their own blocks, so that a search need not decrypt
+/// messages.
 #[derive(Debug, Serialize, Deserialize)]
 enum RingBlock<S = Vec<CallSummary>, E = Vec<TraceEntry>> {
     Summaries(S),
@@ -64,7 +64,7 @@ enum RingBlock<S = Vec<CallSummary>, E = Vec<TraceEntry>> {
     Loss(TraceLoss),
 }
 
-/// Writes traces. Everything blocks on the disk, and fails as that does.
+/// Writes traces to the ring. Its methods block on disk I/O and return any I/O error.
 #[derive(Debug)]
 pub struct TraceWriter {
     ring: RingWriter,
@@ -72,29 +72,28 @@ pub struct TraceWriter {
     budget: u64,
 }
 
-/// Reads them.
+/// Reads traces from the ring.
 #[derive(Clone, Debug)]
 pub struct TraceReader {
-    /// Where the ring is.
-    pub folder: PathBuf,
-    /// What it was written with.
+    pub directory: PathBuf,
+    /// The keys with which the ring was written.
     pub keys: TraceKeys,
 }
 
 impl TraceWriter {
-    /// Goes on with the ring in a folder. It has no room before [`TraceWriter::bound`].
-    pub fn open(folder: &Path, keys: TraceKeys) -> io::Result<Self> {
-        let key = keys.sealing.first().ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(Self { ring: RingWriter::open(folder, *key)?, keys, budget: 0 })
+    /// Opens the ring in a directory. Writes fail until [`TraceWriter::set_limits`] is called.
+    pub fn open(directory: &Path, keys: TraceKeys) -> io::Result<Self> {
+        let key = keys.encryption.first().ok_or(io::ErrorKind::InvalidInput)?;
+        Ok(Self { ring: RingWriter::open(directory, *key)?, keys, budget: 0 })
     }
 
-    /// Keeps to so many bytes from now on, and removes what is older than `oldest`.
-    pub fn bound(&mut self, bytes: u64, oldest: Millis) -> io::Result<()> {
+    /// Limits the ring to `bytes` from now on, and removes the segments that lie before `oldest`.
+    pub fn set_limits(&mut self, bytes: u64, oldest: Millis) -> io::Result<()> {
         self.budget = bytes;
         self.ring.trim(bytes, oldest)
     }
 
-    /// How long its files are.
+    /// Returns the total size of the ring's files.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.ring.bytes()
@@ -116,7 +115,7 @@ impl TraceWriter {
         )
     }
 
-    /// Notes that entries are missing.
+    /// Records that entries were dropped.
     pub fn write_loss(&mut self, now: Millis, loss: TraceLoss) -> io::Result<()> {
         self.append(now, [IndexTerm::Loss].into_iter(), &RingBlock::Loss(loss))
     }
@@ -136,21 +135,22 @@ impl TraceWriter {
 }
 
 impl TraceReader {
-    /// Answers from what was written since `oldest`, the newest first, until it `is_late`. Blocks on the disk.
+    /// Runs a query on the data written since `oldest`. It reads the newest data first and stops
+    /// when `is_late` returns true. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The folder or an index cannot be read.
-    pub fn answer(
+    /// Fails if the directory or an index file cannot be read.
+    pub fn query(
         &self,
-        question: &TraceQuestion,
+        request: &TraceRequest,
         oldest: Millis,
         is_late: impl Fn() -> bool,
     ) -> io::Result<NodeTraces> {
-        let segments = Segment::list(&self.folder)?;
+        let segments = Segment::list(&self.directory)?;
         let since = segments.first().map(|segment| segment.first.max(oldest));
-        let (terms, mut not_before) = match question {
-            TraceQuestion::SearchTraces(search) => (search.terms(), oldest),
-            TraceQuestion::ReadTrace(trace, started) => (
+        let (terms, mut not_before) = match request {
+            TraceRequest::SearchTraces(search) => (search.terms(), oldest),
+            TraceRequest::ReadTrace(trace, started) => (
                 vec![IndexTerm::Entries(*trace), IndexTerm::Call(trace.as_call()), IndexTerm::Loss],
                 oldest.max(Millis(started.0.saturating_sub(EARLIER_MS))),
             ),
@@ -163,18 +163,18 @@ impl TraceReader {
             if found.is_cut || segment.last() < not_before {
                 break;
             }
-            for place in segment.find(&terms)?.into_iter().rev() {
-                if place.at < not_before {
+            for location in segment.find(&terms)?.into_iter().rev() {
+                if location.at < not_before {
                     continue;
                 }
-                found.is_cut = bytes > ANSWER_BYTES || is_late();
+                found.is_cut = bytes > MAX_RESPONSE_BYTES || is_late();
                 if found.is_cut {
                     break;
                 }
                 let known = found.entries.len();
-                let plain = segment.read(place, &self.keys.sealing);
+                let plain = segment.read(location, &self.keys.encryption);
                 match plain.and_then(|plain| holdline_codec::decode_message(&plain).ok()) {
-                    Some(block) => not_before = not_before.max(found.take(question, block)),
+                    Some(block) => not_before = not_before.max(found.take(request, block)),
                     None => found.is_damaged = true,
                 }
                 bytes += found.entries[known..].iter().map(TraceEntry::bytes).sum::<usize>();
@@ -186,27 +186,28 @@ impl TraceReader {
 }
 
 impl NodeTraces {
-    /// Takes what is asked for from the next older block. Blocks before the time that it answers are not needed.
-    fn take(&mut self, question: &TraceQuestion, block: RingBlock) -> Millis {
-        match (question, block) {
-            (TraceQuestion::SearchTraces(search), RingBlock::Summaries(more)) => {
+    /// Adds the matching content of the next older block. Returns a time before which no further
+    /// blocks are needed.
+    fn take(&mut self, request: &TraceRequest, block: RingBlock) -> Millis {
+        match (request, block) {
+            (TraceRequest::SearchTraces(search), RingBlock::Summaries(more)) => {
                 let more = more.into_iter().filter(|it| search.matches(it));
                 self.summaries = newest_first(self.summaries.drain(..).chain(more));
                 self.summaries.truncate(search.limit);
                 let last = self.summaries.last().filter(|_| self.summaries.len() == search.limit);
                 return last.map_or(Millis(0), |last| last.started);
             }
-            // A term that is another's by chance.
-            (TraceQuestion::SearchTraces(_), RingBlock::Entries(_) | RingBlock::Loss(_)) => {}
-            (TraceQuestion::ReadTrace(trace, _), RingBlock::Summaries(more)) => {
+            // The block was selected by a hash collision in the index.
+            (TraceRequest::SearchTraces(_), RingBlock::Entries(_) | RingBlock::Loss(_)) => {}
+            (TraceRequest::ReadTrace(trace, _), RingBlock::Summaries(more)) => {
                 let more = more.into_iter().filter(|it| it.trace == *trace);
                 self.summaries = newest_first(self.summaries.drain(..).chain(more));
             }
-            (TraceQuestion::ReadTrace(trace, _), RingBlock::Entries(more)) => {
+            (TraceRequest::ReadTrace(trace, _), RingBlock::Entries(more)) => {
                 self.entries.extend(more.into_iter().rev().filter(|it| it.trace == *trace));
             }
-            (TraceQuestion::ReadTrace(_, started), RingBlock::Loss(loss)) => {
-                // The earliest tell whether the call was touched.
+            (TraceRequest::ReadTrace(_, started), RingBlock::Loss(loss)) => {
+                // Keep the earliest losses: they determine whether the call was affected.
                 self.losses.splice(..0, (loss.until >= *started).then_some(loss));
                 self.losses.truncate(MAX_LOSSES);
             }
@@ -214,12 +215,12 @@ impl NodeTraces {
         Millis(0)
     }
 
-    /// For another node.
+    /// Encodes the response for another node.
     pub fn encode(&self) -> io::Result<Vec<u8>> {
         holdline_codec::encode_message(self).map_err(io::Error::other)
     }
 
-    /// From another node.
+    /// Decodes a response from another node.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         holdline_codec::decode_message(bytes).ok()
@@ -227,26 +228,27 @@ impl NodeTraces {
 }
 
 impl GatheredTraces {
-    /// One for each trace, the newest first.
+    /// Returns one merged summary per trace, newest first.
     #[must_use]
     pub fn summaries(&self) -> Vec<CallSummary> {
         newest_first(self.nodes.values().flat_map(|node| node.summaries.iter().cloned()))
     }
 
-    /// The nodes whose part is missing or not whole, a sentence each.
+    /// Returns one sentence for each node whose data is missing or incomplete.
     #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let silent = self.silent.iter().map(|node| {
             format!(
-                "node {node} does not answer: if it saw a part, that is missing until it is back"
+                "node {node} did not respond: any part of the trace that it recorded is missing until it is back"
             )
         });
         let partial = self.nodes.iter().filter_map(|(node, it)| match (it.is_damaged, it.is_cut) {
             (true, _) => {
-                Some(format!("node {node} cannot read a part: it is damaged, or its key is gone"))
+                Some(format!("node {node} cannot read some of its trace data: the data is damaged, or its \
+                 encryption key was removed"))
             }
             (_, true) => {
-                Some(format!("node {node} had too much to read: older parts are left out"))
+                Some(format!("node {node} reached the query's time or size limit: older trace data is omitted"))
             }
             (false, false) => None,
         });
@@ -268,7 +270,8 @@ fn newest_first(summaries: impl Iterator<Item = CallSummary>) -> Vec<CallSummary
     summaries
 }
 
-/// Another node may have seen a trace's INVITE so much earlier: before a redirection, at worst.
+/// How much earlier another node may have seen the trace's INVITE. The worst case is a redirected
+/// call.
 const EARLIER_MS: u64 = 600_000;
-const ANSWER_BYTES: usize = 2 << 20;
+const MAX_RESPONSE_BYTES: usize = 2 << 20;
 const MAX_LOSSES: usize = 8;

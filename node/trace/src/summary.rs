@@ -1,4 +1,5 @@
-//! The summary of a trace, which is all that a search reads. It is written anew when a call begins, moves and ends.
+//! Trace summaries, which are all that a search reads. A summary is rewritten when its call starts,
+//! changes owner or ends.
 
 use holdline_model::{CallId, Millis, Name};
 use serde::{Deserialize, Serialize};
@@ -6,68 +7,71 @@ use serde::{Deserialize, Serialize};
 use crate::TraceId;
 use crate::keys::IndexTerm;
 
-/// Who called whom, and how it ended.
+/// The parties and the outcome of a traced call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallSummary {
-    /// Of which trace.
     pub trace: TraceId,
-    /// The calls that its INVITE has led to, the newest last.
+    /// The calls that the INVITE resulted in, oldest first.
     pub calls: Vec<CallId>,
-    /// When that came.
+    /// When the INVITE arrived.
     pub started: Millis,
-    /// When this was so.
+    /// When this version of the summary was recorded.
     pub updated: Millis,
-    /// Whose it is; `*`, which is no tenant's name, if several have used its Call-ID.
+    /// The call's tenant. If several tenants used the same Call-ID it is `*`, which matches no
+    /// tenant.
     pub tenant: Option<Name>,
-    /// Where it came from.
+    /// The inbound trunk.
     pub trunk: Option<Name>,
     /// The caller's number.
     pub from: Name,
-    /// The dialled number.
+    /// The dialed number.
     pub to: Name,
-    /// The numbers as they were before rules or a redirection.
+    /// The numbers before any rewriting or redirect.
     pub aliases: Vec<Name>,
     /// The caller's Call-ID.
     pub call_id: Name,
-    /// What it ended with.
+    /// The final status code, once the call has ended.
     pub status: Option<u16>,
     /// See [`crate::CallEnding::is_failure`].
     pub is_failure: bool,
 }
 
-/// Which traces.
+/// The conditions of a trace search.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceSearch {
-    /// That of this call.
+    /// Matches the trace of this call.
     pub call: Option<CallId>,
-    /// Or those with this number, with or without its `+`, or with this Call-ID of a caller.
+    /// Matches a phone number, with or without its `+`, or a caller's Call-ID. If `call` is also
+    /// set, either may match.
     pub text: Option<String>,
-    /// Only this tenant's.
+    /// Matches only this tenant's traces.
     pub tenant: Option<Name>,
-    /// Only failures.
+    /// Matches only failed calls.
     pub failed: bool,
-    /// Only those before this [`CallSummary::position`].
+    /// Matches only traces before this [`CallSummary::position`].
     pub before: Option<(Millis, TraceId)>,
-    /// The newest so many.
+    /// Maximum number of results. The newest are returned.
     pub limit: usize,
 }
 
 impl CallSummary {
-    /// What people call it.
+    /// Returns the ID shown to operators: the latest call's ID, or the trace ID if no call was
+    /// admitted.
     #[must_use]
     pub fn id(&self) -> CallId {
         self.calls.last().copied().unwrap_or(self.trace.as_call())
     }
 
-    /// Its place in a list.
+    /// Returns the sort key, which is also the pagination cursor.
     #[must_use]
     pub const fn position(&self) -> (Millis, TraceId) {
         (self.started, self.trace)
     }
 
-    /// Takes in another summary of the same trace: the newer one counts.
+    /// Merges another summary of the same trace. The newer one takes precedence.
     pub(crate) fn merge(&mut self, mut other: Self) {
-        // An owner that was cut off does not know that its call has ended.
+        // A summary with a final status wins even if it is older, because a partitioned former
+        // owner does not know that the call has ended.
         let is_same = self.id() == other.id();
         let rank = |it: &Self| (is_same && it.status.is_some(), it.updated);
         if rank(&other) > rank(self) {
@@ -107,7 +111,7 @@ impl CallSummary {
 }
 
 impl TraceSearch {
-    /// Whether a trace is meant.
+    /// Returns whether a summary meets all conditions.
     #[must_use]
     pub fn matches(&self, summary: &CallSummary) -> bool {
         let text = self.text.as_deref().map(|text| text.trim_start_matches('+'));
@@ -120,7 +124,7 @@ impl TraceSearch {
             && self.before.is_none_or(|before| summary.position() < before)
     }
 
-    /// A block that has none of these has nothing that is meant.
+    /// Returns the index terms to look up. A block that has none of them contains no match.
     pub(crate) fn terms(&self) -> Vec<IndexTerm<'_>> {
         let names = [self.call.map(IndexTerm::Call), self.text.as_deref().map(IndexTerm::Text)];
         match (names, &self.tenant) {

@@ -1,4 +1,4 @@
-//! From observations to ladders, through rings on a real disk.
+//! End-to-end tests from observations to ladders, through rings on a real disk.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ struct TracingNode {
     writer: TraceWriter,
     reader: TraceReader,
     now: Millis,
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 fn hop(host: u8) -> Hop {
@@ -52,17 +52,17 @@ fn admit(n: u64) -> Admit {
 
 impl TracingNode {
     fn new(options: TraceOptions) -> Self {
-        let (folder, keys) =
-            (tempfile::tempdir().unwrap(), TraceKeys { hashing: [1; 16], sealing: vec![[2; 32]] });
-        let mut writer = TraceWriter::open(folder.path(), keys.clone()).unwrap();
-        writer.bound(MIB, Millis(0)).unwrap();
-        let reader = TraceReader { folder: folder.path().to_owned(), keys: keys.clone() };
+        let (directory, keys) =
+            (tempfile::tempdir().unwrap(), TraceKeys { hashing: [1; 16], encryption: vec![[2; 32]] });
+        let mut writer = TraceWriter::open(directory.path(), keys.clone()).unwrap();
+        writer.set_limits(MIB, Millis(0)).unwrap();
+        let reader = TraceReader { directory: directory.path().to_owned(), keys: keys.clone() };
         Self {
             recorder: Recorder::new(keys, options),
             writer,
             reader,
             now: Millis(1_000),
-            _folder: folder,
+            _directory: directory,
         }
     }
 
@@ -75,12 +75,12 @@ impl TracingNode {
     }
 
     fn begin(&mut self, n: u64) {
-        let facts = Box::new(CallFacts::new(id(n), &admit(n)));
-        self.round([Observation::Received(hop(7), admit(n).invite), Observation::Began(facts)]);
+        let admitted = Box::new(AdmittedCall::new(id(n), &admit(n)));
+        self.round([Observation::Received(hop(7), admit(n).invite), Observation::Began(admitted)]);
     }
 
     fn end(&mut self, n: u64, status: u16, reason: &str) {
-        let ending = Box::new(CallEnding::refused(status, "rejected", reason.into()));
+        let ending = Box::new(CallEnding::rejected(status, "rejected", reason.into()));
         let tag = CallTokens { call: id(n), seal: holdline_model::TokenKey::new([7; 16]).seal(id(n)) }.caller_tag();
         let response = message(&format!("SIP/2.0 {status} {reason}"), n, &tag);
         self.round([
@@ -89,20 +89,20 @@ impl TracingNode {
         ]);
     }
 
-    fn refuse(&mut self, n: u64, status: u16, cause: &'static str) {
+    fn reject(&mut self, n: u64, status: u16, cause: &'static str) {
         let response = message(&format!("SIP/2.0 {status} No"), n, &CallToken::stateless_tag());
-        let (trace, status) = self.reader.keys.refused_invite(hop(7), &response).unwrap();
-        let ending = Box::new(CallEnding::refused(status, cause, "".into()));
+        let (trace, status) = self.reader.keys.rejected_invite(hop(7), &response).unwrap();
+        let ending = Box::new(CallEnding::rejected(status, cause, "".into()));
         let invite = Observation::Received(hop(7), admit(n).invite);
         self.round([
             invite,
-            Observation::Refused(trace, ending, None),
+            Observation::Rejected(trace, ending, None),
             Observation::Sent(hop(7), response),
         ]);
     }
 
     fn search(&self, search: TraceSearch) -> NodeTraces {
-        self.reader.answer(&TraceQuestion::SearchTraces(search), Millis(0), || false).unwrap()
+        self.reader.query(&TraceRequest::SearchTraces(search), Millis(0), || false).unwrap()
     }
 
     fn find(&self, text: &str) -> NodeTraces {
@@ -115,7 +115,7 @@ impl TracingNode {
 
     fn files(&self) -> Vec<std::path::PathBuf> {
         let mut files: Vec<_> =
-            fs::read_dir(&self.reader.folder).unwrap().map(|it| it.unwrap().path()).collect();
+            fs::read_dir(&self.reader.directory).unwrap().map(|it| it.unwrap().path()).collect();
         files.sort();
         files
     }
@@ -123,11 +123,11 @@ impl TracingNode {
 
 fn ladder(nodes: &[&TracingNode], n: u64) -> Ladder {
     let found = nodes.iter().find_map(|it| it.find(&format!("call-{n}")).summaries.pop()).unwrap();
-    let question = TraceQuestion::ReadTrace(found.trace, found.started);
-    let answers =
-        nodes.iter().map(|node| node.reader.answer(&question, Millis(0), || false).unwrap());
+    let request = TraceRequest::ReadTrace(found.trace, found.started);
+    let responses =
+        nodes.iter().map(|node| node.reader.query(&request, Millis(0), || false).unwrap());
     Ladder::new(&GatheredTraces {
-        nodes: (1..).map(NodeId).zip(answers).collect(),
+        nodes: (1..).map(NodeId).zip(responses).collect(),
         silent: Vec::new(),
     })
     .unwrap()
@@ -138,7 +138,7 @@ fn texts(ladder: &Ladder, kind: RowKind) -> Vec<&str> {
 }
 
 #[test]
-fn only_what_is_selected_is_kept_and_nothing_stays_in_memory() {
+fn keeps_only_the_selected_calls_and_frees_all_memory() {
     let all = TraceOptions::default;
     for (options, kept) in [
         (all(), 100..=100),
@@ -183,13 +183,13 @@ fn failures_only_works_across_takeovers() {
 }
 
 #[test]
-fn a_flood_of_strangers_leaves_few_traces_and_a_challenged_call_its_whole() {
+fn a_flood_from_unknown_sources_is_limited_but_a_challenged_call_is_fully_traced() {
     let mut node = TracingNode::new(TraceOptions::default());
-    (0..1_000).for_each(|n| node.refuse(n, 403, "unknown_source"));
+    (0..1_000).for_each(|n| node.reject(n, 403, "unknown_source"));
     assert!((200..=210).contains(&node.find("alice").summaries.len()));
-    node.refuse(5_000, 407, "challenged");
+    node.reject(5_000, 407, "challenged");
     node.begin(5_000);
-    node.refuse(5_000, 482, "merged");
+    node.reject(5_000, 482, "merged");
     let ladder = ladder(&[&node], 5_000);
     assert_eq!(
         texts(&ladder, RowKind::Message),
@@ -199,21 +199,21 @@ fn a_flood_of_strangers_leaves_few_traces_and_a_challenged_call_its_whole() {
 }
 
 #[test]
-fn a_call_id_that_two_tenants_use_is_neither_s() {
+fn a_call_id_shared_by_two_tenants_belongs_to_neither() {
     let mut node = TracingNode::new(TraceOptions::default());
     node.begin(1);
     let other = Admit { tenant: "thief".into(), ..admit(1) };
-    node.round([Observation::Began(Box::new(CallFacts::new(id(2), &other)))]);
+    node.round([Observation::Began(Box::new(AdmittedCall::new(id(2), &other)))]);
     assert_eq!(ladder(&[&node], 1).call.tenant.as_deref(), Some("*"));
 }
 
 #[test]
-fn the_ring_keeps_to_its_bytes_and_its_time_across_restarts() {
+fn the_ring_respects_its_size_and_age_limits_across_restarts() {
     let mut node = TracingNode::new(TraceOptions::default());
     for n in 0..400 {
         if n % 150 == 0 {
-            node.writer = TraceWriter::open(&node.reader.folder, node.reader.keys.clone()).unwrap();
-            node.writer.bound(MIB / 16, Millis(0)).unwrap();
+            node.writer = TraceWriter::open(&node.reader.directory, node.reader.keys.clone()).unwrap();
+            node.writer.set_limits(MIB / 16, Millis(0)).unwrap();
         }
         node.begin(n);
         let bytes: u64 = node.files().iter().map(|it| fs::metadata(it).unwrap().len()).sum();
@@ -221,16 +221,16 @@ fn the_ring_keeps_to_its_bytes_and_its_time_across_restarts() {
     }
     assert_eq!(["491", "49299", "+49399"].map(|it| node.find(it).summaries.len()), [0, 1, 1]);
     assert!(node.find("491").since > Some(Millis(1_100)));
-    let all = TraceQuestion::SearchTraces(TraceSearch { limit: 9, ..TraceSearch::default() });
-    assert_eq!(node.reader.answer(&all, node.now, || false).unwrap().summaries.len(), 1);
-    let late = node.reader.answer(&all, node.now, || true).unwrap();
+    let all = TraceRequest::SearchTraces(TraceSearch { limit: 9, ..TraceSearch::default() });
+    assert_eq!(node.reader.query(&all, node.now, || false).unwrap().summaries.len(), 1);
+    let late = node.reader.query(&all, node.now, || true).unwrap();
     assert!(late.is_cut && late.summaries.is_empty());
-    node.writer.bound(MIB, node.now.plus_ms(700_000)).unwrap();
+    node.writer.set_limits(MIB, node.now.plus_ms(700_000)).unwrap();
     assert!(node.files().is_empty());
 }
 
 #[test]
-fn blocks_are_sealed_and_a_search_opens_only_its_own() {
+fn blocks_are_encrypted_and_a_search_reads_only_matching_ones() {
     let mut node = TracingNode::new(TraceOptions::default());
     (0..10).for_each(|n| node.begin(n));
     let [data, index] = &node.files()[..] else { panic!() };
@@ -244,14 +244,14 @@ fn blocks_are_sealed_and_a_search_opens_only_its_own() {
         ["490", "498", "499"].map(|it| found(&node, it)),
         [(0, true), (1, false), (0, false)]
     );
-    node.reader.keys.sealing = vec![[3; 32], [2; 32]];
+    node.reader.keys.encryption = vec![[3; 32], [2; 32]];
     assert_eq!(found(&node, "498"), (1, false));
-    node.reader.keys.sealing.pop();
+    node.reader.keys.encryption.pop();
     assert_eq!(found(&node, "498"), (0, true));
 }
 
 #[test]
-fn pages_have_each_call_once_with_its_end() {
+fn pagination_returns_each_call_once_with_its_final_status() {
     let mut node = TracingNode::new(TraceOptions::default());
     (0..10).for_each(|n| node.begin(n));
     (0..10).rev().for_each(|n| node.end(n, 486, "Busy"));
@@ -268,7 +268,7 @@ fn pages_have_each_call_once_with_its_end() {
 }
 
 #[test]
-fn what_was_dropped_is_a_gap_of_the_calls_of_that_time() {
+fn dropped_entries_are_a_gap_only_in_calls_active_at_the_time() {
     let mut node = TracingNode::new(TraceOptions::default());
     (1..3).for_each(|n| node.begin(n));
     node.end(1, 486, "Busy");
@@ -279,7 +279,7 @@ fn what_was_dropped_is_a_gap_of_the_calls_of_that_time() {
 }
 
 #[test]
-fn text_from_the_network_steers_no_terminal() {
+fn control_characters_from_the_network_are_escaped() {
     let mut node = TracingNode::new(TraceOptions::default());
     node.begin(1);
     node.end(1, 500, "\u{1b}[2J\u{9b}\u{202e}");
@@ -291,17 +291,18 @@ fn text_from_the_network_steers_no_terminal() {
 }
 
 #[test]
-fn one_stranger_cannot_fill_the_ring() {
+fn one_unknown_source_cannot_fill_the_ring() {
     let mut node = TracingNode::new(TraceOptions::default());
-    (0..50).for_each(|_| node.refuse(1, 403, "unknown_source"));
+    (0..50).for_each(|_| node.reject(1, 403, "unknown_source"));
     let bytes = node.writer.bytes();
-    (0..50).for_each(|_| node.refuse(1, 403, "unknown_source"));
+    (0..50).for_each(|_| node.reject(1, 403, "unknown_source"));
     assert_eq!(node.writer.bytes(), bytes);
     assert_eq!(texts(&ladder(&[&node], 1), RowKind::Gap).len(), 1);
 }
 
-/// The callee says one thing, and the caller gives up after a while.
-fn canceled(heard: &str, after_ms: u64) -> Ladder {
+/// Returns the ladder of a call whose callee sends one response, and whose caller cancels after
+/// `after_ms`.
+fn canceled(response: &str, after_ms: u64) -> Ladder {
     let mut node = TracingNode::new(TraceOptions::default());
     let tag = CallTokens { call: id(1), seal: holdline_model::TokenKey::new([7; 16]).seal(id(1)) }.callee_tag();
     let of_leg =
@@ -309,26 +310,26 @@ fn canceled(heard: &str, after_ms: u64) -> Ladder {
     node.begin(1);
     node.round([
         Observation::Sent(hop(8), of_leg("INVITE sip:1 SIP/2.0")),
-        Observation::Received(hop(8), of_leg(heard)),
+        Observation::Received(hop(8), of_leg(response)),
     ]);
     node.now = node.now.plus_ms(after_ms);
-    let ended = TraceEvent::Ended(Box::new(CallEnding::refused(487, "canceled", "".into())));
+    let ended = TraceEvent::Ended(Box::new(CallEnding::rejected(487, "canceled", "".into())));
     let committed = TraceEvent::Committed { change: "Cancel".into(), took_us: 1 };
     node.round([committed, ended].map(|event| Observation::Call(id(1), event)));
     ladder(&[&node], 1)
 }
 
 #[test]
-fn a_trunk_that_never_rings_is_at_fault_when_the_caller_gives_up() {
+fn a_trunk_that_never_rings_is_blamed_when_the_caller_cancels() {
     let cases = [("SIP/2.0 100 X", 20_000), ("SIP/2.0 100 X", 900), ("SIP/2.0 180 X", 20_000)];
-    let blamed = cases.map(|(heard, after_ms)| canceled(heard, after_ms).verdict.unwrap().blame);
+    let blamed = cases.map(|(response, after_ms)| canceled(response, after_ms).verdict.unwrap().blame);
     assert_eq!(blamed, [Blame::Trunk, Blame::NoFault, Blame::NoFault]);
 }
 
 #[test]
-fn a_tenant_sees_only_the_arrows_of_the_callee_s_leg() {
+fn a_tenant_sees_only_the_arrows_of_the_callee_leg() {
     let shows = |it: &Ladder| {
-        ["180 X", "secret", "192.0.2.8", "leads to"].map(|word| format!("{it:?}").contains(word))
+        ["180 X", "secret", "192.0.2.8", "selected"].map(|word| format!("{it:?}").contains(word))
     };
     let ladder = canceled("SIP/2.0 180 X", 0);
     assert_eq!(

@@ -1,6 +1,7 @@
-//! Notifications: Standard Webhooks 1.0, and Alertmanager's API v2.
+//! Alarm notifications in two formats: Standard Webhooks 1.0 and the Alertmanager API v2.
 //!
-//! Invariant: id and body of an event's notification are a function of the committed event alone.
+//! Invariant: the ID and body of an event's notification depend only on the committed event, so a
+//! new leader sends an identical retry.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,24 +14,25 @@ use sha2::Sha256;
 
 use crate::view::{AlarmView, time};
 
-/// What one receiver is sent next, in order.
+/// The next notifications for one receiver, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delivery {
-    /// The number of each event, and its notification unless the receiver is not to hear of it.
+    /// The sequence number of each event, and its notification if the receiver should get one.
     pub events: Vec<(u64, Option<Notification>)>,
 }
 
-/// One POST.
+/// The content of one HTTP POST.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
-    /// The same in every attempt, of every leader.
+    /// Identical in every delivery attempt, from any leader.
     pub id: String,
-    /// JSON.
+    /// A JSON document.
     pub body: String,
 }
 
 impl Delivery {
-    /// `events`: committed ones, from right after the receiver's cursor.
+    /// Builds the delivery of `events`, which must be committed and start right after the
+    /// receiver's cursor.
     #[must_use]
     pub fn new(
         cluster: &str,
@@ -49,15 +51,15 @@ impl Delivery {
 }
 
 impl Notification {
-    /// That of an event.
+    /// Builds the notification for an event.
     #[must_use]
     pub fn of(cluster: &str, format: ReceiverFormat, event: &AlarmEvent) -> Self {
-        // With the time, since numbers come again after a restore from a backup.
+        // The ID includes the time because sequence numbers repeat after a restore from backup.
         let id = format!("evt_{}_{}", event.at, event.seq);
         let Finding { severity, cause, next_step, .. } = &event.alarm.finding;
         let (step, text) = match event.step {
             AlarmStep::Began => {
-                ("raised", format!("{}: {cause}. Next: {next_step}", severity.as_str()))
+                ("raised", format!("{}: {cause}. Next step: {next_step}", severity.as_str()))
             }
             AlarmStep::Acknowledged => ("acknowledged", format!("acknowledged: {cause}")),
             AlarmStep::Ended => ("cleared", format!("cleared: {cause}")),
@@ -78,8 +80,11 @@ impl Notification {
         Self { id, body: body.to_string() }
     }
 
-    /// All alarms that last, if there are any for an Alertmanager: it forgets them when it restarts. They are good
-    /// for a day, or it would resolve them minutes after the cluster has lost its majority.
+    /// Builds a notification of all active alarms for an Alertmanager, which forgets its alerts
+    /// when it restarts. Returns `None` for other receivers, or if there is nothing to send.
+    ///
+    /// The alerts are valid for a day. Otherwise Alertmanager would resolve them minutes after the
+    /// cluster loses quorum.
     #[must_use]
     pub fn refresh(
         cluster: &str,
@@ -98,7 +103,8 @@ impl Notification {
         (!alerts.is_empty()).then(|| Self { id, body: Value::from(alerts).to_string() })
     }
 
-    /// The header fields of an attempt. The signature covers its time, so that it cannot be replayed later.
+    /// Returns the HTTP headers for one delivery attempt. The signature covers the timestamp, so
+    /// that a receiver can detect replays.
     #[must_use]
     pub fn headers(&self, receiver: &AlarmReceiver, now: Millis) -> Vec<(&'static str, String)> {
         let (Self { id, body }, seconds) = (self, now.0 / 1_000);
@@ -108,7 +114,7 @@ impl Notification {
             ("webhook-timestamp", seconds.to_string()),
         ];
         if let Some(key) = &receiver.secret {
-            let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+            let mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC accepts keys of any length");
             let mac = mac.chain_update(format!("{id}.{seconds}.{body}")).finalize().into_bytes();
             headers.push(("webhook-signature", format!("v1,{}", STANDARD.encode(mac))));
         }

@@ -1,6 +1,8 @@
-//! Hysteresis: an alarm begins when something has been wrong for a time, and ends when it has been well for another.
+//! Debounces observations: an alarm is raised after its condition has held for some time, and
+//! cleared after it has been absent for some time.
 //!
-//! Its timers are one leader's, in memory. The next one starts them anew, which only delays.
+//! The timers exist only in the leader's memory. A new leader restarts them, which merely delays
+//! alarms.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,23 +12,24 @@ use holdline_model::alarm::{AlarmKey, AlarmReview, AlarmTable};
 
 use super::{AlarmKind, Observation};
 
-/// For how long observations have contradicted the table.
+/// Tracks how long the observations have differed from the committed alarms.
 #[derive(Clone, Debug, Default)]
 pub struct Hysteresis {
     observed_at: Millis,
-    /// By key: what is wrong and has no alarm.
-    wrong_ms: BTreeMap<AlarmKey, u64>,
-    /// By id: alarms whose cause is gone.
-    well_ms: BTreeMap<u64, u64>,
-    without_room: usize,
+    /// How long each condition that has no alarm yet has held.
+    present_ms: BTreeMap<AlarmKey, u64>,
+    /// How long the condition of each active alarm has been absent, by alarm ID.
+    absent_ms: BTreeMap<u64, u64>,
+    suppressed: usize,
 }
 
 impl Hysteresis {
-    /// Takes an observation; what is to be proposed, if anything. It says so again until the table shows it.
+    /// Records an observation and returns the changes to propose, if any. It keeps returning them
+    /// until they appear in `table`.
     pub fn review(
         &mut self,
         now: Millis,
-        seen: &Observation,
+        observation: &Observation,
         table: &AlarmTable,
         config: &AlarmsConfig,
     ) -> Option<AlarmReview> {
@@ -35,58 +38,63 @@ impl Hysteresis {
         let receivers = config.receivers.iter().map(|it| it.name.clone()).collect();
         let mut review =
             AlarmReview { revision: table.revision, at: now, receivers, ..AlarmReview::default() };
-        // A leaky bucket, so that what flaps becomes one alarm. It stands still while nobody can tell.
-        for (key, ms) in before.wrong_ms.iter().filter(|(key, _)| table.find(key).is_none()) {
-            let leak_ms = if seen.is_unknown(key) { 0 } else { step_ms.div_ceil(LEAK_SLOWER) };
-            let left_ms = begin_after_ms(key, config).min(*ms).checked_sub(leak_ms);
-            self.wrong_ms.extend(left_ms.map(|ms| (key.clone(), ms)));
+        // The timers are leaky buckets, so that a flapping condition eventually raises one alarm. A
+        // timer pauses while its condition is unknown.
+        for (key, ms) in before.present_ms.iter().filter(|(key, _)| table.find(key).is_none()) {
+            let leak_ms = if observation.is_unknown(key) { 0 } else { step_ms.div_ceil(LEAK_SLOWER) };
+            let left_ms = raise_after_ms(key, config).min(*ms).checked_sub(leak_ms);
+            self.present_ms.extend(left_ms.map(|ms| (key.clone(), ms)));
         }
         let mut found = BTreeSet::new();
-        for finding in &seen.found {
+        for finding in &observation.found {
             let key = &finding.key;
             if !found.insert(key) || table.find(key).is_some() {
                 continue;
             }
-            let wrong_ms = before.wrong_ms.get(key).map_or(0, |ms| ms + step_ms);
-            self.wrong_ms.insert(key.clone(), wrong_ms);
+            let present_ms = before.present_ms.get(key).map_or(0, |ms| ms + step_ms);
+            self.present_ms.insert(key.clone(), present_ms);
             if !table.has_room(&key.kind) {
-                self.without_room += 1;
-            } else if wrong_ms >= begin_after_ms(key, config) && review.begin.len() < MAX_CHANGES {
+                self.suppressed += 1;
+            } else if present_ms >= raise_after_ms(key, config) && review.begin.len() < MAX_CHANGES {
                 review.begin.push(finding.clone());
             }
         }
         for alarm in &table.active {
             let key = &alarm.finding.key;
-            if found.contains(key) || seen.is_unknown(key) {
+            if found.contains(key) || observation.is_unknown(key) {
                 continue;
             }
-            let well_ms = before.well_ms.get(&alarm.id).map_or(0, |ms| ms + step_ms);
-            self.well_ms.insert(alarm.id, well_ms);
-            if well_ms >= Millis::from(config.end_after).0 && review.end.len() < MAX_CHANGES {
+            let absent_ms = before.absent_ms.get(&alarm.id).map_or(0, |ms| ms + step_ms);
+            self.absent_ms.insert(alarm.id, absent_ms);
+            if absent_ms >= Millis::from(config.end_after).0 && review.end.len() < MAX_CHANGES {
                 review.end.push(key.clone());
             }
         }
         review.changes(table).then_some(review)
     }
 
-    /// Findings of the last observation for which the table has no room.
+    /// Returns how many findings of the last observation cannot be raised because the alarm table
+    /// is full.
     #[must_use]
-    pub const fn without_room(&self) -> usize {
-        self.without_room
+    pub const fn suppressed(&self) -> usize {
+        self.suppressed
     }
 }
 
-/// A rolling upgrade has two versions for minutes.
-fn begin_after_ms(key: &AlarmKey, config: &AlarmsConfig) -> u64 {
+/// Returns how long a condition must hold. A version mismatch gets 60 times longer, because it is
+/// normal during a rolling upgrade.
+fn raise_after_ms(key: &AlarmKey, config: &AlarmsConfig) -> u64 {
     let times = if key.kind == AlarmKind::VersionMismatch.as_str() { 60 } else { 1 };
     Millis::from(config.begin_after).0 * times
 }
 
-/// A leader that stood still has observed nothing meanwhile.
+/// The most time that one observation can add to a timer. A leader that was paused observed nothing
+/// in the meantime.
 const MAX_STEP_MS: u64 = 3_000;
 
-/// What is wrong for more than a quarter of the time adds up.
+/// Timers drain at a third of the rate at which they fill, so a condition that holds more than a
+/// quarter of the time raises an alarm.
 const LEAK_SLOWER: u64 = 3;
 
-/// Begins, and ends, in one command.
+/// Maximum number of alarms raised, and of alarms cleared, in one command.
 const MAX_CHANGES: usize = 100;

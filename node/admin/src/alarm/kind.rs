@@ -4,23 +4,22 @@ use holdline_model::alarm::{AlarmKey, AlarmMatcher, AlarmTable, Finding, Severit
 
 macro_rules! alarm_kinds {
     ($($kind:ident $name:literal $severity:ident: $condition:literal => $remedy:literal;)+) => {
-        /// What can be wrong. Where health has a reason for it, the word is that reason's code.
+        /// A condition that raises an alarm. If the health check reports the same condition, the
+        /// name equals its reason code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum AlarmKind {
             $(#[doc = $condition] $kind,)+
         }
 
         impl AlarmKind {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$kind),+];
 
-            /// The word used in the API and in labels.
+            /// Returns the name used in the API and in metric labels.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$kind => $name,)+ }
             }
 
-            /// How bad it is.
             #[must_use]
             pub const fn severity(self) -> Severity {
                 match self { $(Self::$kind => Severity::$severity,)+ }
@@ -135,20 +134,21 @@ alarm_kinds! {
 }
 
 impl AlarmKind {
-    /// The kind of that word, if this program knows it.
+    /// Returns the kind with this name, or `None` if this version does not know it.
     #[must_use]
-    pub fn from_word(word: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|kind| kind.as_str() == word)
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.as_str() == name)
     }
 
-    /// A finding of this kind. Its texts are cut to what apply takes, and hold no control characters.
+    /// Builds a finding of this kind. The texts are truncated to the length that apply accepts, and
+    /// control characters become spaces.
     #[must_use]
     pub fn finding(self, subject: &str, cause: &str, next_step: &str) -> Finding {
         let key = AlarmKey { kind: self.as_str().to_owned(), subject: line(subject) };
         Finding { key, severity: self.severity(), cause: line(cause), next_step: line(next_step) }
     }
 
-    /// Alarms of this kind about one subject, or about any.
+    /// Returns a matcher for alarms of this kind, with the given subject or any subject.
     #[must_use]
     pub fn matcher(self, subject: Option<&str>) -> AlarmMatcher {
         AlarmMatcher { kind: Some(self.as_str().to_owned()), subject: subject.map(line) }

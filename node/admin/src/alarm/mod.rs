@@ -1,5 +1,6 @@
-//! Alarms, as pure steps: facts become an [`Observation`], [`Hysteresis`] makes a command of observations, and
-//! committed events become a [`Delivery`]. The server runs them; `docs/architecture/seeing.md` says why it is safe.
+//! The alarm logic, free of I/O. Cluster status becomes an [`Observation`], [`Hysteresis`] turns
+//! observations into commands, and committed events become a [`Delivery`]. The tasks that run these
+//! steps are in `node/server`.
 
 mod delivery;
 mod hysteresis;

@@ -1,6 +1,7 @@
-//! An observation: what is wrong at one moment, and of what that is not known. The rest is well.
+//! Detects the alarm conditions that hold at one point in time.
 //!
-//! What health judges is taken from [`crate::health`]. Each node reports what only it can see.
+//! Cluster-level conditions come from [`crate::health`]. In addition, each node reports the
+//! conditions that only it can see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,53 +15,54 @@ use crate::cluster_api::{ClusterStatus, LocalStatus, TrunkStatus};
 use crate::health::{self, Reason};
 use crate::view::time;
 
-/// What is wrong at one moment.
+/// The state of all alarm conditions at one point in time. A condition in neither list is absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Observation {
-    /// Of several with one key the first counts.
+    /// Conditions that hold. If several have the same key, the first is used.
     pub found: Vec<Finding>,
-    /// Neither wrong nor well, unless it is found: nobody can tell, or it lies between two thresholds.
+    /// Conditions that cannot be checked, or whose value is between the raise and clear thresholds.
+    /// `found` takes precedence.
     pub unknown: Vec<AlarmMatcher>,
 }
 
-/// What a node measures of itself, besides [`LocalStatus`].
+/// A node's measurements of itself that the status API does not provide.
 #[derive(Clone, Debug, Default)]
 pub struct NodeVitals {
-    /// The cluster's time.
+    /// Cluster time.
     pub now: Millis,
-    /// The files of the certificates in use, and when they expire.
+    /// The file name and expiry of each certificate in use.
     pub certificates: Vec<(String, Millis)>,
-    /// Its disk is beyond the first watermark.
+    /// True if disk usage has reached the warning threshold.
     pub is_disk_filling: bool,
-    /// What its disk lacks for a snapshot that is due.
+    /// Additional disk space needed for a snapshot that is due.
     pub snapshot_missing_bytes: u64,
-    /// How far its machine's clock is ahead of the cluster's time.
+    /// Offset of the system clock from cluster time, positive if it is ahead.
     pub clock_ahead_ms: i64,
-    /// Messages a second that its shield drops.
+    /// Messages per second dropped by the per-source rate limiter.
     pub dropped_per_s: u64,
-    /// It sheds new calls.
+    /// True if the node is rejecting new calls because of overload.
     pub is_overloaded: bool,
-    /// It acts by an older configuration than it has applied.
+    /// True if the active configuration is older than the latest one that the node has applied.
     pub is_config_behind: bool,
-    /// Subject and sentence of the figures that have broken away; `None` while it catches up.
+    /// The subject and description of each anomaly. `None` while the statistics are catching up.
     pub breakaways: Option<Vec<(String, String)>>,
 }
 
-/// What a node tells the leader.
+/// A node's report to the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
     own: Observation,
     pop: Name,
-    knows_figures: bool,
-    /// Of the trunks that have an alarm: those that have answered, are disabled, or are gone.
-    trunks_well: BTreeSet<String>,
-    /// Of the same: those that are on trial.
-    trunks_on_trial: BTreeSet<String>,
+    has_stats: bool,
+    /// Trunks with an active alarm that have responded, are disabled, or were removed.
+    trunks_cleared: BTreeSet<String>,
+    /// Trunks with an active alarm that are in the `recovering` state.
+    trunks_recovering: BTreeSet<String>,
 }
 
 impl Observation {
-    /// The whole cluster, by the facts of one node and the reports that it has.
+    /// Combines one node's view of the cluster with the reports that it received.
     #[must_use]
     pub fn of_cluster(
         facts: &ClusterStatus,
@@ -79,35 +81,39 @@ impl Observation {
                 continue;
             }
             all.unknown.push(AlarmMatcher { kind: None, subject: Some(subject) });
-            // What a dead node saw of others matters no more.
+            // A live node without a report may see problems that no other node sees. The view of a
+            // dead node is irrelevant.
             if member.alive {
                 all.unknown.extend(BETWEEN_NODES.map(|kind| kind.matcher(None)));
                 all.unknown.extend([TrunkDown, Anomaly].map(|kind| kind.matcher(None)));
             }
         }
-        if !reports.values().any(|it| it.knows_figures) {
+        if !reports.values().any(|it| it.has_stats) {
             all.unknown.push(Anomaly.matcher(None));
         }
         for (trunk, _) in trunks_down(table) {
-            // The nodes of a site share a breaker's opening, but one without calls never ends its trial.
-            let well = reports.values().filter(|it| it.trunks_well.contains(trunk));
-            let well: BTreeSet<_> = well.map(|it| &it.pop).collect();
-            let mut on_trial = reports.values().filter(|it| it.trunks_on_trial.contains(trunk));
-            if well.is_empty() || on_trial.any(|it| !well.contains(&it.pop)) {
+            // A trunk has recovered when one node in each affected PoP has reached it. The nodes of
+            // a PoP open their circuit breakers together, but a node that gets no calls stays in
+            // `recovering`.
+            let cleared_pops = reports.values().filter(|it| it.trunks_cleared.contains(trunk));
+            let cleared_pops: BTreeSet<_> = cleared_pops.map(|it| &it.pop).collect();
+            let mut recovering = reports.values().filter(|it| it.trunks_recovering.contains(trunk));
+            if cleared_pops.is_empty() || recovering.any(|it| !cleared_pops.contains(&it.pop)) {
                 all.unknown.push(TrunkDown.matcher(Some(trunk)));
             }
         }
         all
     }
 
-    /// Whether nothing can be said of a key that is not found. So it is with the kinds of a newer program.
+    /// Returns whether the state of a condition that was not found is unknown. That includes alarm
+    /// kinds from a newer version.
     pub(super) fn is_unknown(&self, key: &AlarmKey) -> bool {
-        AlarmKind::from_word(&key.kind).is_none() || self.unknown.iter().any(|it| it.matches(key))
+        AlarmKind::from_name(&key.kind).is_none() || self.unknown.iter().any(|it| it.matches(key))
     }
 }
 
 impl NodeReport {
-    /// That of the node whose facts these are.
+    /// Builds the local node's report.
     #[must_use]
     pub fn new(
         (facts, local): (&ClusterStatus, &LocalStatus),
@@ -122,10 +128,10 @@ impl NodeReport {
         report.own.found.extend(of_health(facts).filter(is_own));
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
         report.own.found.extend(down.take(AlarmTable::MAX_ACTIVE));
-        // Every node tells of them: one that has just started has forgotten their baselines.
-        report.knows_figures = vitals.breakaways.is_some();
+        // Every node reports anomalies, because a single node may lack the baselines.
+        report.has_stats = vitals.breakaways.is_some();
         for (subject, cause) in vitals.breakaways.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
-            let next_step = "see holdline stats compare; route around it, or ask the carrier";
+            let next_step = "run `holdline stats compare`, then route around the trunk or contact the carrier";
             report.own.found.push(Anomaly.finding(subject, cause, next_step));
         }
         for (name, cause) in trunks_down(table) {
@@ -133,16 +139,17 @@ impl NodeReport {
             let health = trunk.map(|it| it.health.as_ref().map(|it| (&it.state, it.latency_ms)));
             match health {
                 None | Some(Some((TrunkState::Disabled, _) | (TrunkState::Up, Some(_)))) => {
-                    report.trunks_well.insert(name.to_owned());
+                    report.trunks_cleared.insert(name.to_owned());
                 }
-                // The name servers' answer is proof enough; without one it is found above.
+                // This alarm needs only a successful DNS lookup to clear. A failed lookup was
+                // reported above.
                 Some(Some((TrunkState::Up, None))) if cause.contains(UNRESOLVED) => {
-                    report.trunks_well.insert(name.to_owned());
+                    report.trunks_cleared.insert(name.to_owned());
                 }
                 Some(Some((TrunkState::Recovering(_), _))) => {
-                    report.trunks_on_trial.insert(name.to_owned());
+                    report.trunks_recovering.insert(name.to_owned());
                 }
-                // After a start every gate is open, although nothing was heard.
+                // After a restart every trunk is up before it has responded, which proves nothing.
                 Some(None | Some((TrunkState::Up | TrunkState::Down { .. }, _))) => {}
             }
         }
@@ -150,69 +157,71 @@ impl NodeReport {
     }
 }
 
-/// The reasons of health that are kinds of alarms: a drain, for one, is none.
+/// Returns the health reasons that are also alarm kinds. Others, such as a drained node, raise no
+/// alarm.
 fn of_health(facts: &ClusterStatus) -> impl Iterator<Item = Finding> {
     health::evaluate(facts, &[]).reasons.into_iter().filter_map(|reason| {
         let Reason { code, node, detail, next_step, .. } = reason;
-        Some(AlarmKind::from_word(&code)?.finding(&subject(node.map(NodeId)), &detail, &next_step))
+        Some(AlarmKind::from_name(&code)?.finding(&subject(node.map(NodeId)), &detail, &next_step))
     })
 }
 
 fn of_node(local: &LocalStatus, vitals: &NodeVitals) -> Observation {
-    let (node, subject, mut seen) = (local.node, subject(Some(local.node)), Observation::default());
-    let mut find = |kind: AlarmKind, what: &str, next_step: &str| {
-        seen.found.push(kind.finding(&subject, &format!("node {node} {what}"), next_step));
+    let (node, subject, mut observation) = (local.node, subject(Some(local.node)), Observation::default());
+    let mut find = |kind: AlarmKind, problem: &str, next_step: &str| {
+        observation.found.push(kind.finding(&subject, &format!("node {node} {problem}"), next_step));
     };
     if let Some((file, end)) = vitals.certificates.iter().min_by_key(|(_, end)| *end) {
         let until = time::format(*end);
-        let what = |verb| format!("has a certificate that {verb} at {until}: {file}");
+        let problem = |verb| format!("has a certificate that {verb} at {until}: {file}");
         if end.since(vitals.now) < CERTIFICATE_MS {
-            find(AlarmKind::CertificateExpiring, &what("expires"), health::RENEW);
+            find(AlarmKind::CertificateExpiring, &problem("expires"), health::RENEW);
         }
         if *end <= vitals.now {
-            find(AlarmKind::CertificateExpired, &what("expired"), health::RENEW);
+            find(AlarmKind::CertificateExpired, &problem("expired"), health::RENEW);
         }
     }
-    let make_room = "make room on it, or keep fewer records: holdline cdr retention show";
+    let free_space = "free disk space, or shorten the CDR retention (`holdline cdr retention show`)";
     if vitals.is_disk_filling {
-        let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB are left", bytes >> 20));
-        let what = format!("has a disk that is filling up{}", free.unwrap_or_default());
-        find(AlarmKind::DiskSpaceLow, &what, make_room);
+        let free = local.disk_free_bytes.map(|bytes| format!(": {} MiB free", bytes >> 20));
+        let problem = format!("is low on disk space{}", free.unwrap_or_default());
+        find(AlarmKind::DiskSpaceLow, &problem, free_space);
     }
     if let mib @ 1.. = vitals.snapshot_missing_bytes.div_ceil(1 << 20) {
-        let what = format!("lacks at least {mib} MiB for a snapshot, and its log grows");
-        find(AlarmKind::SnapshotPostponed, &what, make_room);
+        let problem = format!("needs at least {mib} MiB more disk space for a snapshot, so its Raft log keeps growing");
+        find(AlarmKind::SnapshotPostponed, &problem, free_space);
     }
     if local.disk_protected {
-        find(AlarmKind::DiskFull, "admits no calls, because its disk is nearly full", make_room);
+        find(AlarmKind::DiskFull, "admits no new calls because its disk is nearly full", free_space);
     }
     if local.addresses_missing + local.addresses_elsewhere > 0 {
-        let what = "cannot bind a floating address, or another host has it, too";
-        find(AlarmKind::VirtualIpUnavailable, what, "its log names the address; run holdline doctor");
+        let problem = "cannot bind a virtual IP, or another host uses the same address";
+        find(AlarmKind::VirtualIpUnavailable, problem, "find the address in the node's log, and run `holdline doctor`");
     }
     let (off_ms, dropped) = (vitals.clock_ahead_ms.unsigned_abs(), vitals.dropped_per_s);
     if off_ms > CLOCK_OFF_MS {
-        let way = if vitals.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
-        let what = format!("has a clock that is {off_ms} ms {way} the cluster's time");
-        find(AlarmKind::ClockSkew, &what, "set it by NTP; calls go by the cluster's time meanwhile");
+        let direction = if vitals.clock_ahead_ms > 0 { "ahead of" } else { "behind" };
+        let problem = format!("has a system clock that is {off_ms} ms {direction} cluster time");
+        find(AlarmKind::ClockSkew, &problem, "synchronize the clock with NTP; calls use cluster time meanwhile");
     }
     if dropped >= FLOOD_PER_S {
-        let what = format!("drops {dropped} messages a second of banned or limited sources");
-        find(AlarmKind::Flood, &what, "see holdline top sources, and block them upstream");
+        let problem = format!("is dropping {dropped} messages per second from banned or rate-limited sources");
+        find(AlarmKind::Flood, &problem, "find the sources with `holdline top sources`, and block them upstream");
     }
     if vitals.is_overloaded {
         let next_step =
-            "see holdline protection for what is slow, holdline top tenants for who calls";
-        find(AlarmKind::Overload, "is overloaded, and answers new calls with 503", next_step);
+            "run `holdline protection` to see what is slow, and `holdline top tenants` to \
+             see where the calls come from";
+        find(AlarmKind::Overload, "is overloaded and rejects some new calls with 503", next_step);
     }
     if vitals.is_config_behind {
-        let next_step = "its log says why: upgrade it, or holdline config rollback";
-        find(ConfigMismatch, "acts by an old version of the configuration", next_step);
+        let next_step = "check the node's log for the reason, then upgrade the node or run `holdline config rollback`";
+        find(ConfigMismatch, "is using an outdated version of the cluster configuration", next_step);
     }
     let near = [(AlarmKind::ClockSkew, off_ms, CLOCK_OFF_MS), (AlarmKind::Flood, dropped, FLOOD_PER_S)];
     let near = near.into_iter().filter(|(_, value, threshold)| *value > threshold / 2);
-    seen.unknown.extend(near.map(|(kind, ..)| kind.matcher(Some(&subject))));
-    seen
+    observation.unknown.extend(near.map(|(kind, ..)| kind.matcher(Some(&subject))));
+    observation
 }
 
 fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
@@ -220,16 +229,16 @@ fn of_trunk(trunk: &TrunkStatus, pop: &str) -> Option<Finding> {
     let why = match (&health.state, &trunk.resolves_to, health.reachability) {
         (TrunkState::Disabled, ..) => return None,
         (_, Some(Err(error)), _) => format!("{UNRESOLVED}: {error}"),
-        (TrunkState::Down { .. }, _, Reachability::Unreachable) => "it answers no OPTIONS".into(),
-        (TrunkState::Down { .. }, ..) => "too many of its calls failed".into(),
+        (TrunkState::Down { .. }, _, Reachability::Unreachable) => "OPTIONS ping timed out".into(),
+        (TrunkState::Down { .. }, ..) => "too many calls failed".into(),
         (TrunkState::Up | TrunkState::Recovering(_), ..) => return None,
     };
-    let cause = format!("trunk {name} ({}) gets no calls from PoP {pop}: {why}", trunk.address);
-    let next_step = format!("see holdline trunk show {name}, and ask the carrier");
+    let cause = format!("trunk {name} ({}) is down from PoP {pop}: {why}", trunk.address);
+    let next_step = format!("run `holdline trunk show {name}`, and contact the trunk's operator");
     Some(TrunkDown.finding(name, &cause, &next_step))
 }
 
-/// Their names, and the causes of their alarms.
+/// Returns the trunk name and cause of each active `trunk_down` alarm.
 fn trunks_down(table: &AlarmTable) -> impl Iterator<Item = (&str, &str)> {
     let all = table.active.iter().map(|alarm| &alarm.finding);
     all.filter(|it| it.key.kind == TrunkDown.as_str()).map(|it| (&*it.key.subject, &*it.cause))
@@ -239,12 +248,12 @@ fn subject(node: Option<NodeId>) -> String {
     node.map_or_else(|| "cluster".to_owned(), |node| format!("node-{node}"))
 }
 
-/// What any node may see of another, and the leader not.
+/// Conditions between two nodes, which the leader may not see itself.
 const BETWEEN_NODES: [AlarmKind; 2] = [GossipUnreachable, RpcUnreachable];
 
-const UNRESOLVED: &str = "its name leads nowhere";
+const UNRESOLVED: &str = "its host name does not resolve";
 
-/// Health is yellow four days earlier.
+/// The alarm is raised 10 days before expiry, four days after the health check starts to warn.
 const CERTIFICATE_MS: u64 = 10 * 86_400_000;
 const CLOCK_OFF_MS: u64 = 1_000;
 const FLOOD_PER_S: u64 = 100;

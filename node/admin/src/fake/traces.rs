@@ -5,7 +5,7 @@ use holdline_model::{CallRecord, NodeId, Side};
 use holdline_routing::Routing;
 use holdline_trace::{
     CallEnding, CallSummary, CapturedMessage, GatheredTraces, NodeTraces, TraceEntry, TraceEvent,
-    TraceId, TraceQuestion,
+    TraceId, TraceRequest,
 };
 
 use super::{Fake, START};
@@ -13,14 +13,14 @@ use crate::cluster_api::TraceApi;
 
 #[async_trait]
 impl TraceApi for Fake {
-    async fn traces(&self, question: &TraceQuestion, _: &[NodeId]) -> GatheredTraces {
+    async fn traces(&self, question: &TraceRequest, _: &[NodeId]) -> GatheredTraces {
         let mut found = NodeTraces { since: Some(START), ..NodeTraces::default() };
         for record in self.calls.values() {
             let summary = summary(record);
             let (trace, at) = (summary.trace, summary.started);
             if match question {
-                TraceQuestion::SearchTraces(search) => search.matches(&summary),
-                TraceQuestion::ReadTrace(wanted, _) => *wanted == trace,
+                TraceRequest::SearchTraces(search) => search.matches(&summary),
+                TraceRequest::ReadTrace(wanted, _) => *wanted == trace,
             } {
                 found.summaries.push(summary);
                 found.entries.extend(events(record).map(|event| TraceEntry { trace, at, event }));

@@ -177,7 +177,7 @@ pub(crate) async fn silence(
         let detail = format!("for_s {duration_s} is out of range");
         return Err(BadRequest::problem(detail, format!("use 1 to {MAX_S} seconds")));
     }
-    if let Some(word) = query.kind.as_deref().filter(|it| AlarmKind::from_word(it).is_none()) {
+    if let Some(word) = query.kind.as_deref().filter(|it| AlarmKind::from_name(it).is_none()) {
         let known: Vec<_> = AlarmKind::ALL.iter().map(|kind| kind.as_str()).collect();
         let detail = format!("unknown alarm kind {:?}", params::shortened(word));
         return Err(BadRequest::problem(detail, format!("use one of {}", known.join(", "))));

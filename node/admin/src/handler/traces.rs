@@ -5,7 +5,7 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use holdline_model::{CallId, CallToken, Millis};
-use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceQuestion, TraceSearch};
+use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceRequest, TraceSearch};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -56,7 +56,7 @@ pub(crate) async fn list(
         before: query.cursor.as_deref().map(position).transpose()?,
         limit,
     };
-    let gathered = options.api.traces(&TraceQuestion::SearchTraces(search), &[]).await;
+    let gathered = options.api.traces(&TraceRequest::SearchTraces(search), &[]).await;
     let found = gathered.summaries();
     Ok(Json(TracesView {
         items: found.iter().take(limit).map(TracedCallView::from).collect(),
@@ -107,9 +107,9 @@ pub(crate) async fn pcap(
 /// call's id.
 async fn ladder(options: &AdminOptions, caller: &Caller, call: CallId) -> Result<Ladder, Problem> {
     let search = TraceSearch { call: Some(call), limit: 1, ..TraceSearch::default() };
-    let found = options.api.traces(&TraceQuestion::SearchTraces(search), &[]).await;
+    let found = options.api.traces(&TraceRequest::SearchTraces(search), &[]).await;
     let summary = found.summaries().pop().ok_or_else(|| no_trace(call, &found))?;
-    let question = TraceQuestion::ReadTrace(summary.trace, summary.started);
+    let question = TraceRequest::ReadTrace(summary.trace, summary.started);
     let read = options.api.traces(&question, &found.silent).await;
     let is_seen = |ladder: &Ladder| caller.can_see(ladder.call.tenant.as_deref().unwrap_or_default());
     let ladder = Ladder::new(&read).filter(is_seen).ok_or_else(|| no_trace(call, &read))?;

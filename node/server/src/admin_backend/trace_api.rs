@@ -5,13 +5,13 @@ use bytes::Bytes;
 use futures::future::join_all;
 use holdline_admin::cluster_api::TraceApi;
 use holdline_model::{NodeId, NodeRole};
-use holdline_trace::{GatheredTraces, NodeTraces, TraceQuestion};
+use holdline_trace::{GatheredTraces, NodeTraces, TraceRequest};
 
 use super::api::NodeApi;
 
 #[async_trait]
 impl TraceApi for NodeApi {
-    async fn traces(&self, question: &TraceQuestion, silent: &[NodeId]) -> GatheredTraces {
+    async fn traces(&self, question: &TraceRequest, silent: &[NodeId]) -> GatheredTraces {
         let encoded = &Bytes::from(serde_json::to_vec(question).unwrap_or_default());
         let members = self.raft.status().members;
         let owners = members.iter().filter(|(_, member)| member.role != NodeRole::Witness);

@@ -1,4 +1,4 @@
-//! The HTTP client for notifications: one POST with a deadline, without redirects and proxies.
+//! The HTTP client for notifications. It has a timeout, follows no redirects and uses no proxy.
 
 use std::io;
 use std::path::Path;
@@ -14,13 +14,15 @@ use tokio::sync::oneshot;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-/// How notifications reach their receivers.
+/// Delivers notifications to receivers.
 #[async_trait]
 pub trait AlarmSender: Send + Sync + 'static {
-    /// Posts one, signed at `now`. It may arrive although this fails or is cancelled.
+    /// Posts a notification, signed with the time `now`. It may arrive even if this call fails or
+    /// is canceled.
     ///
     /// # Errors
-    /// No answer of 2xx came in time. [`io::ErrorKind::InvalidInput`]: the receiver finds fault with it.
+    /// Fails unless a 2xx response arrives in time. [`io::ErrorKind::InvalidInput`] means that the
+    /// receiver rejected the content.
     async fn post(
         &self,
         to: &AlarmReceiver,
@@ -29,7 +31,7 @@ pub trait AlarmSender: Send + Sync + 'static {
     ) -> io::Result<()>;
 }
 
-/// Over the real network.
+/// Sends notifications over HTTP.
 #[derive(Debug)]
 pub(crate) struct HttpSender;
 
@@ -41,10 +43,11 @@ impl AlarmSender for HttpSender {
         notification: Notification,
         now: Millis,
     ) -> io::Result<()> {
-        let (to, (tell, outcome)) = (to.clone(), oneshot::channel());
-        // Not on the runtime's pool: a node that stops would wait for a receiver that hangs.
+        let (to, (result, outcome)) = (to.clone(), oneshot::channel());
+        // Not on the runtime's blocking pool, where a hung receiver would delay the node's
+        // shutdown.
         let thread = std::thread::Builder::new().name("alarm-post".to_owned());
-        thread.spawn(move || tell.send(post(&to, &notification, now)))?;
+        thread.spawn(move || result.send(post(&to, &notification, now)))?;
         outcome.await.map_err(io::Error::other)?
     }
 }
@@ -65,9 +68,9 @@ fn post(to: &AlarmReceiver, notification: &Notification, now: Millis) -> io::Res
     match request.send(&notification.body).map_err(ureq::Error::into_io)?.status() {
         status if status.is_success() => Ok(()),
         status if matches!(status.as_u16(), 400 | 413 | 422) => {
-            Err(io::Error::new(io::ErrorKind::InvalidInput, format!("it answers {status}")))
+            Err(io::Error::new(io::ErrorKind::InvalidInput, format!("HTTP status {status}")))
         }
-        status => Err(io::Error::other(format!("it answers {status}"))),
+        status => Err(io::Error::other(format!("HTTP status {status}"))),
     }
 }
 

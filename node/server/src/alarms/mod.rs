@@ -1,11 +1,9 @@
-//! The tasks around the pure steps of [`holdline_admin::alarm`].
+//! The tasks that run the alarm logic of [`holdline_admin::alarm`].
 //!
-//! | file | what |
-//! |---|---|
-//! | `reporter` | every node: what only it can see, and the metrics of alarms |
-//! | `reviewer` | the leader: asks for the reports, begins and ends alarms |
-//! | `notifier` | the leader: sends what is owed, and notes that |
-//! | `http` | one POST |
+//! - `reporter` runs on every node. It checks local conditions and exports the alarm metrics.
+//! - `reviewer` runs on the leader. It collects the reports, and raises and clears alarms.
+//! - `notifier` runs on the leader. It delivers notifications through `http` and commits each
+//!   receiver's cursor.
 
 mod http;
 mod notifier;
@@ -25,7 +23,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admin_backend::api::NodeApi;
 
-/// Starts them, until `stop` is cancelled. `certificates`: those in use besides SIP's, with their files.
+/// Starts the tasks, which run until `stop` is canceled. `certificates` lists the certificates in
+/// use other than those for SIP.
 pub(crate) fn start(
     api: &Arc<NodeApi>,
     sender: Arc<dyn AlarmSender>,
@@ -38,22 +37,24 @@ pub(crate) fn start(
     api.tasks.spawn(stop.clone().run_until_cancelled_owned(review));
 }
 
-/// The time between two observations: a second, unless alarms are to begin faster.
+/// Returns the interval between observations: one second, or less if alarms are configured to be
+/// raised faster.
 fn period(api: &NodeApi) -> Duration {
     (api.config.borrow().shared.alarms.begin_after / 2).min(Duration::from_secs(1))
 }
 
-/// The term in which this node believes that it leads.
+/// Returns the current term if this node believes that it is the leader.
 fn leading_term(api: &NodeApi) -> Option<u64> {
     let leadership = api.raft.leadership();
     let leadership = leadership.borrow();
     leadership.is_me.then_some(leadership.term)
 }
 
-/// Whether a majority still follows this node in `term`. Then it has applied all that was committed before.
+/// Returns whether a quorum confirms that this node leads in `term`. If so, the node has also
+/// applied all earlier commits.
 async fn still_leads(api: &NodeApi, term: u64) -> bool {
     api.linearize().await.is_ok() && leading_term(api) == Some(term)
 }
 
-/// What the leader asks the other nodes; they answer with their report in JSON, or `null`.
+/// The leader's request for a node's report. The response is the report in JSON, or `null`.
 pub(crate) const REPORT_QUESTION: &[u8] = br#"{"alarm_report":{}}"#;

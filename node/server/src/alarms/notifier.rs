@@ -1,6 +1,7 @@
-//! The notifier: relays the outbox of committed events to each receiver, in order and at least once.
+//! Relays committed alarm events to each receiver, in order and at least once.
 //!
-//! A receiver has one attempt at a time, in a task of its own: one that hangs delays nobody else.
+//! Each receiver has at most one delivery attempt in progress, in its own task, so a hung receiver
+//! delays no other.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +21,7 @@ use tracing::warn;
 use super::{AlarmSender, period, still_leads};
 use crate::admin_backend::api::NodeApi;
 
-/// That of one term. Dropping it ends its attempts.
+/// The delivery state for one leadership term. Dropping it aborts all attempts.
 pub(super) struct Notifier {
     relay: OutboxRelay,
     receivers: BTreeMap<Name, ReceiverState>,
@@ -29,7 +30,7 @@ pub(super) struct Notifier {
 #[derive(Default)]
 struct ReceiverState {
     attempt: Option<AbortOnDropHandle<Option<io::Result<()>>>>,
-    /// `None`: not known in this term.
+    /// The result of the last attempt. `None` until it is known in this term.
     outcome: Option<io::Result<()>>,
     backoff: Duration,
     retry_at: Option<Instant>,
@@ -48,8 +49,8 @@ impl Notifier {
         Self { relay: OutboxRelay { api, sender, term }, receivers: BTreeMap::new() }
     }
 
-    /// Takes the outcomes of attempts, and starts those that are due.
-    pub(super) fn tend(&mut self, receivers: &[AlarmReceiver], table: &AlarmTable) {
+    /// Collects the results of finished attempts, and starts the attempts that are due.
+    pub(super) fn poll(&mut self, receivers: &[AlarmReceiver], table: &AlarmTable) {
         let (api, now) = (&self.relay.api, self.relay.api.clock.monotonic());
         self.receivers.retain(|name, _| receivers.iter().any(|it| it.name == *name));
         for receiver in receivers {
@@ -73,17 +74,18 @@ impl Notifier {
         }
     }
 
-    /// Adds the receivers that fail.
-    pub(super) fn observe(&self, seen: &mut Observation) {
+    /// Adds a finding for each failing receiver.
+    pub(super) fn observe(&self, observation: &mut Observation) {
         for (name, state) in &self.receivers {
             match &state.outcome {
                 Some(Ok(())) => {}
-                Some(Err(error)) => seen.found.push(ReceiverFailing.finding(
+                Some(Err(error)) => observation.found.push(ReceiverFailing.finding(
                     name,
-                    &format!("receiver {name} takes no notifications: {error}"),
-                    "check its url and secrets, and that every node reaches it; they are sent again",
+                    &format!("cannot deliver notifications to receiver {name}: {error}"),
+                    "check its URL and credentials, and that every node can reach it; \
+                     pending notifications are retried",
                 )),
-                None => seen.unknown.push(ReceiverFailing.matcher(Some(name))),
+                None => observation.unknown.push(ReceiverFailing.matcher(Some(name))),
             }
         }
     }
@@ -93,7 +95,7 @@ impl ReceiverState {
     fn take(&mut self, receiver: &str, outcome: io::Result<()>, now: Instant, period: Duration) {
         if let Err(error) = &outcome {
             if self.backoff.is_zero() {
-                warn!(event = "alarm.delivery_failed", receiver, %error, "a notification failed, and is sent again");
+                warn!(event = "alarm.delivery_failed", receiver, %error, "cannot deliver an alarm notification; retrying");
             }
             self.backoff = (self.backoff * 2).clamp(period, period * MAX_BACKOFF_PERIODS);
             (self.retry_at, self.refresh_at) = (Some(now + self.backoff), None);
@@ -106,23 +108,25 @@ impl ReceiverState {
 }
 
 impl OutboxRelay {
-    /// Sends what is owed up to the first failure. `None`: this node cannot tell what that is.
+    /// Sends the pending notifications until one fails. Returns `None` if this node cannot
+    /// determine what is pending.
     async fn attempt(self, receiver: AlarmReceiver) -> Option<io::Result<()>> {
         let api = &self.api;
         still_leads(api, self.term).await.then_some(())?;
         let table = api.alarms().await.ok()?;
-        let noted = table.receivers.get(&receiver.name)?.delivered;
-        let from = (noted + 1).to_be_bytes();
+        let cursor = table.receivers.get(&receiver.name)?.delivered;
+        let from = (cursor + 1).to_be_bytes();
         let events =
             api.read(move |state| state.scan_keyed::<AlarmEvent>(&from, BATCH)).await.ok()?;
         let events: Vec<_> = events.into_iter().map(|(_, event)| event).collect();
         let delivery = Delivery::new(&api.cluster, &receiver, &table, &events);
-        let (up_to, mut outcome) = self.deliver(&receiver, delivery, noted).await;
-        if up_to > noted {
+        let (up_to, mut outcome) = self.deliver(&receiver, delivery, cursor).await;
+        if up_to > cursor {
             let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
             api.change_alarms(note).await.ok()?;
         }
-        // The table is neither ahead of what the receiver has heard, nor behind.
+        // Refresh only when the receiver has exactly the events in `table`, so that the refresh
+        // contradicts none of them.
         if outcome.is_ok() && up_to == table.last_event {
             let all = Notification::refresh(&api.cluster, &receiver, &table, api.clock.now());
             outcome = self.post(&receiver, all).await;
@@ -130,8 +134,11 @@ impl OutboxRelay {
         Some(outcome)
     }
 
-    /// How far the cursor may move. What is rejected as malformed is given up once a later event is taken: then
-    /// the fault is that event's. A receiver that rejects all, for a wrong secret, loses none.
+    /// Sends a delivery and returns the new cursor position.
+    ///
+    /// An event that the receiver rejects as malformed is abandoned only after a later event is
+    /// accepted, which shows that the event itself is the problem. A receiver that rejects
+    /// everything, for example because of a wrong secret, loses nothing.
     async fn deliver(
         &self,
         to: &AlarmReceiver,
@@ -147,7 +154,7 @@ impl OutboxRelay {
                 Ok(()) => {
                     for (seq, error) in rejected.drain(..) {
                         count(to, "abandoned");
-                        warn!(event = "alarm.delivery_abandoned", receiver = %to.name, seq, %error, "a receiver rejects an event, and takes later ones");
+                        warn!(event = "alarm.delivery_abandoned", receiver = %to.name, seq, %error, "abandoning a notification that the receiver rejected, because it accepts later ones");
                     }
                     up_to = seq;
                 }
@@ -173,10 +180,11 @@ fn count(to: &AlarmReceiver, outcome: &'static str) {
     holdline_metrics::alarm_notifications_total(name, outcome).increment(1);
 }
 
-/// Events between two notes: so many may be sent twice.
+/// Maximum number of events between two commits of the cursor, and therefore of duplicates after a
+/// crash.
 const BATCH: usize = 256;
 
 const MAX_BACKOFF_PERIODS: u32 = 30;
 
-/// So soon an Alertmanager that has restarted knows all again.
+/// Interval at which all active alarms are sent again, in case an Alertmanager has restarted.
 const REFRESH_PERIODS: u32 = 30;

@@ -1,4 +1,4 @@
-//! The reporter: keeps ready what only this node can see, and shows the alarms as metrics.
+//! Keeps this node's alarm report up to date, and exports the active alarms as metrics.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,16 +29,17 @@ pub(super) async fn run(api: Arc<NodeApi>, certificates: Vec<(PathBuf, Tls)>) {
         let is_late = in_time.is_err();
         api.peer_service.alarm_report.send_replace(in_time.unwrap_or_default());
         if is_late {
-            // A disk that hangs is asked once.
+            // Wait for the pending read, so that reads do not pile up on a hung disk.
             report.await;
         }
     }
 }
 
-/// `None`: the state cannot be read, and the leader is to take nothing for well.
+/// Builds the report. Returns `None` if the state cannot be read, so that the leader treats this
+/// node's conditions as unknown.
 async fn report(api: &NodeApi, vitals: &NodeVitals) -> Option<NodeReport> {
     let table = api.alarms().await.ok()?;
-    show(&table);
+    export_metrics(&table);
     let trunks = api.trunks().await.ok()?;
     Some(NodeReport::new((&api.facts_without_calls(), &api.local()), vitals, &trunks, &table))
 }
@@ -49,7 +50,7 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         .iter()
         .flat_map(|(path, tls)| tls.certificates().into_iter().map(move |facts| (path.clone(), facts)));
     let all = of_sip.chain(others);
-    let in_force = api.config.borrow().version;
+    let active_version = api.config.borrow().version;
     NodeVitals {
         now: api.clock.now(),
         certificates: all
@@ -63,11 +64,11 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
             .breakaways()
             .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
-        is_config_behind: api.state.config().is_some_and(|newest| newest.version > in_force),
+        is_config_behind: api.state.config().is_some_and(|newest| newest.version > active_version),
     }
 }
 
-fn show(table: &AlarmTable) {
+fn export_metrics(table: &AlarmTable) {
     for kind in AlarmKind::ALL {
         let (kind, severity) = (kind.as_str(), kind.severity().as_str());
         let keys = table.active.iter().map(|alarm| &alarm.finding.key);
@@ -81,5 +82,5 @@ fn show(table: &AlarmTable) {
     holdline_metrics::alarm_events_dropped_total().absolute(cursors.map(|it| it.dropped).sum());
 }
 
-/// An older report is withdrawn.
+/// If building a report takes longer than this, the previous one is withdrawn.
 const STALE_AFTER: Duration = Duration::from_secs(5);

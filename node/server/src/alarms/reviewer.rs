@@ -1,4 +1,4 @@
-//! The reviewer: while this node leads it observes the cluster, and proposes that alarms begin and end.
+//! Observes the cluster while this node is the leader, and proposes to raise and clear alarms.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(super) async fn run(api: Arc<NodeApi>, sender: Arc<dyn AlarmSender>) {
     }
 }
 
-/// Nothing in memory outlives the term.
+/// Runs for one leadership term. No in-memory state outlives the term.
 async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
     let mut hysteresis = Hysteresis::default();
     let mut notifier = Notifier::new(Arc::clone(api), Arc::clone(sender), term);
@@ -35,12 +35,12 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
         let Ok(table) = api.alarms().await else { return };
         let active = Arc::clone(&api.config.borrow());
         let config = &active.shared.alarms;
-        notifier.tend(&config.receivers, &table);
-        let mut seen = observe(api, &table).await;
-        notifier.observe(&mut seen);
-        let review = hysteresis.review(api.clock.now(), &seen, &table, config);
-        holdline_metrics::alarms_suppressed().set(hysteresis.without_room() as f64);
-        // A leader that is cut off finds all others down: so it asks the majority after it has looked.
+        notifier.poll(&config.receivers, &table);
+        let mut observation = observe(api, &table).await;
+        notifier.observe(&mut observation);
+        let review = hysteresis.review(api.clock.now(), &observation, &table, config);
+        holdline_metrics::alarms_suppressed().set(hysteresis.suppressed() as f64);
+        // A partitioned leader sees all other nodes as down, so confirm leadership after observing.
         if let Some(mut review) = review
             && still_leads(api, term).await
         {
@@ -58,39 +58,40 @@ async fn lead(api: &Arc<NodeApi>, sender: &Arc<dyn AlarmSender>, term: u64) {
 async fn observe(api: &NodeApi, table: &AlarmTable) -> Observation {
     let facts = api.facts_without_calls();
     let alive = facts.members.iter().filter(|member| member.alive).map(|member| member.node);
-    let asked: Vec<_> = alive.map(|node| report_of(api, node)).collect();
-    let reports: BTreeMap<_, _> = join_all(asked).await.into_iter().flatten().collect();
-    let mut seen = Observation::of_cluster(&facts, &reports, table);
-    // It could only be committed when it is no longer true. Until then the spare is not back.
-    if seen.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
-        seen = Observation { found: Vec::new(), unknown: vec![Default::default()] };
+    let requests: Vec<_> = alive.map(|node| report_of(api, node)).collect();
+    let reports: BTreeMap<_, _> = join_all(requests).await.into_iter().flatten().collect();
+    let mut observation = Observation::of_cluster(&facts, &reports, table);
+    // `no_quorum` could be committed only once it is no longer true. While it holds, all other
+    // conditions are unknown.
+    if observation.found.iter().any(|it| it.key.kind == AlarmKind::NoQuorum.as_str()) {
+        observation = Observation { found: Vec::new(), unknown: vec![Default::default()] };
     }
-    seen
+    observation
 }
 
 async fn report_of(api: &NodeApi, node: NodeId) -> Option<(NodeId, NodeReport)> {
     if node == api.me {
         return Some((node, api.alarm_report()?));
     }
-    let asked = api.forwarder.query(node, Bytes::from_static(REPORT_QUESTION));
-    let answer = tokio::time::timeout(REPORT_WITHIN, asked).await.ok()?.ok()?;
-    Some((node, serde_json::from_slice(&answer).ok()?))
+    let request = api.forwarder.query(node, Bytes::from_static(REPORT_QUESTION));
+    let response = tokio::time::timeout(REPORT_WITHIN, request).await.ok()?.ok()?;
+    Some((node, serde_json::from_slice(&response).ok()?))
 }
 
-/// What is not committed is decided anew in the next round.
+/// Proposes a review. If it is not committed, the next round decides again.
 async fn propose(api: &NodeApi, review: AlarmReview) {
     if api.change_alarms(AlarmCommand::Review(review.clone())).await.is_err() {
         return;
     }
     for Finding { key: AlarmKey { kind, subject }, severity, cause, next_step } in review.begin {
         let severity = severity.as_str();
-        warn!(event = "alarm.raised", kind, subject, severity, cause, next_step, "an alarm began");
+        warn!(event = "alarm.raised", kind, subject, severity, cause, next_step, "alarm raised");
     }
     for AlarmKey { kind, subject } in review.end {
-        info!(event = "alarm.cleared", kind, subject, "an alarm ended");
+        info!(event = "alarm.cleared", kind, subject, "alarm cleared");
     }
 }
 
 
-/// A node that is slower is not known in this round.
+/// The conditions of a node that responds more slowly are unknown for that round.
 const REPORT_WITHIN: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The fold of call detail records on a node: what to read next, and when to checkpoint. All of it blocks.
+//! Feeds this node's CDRs into the rollups, and schedules checkpoints. All functions here block.
 
 use std::collections::BTreeSet;
 
@@ -8,23 +8,25 @@ use holdline_stats::{
 };
 use holdline_storage::{RollupTable, StateError, StateReader};
 
-use super::lot::FigureLot;
-use super::meters::FigureMeters;
+use super::batch::StatsBatch;
+use super::meters::StatsMeters;
 use crate::clock::Clock;
 
-/// The rollups, and the calls that were up when they were last brought up to date.
+/// The rollups, and the calls that were active at their last update.
 #[derive(Debug)]
 pub(super) struct CdrFold {
     state: StateReader,
     clock: Clock,
     rollups: Rollups<DiskRollups>,
-    meters: FigureMeters,
+    meters: StatsMeters,
     live: Vec<Seizure>,
     read_at: Millis,
-    /// Until when, by [`Clock::elapsed_ms`], nothing is read anew: many calls take long to copy.
+    /// No new batch is read before this [`Clock::elapsed_ms`], because copying many active calls is
+    /// slow.
     fresh_until_ms: u64,
     is_behind: bool,
-    /// The first record since the last checkpoint, when it was counted, and how many there are.
+    /// The first CDR since the last checkpoint, the time at which it was counted, and the number of
+    /// CDRs since.
     unsaved: Option<(CdrId, u64, usize)>,
 }
 
@@ -32,7 +34,7 @@ impl CdrFold {
     pub(super) fn open(state: StateReader, clock: Clock) -> Result<Self, StateError> {
         Ok(Self {
             rollups: Rollups::open(DiskRollups(state.rollups()))?,
-            meters: FigureMeters::default(),
+            meters: StatsMeters::default(),
             live: Vec::new(),
             read_at: clock.now(),
             fresh_until_ms: 0,
@@ -56,55 +58,58 @@ impl CdrFold {
         self.rollups.is_saving()
     }
 
-    /// The next sync of the Raft log pays for what is written, so it is little at a time.
+    /// Writes a small part of the checkpoint. A large write would slow down the next sync of the
+    /// Raft log.
     pub(super) fn save_some(&mut self) -> Result<(), StateError> {
         self.rollups.save_some(self.clock.for_removal(), SAVED_AT_ONCE)
     }
 
-    /// What is to be counted next. A question gets the calls that are up, and does not hasten catching up.
-    pub(super) fn fetch(&self, is_asked: bool) -> Result<Option<FigureLot>, StateError> {
+    /// Reads the next batch, unless the last one is still fresh. A query also reads the active
+    /// calls, but does not speed up catching up.
+    pub(super) fn fetch(&self, is_query: bool) -> Result<Option<StatsBatch>, StateError> {
         if self.clock.elapsed_ms() < self.fresh_until_ms {
             return Ok(None);
         }
-        let mut lot = FigureLot { has_more: true, ..FigureLot::default() };
-        if is_asked {
-            lot.read_calls(&self.state)?;
+        let mut batch = StatsBatch { has_more: true, ..StatsBatch::default() };
+        if is_query {
+            batch.read_calls(&self.state)?;
         }
-        // Records that are lacking are fetched first.
-        if !self.is_behind || (!is_asked && self.state.cdr_gaps().is_empty()) {
-            let limit = if self.is_behind { LOT } else { BEHIND_FROM };
-            lot.read_records(&self.state, self.rollups.progress().cursor, limit)?;
+        // Catching up pauses while CDRs are missing, until they have been fetched from other nodes.
+        if !self.is_behind || (!is_query && self.state.cdr_gaps().is_empty()) {
+            let limit = if self.is_behind { BATCH } else { BEHIND_FROM };
+            batch.read_records(&self.state, self.rollups.progress().cursor, limit)?;
         }
-        Ok(Some(FigureLot { at: self.clock.now(), ..lot }))
+        Ok(Some(StatsBatch { at: self.clock.now(), ..batch }))
     }
 
-    pub(super) fn count(&mut self, lot: FigureLot) -> Result<(), StateError> {
+    pub(super) fn count(&mut self, batch: StatsBatch) -> Result<(), StateError> {
         let (now, elapsed_ms) = (self.clock.for_removal(), self.clock.elapsed_ms());
-        if let Some(last) = lot.purged {
-            self.rollups.pass_over(last, lot.cdrs.first().map_or(lot.at, |cdr| cdr.ended_at));
+        if let Some(last) = batch.purged {
+            self.rollups.skip_purged(last, batch.cdrs.first().map_or(batch.at, |cdr| cdr.ended_at));
         }
-        for cdr in &lot.cdrs {
+        for cdr in &batch.cdrs {
             let seizures = self.rollups.fold(now, cdr)?;
             self.unsaved.get_or_insert((cdr.id, elapsed_ms, 0)).2 += 1;
-            // What is caught up with would look like a flood of calls.
-            if lot.at.since(cdr.ended_at) <= elapsed_ms.min(METERED_WITHIN_MS) {
+            // Old CDRs are kept out of the metrics, where catching up would look like a burst of
+            // calls.
+            if batch.at.since(cdr.ended_at) <= elapsed_ms.min(METERED_WITHIN_MS) {
                 seizures.iter().for_each(|seizure| self.meters.count(seizure));
             }
         }
-        holdline_metrics::stats_cdrs_processed_total().increment(lot.cdrs.len() as u64);
-        let ended: BTreeSet<_> = lot.cdrs.iter().map(|cdr| cdr.call).collect();
-        let up = lot.up.iter().filter(|(call, _)| !ended.contains(call));
+        holdline_metrics::stats_cdrs_processed_total().increment(batch.cdrs.len() as u64);
+        let ended: BTreeSet<_> = batch.cdrs.iter().map(|cdr| cdr.call).collect();
+        let up = batch.up.iter().filter(|(call, _)| !ended.contains(call));
         self.live = up.flat_map(|(_, up)| Seizure::of_live(up)).collect();
-        let has_caught_up = self.is_behind && !lot.has_more;
-        (self.read_at, self.is_behind) = (lot.at, lot.has_more);
+        let has_caught_up = self.is_behind && !batch.has_more;
+        (self.read_at, self.is_behind) = (batch.at, batch.has_more);
         if !self.is_behind {
-            self.fresh_until_ms = elapsed_ms + (lot.up.len() as u64 / 1_000 * 50).min(5_000);
+            self.fresh_until_ms = elapsed_ms + (batch.up.len() as u64 / 1_000 * 50).min(5_000);
         }
         let is_due = self.unsaved.is_some_and(|(first, since_ms, records)| {
             has_caught_up
                 || records >= CHECKPOINT_RECORDS
                 || elapsed_ms >= since_ms + CHECKPOINT_MS
-                // What is purged cannot be counted again after a crash.
+                // A purged CDR cannot be counted again after a crash.
                 || first < self.state.cdr_keeping().floor
         });
         if is_due && self.rollups.begin_checkpoint() {
@@ -114,7 +119,7 @@ impl CdrFold {
     }
 }
 
-/// The rollups on this node's disk: a tier for each resolution, and one for the checkpoint.
+/// The rollups on this node's disk: one tier per resolution, and one for the checkpoint.
 #[derive(Debug)]
 pub(crate) struct DiskRollups(RollupTable);
 
@@ -122,7 +127,7 @@ impl RollupStore for DiskRollups {
     type Error = StateError;
 
     fn read(&self, resolution: Resolution, at: Millis) -> Result<Option<Rollup>, StateError> {
-        or_instead(self.0.read(resolution as u8, at), Rollup::unreadable)
+        or_fallback(self.0.read(resolution as u8, at), Rollup::unreadable)
     }
 
     fn write(
@@ -139,7 +144,7 @@ impl RollupStore for DiskRollups {
     }
 
     fn progress(&self) -> Result<FoldProgress, StateError> {
-        Ok(or_instead(self.0.read(FoldProgress::TIER, Millis(0)), FoldProgress::default)?
+        Ok(or_fallback(self.0.read(FoldProgress::TIER, Millis(0)), FoldProgress::default)?
             .unwrap_or_default())
     }
 
@@ -148,33 +153,36 @@ impl RollupStore for DiskRollups {
     }
 }
 
-/// What this node last found broken away: an outage may be older than the process.
-pub(super) fn known_breakaways(state: &StateReader) -> Result<Vec<Breakaway>, StateError> {
-    Ok(or_instead(state.rollups().read(BREAKAWAY_TIER, Millis(0)), Vec::new)?.unwrap_or_default())
+/// Reads the anomalies that this node found last. They are stored because an outage may predate the
+/// process.
+pub(super) fn read_anomalies(state: &StateReader) -> Result<Vec<Breakaway>, StateError> {
+    Ok(or_fallback(state.rollups().read(ANOMALY_TIER, Millis(0)), Vec::new)?.unwrap_or_default())
 }
 
-pub(super) fn keep_breakaways(state: &StateReader, all: &[Breakaway]) -> Result<(), StateError> {
-    state.rollups().write(BREAKAWAY_TIER, Millis(0), &all)
+pub(super) fn write_anomalies(state: &StateReader, all: &[Breakaway]) -> Result<(), StateError> {
+    state.rollups().write(ANOMALY_TIER, Millis(0), &all)
 }
 
-/// What another version of the program wrote must not end the counting.
-fn or_instead<T>(
+/// Substitutes a value for a record that cannot be decoded, so that data from another version does
+/// not stop the statistics.
+fn or_fallback<T>(
     read: Result<Option<T>, StateError>,
-    instead: fn() -> T,
+    fallback: fn() -> T,
 ) -> Result<Option<T>, StateError> {
-    if let Err(StateError::Corrupt { .. }) = read { Ok(Some(instead())) } else { read }
+    if let Err(StateError::Corrupt { .. }) = read { Ok(Some(fallback())) } else { read }
 }
 
-const BREAKAWAY_TIER: u8 = FoldProgress::TIER + 1;
+const ANOMALY_TIER: u8 = FoldProgress::TIER + 1;
 
-/// Entries of rollups, of some 100 bytes each.
+/// Rollup entries written per step of a checkpoint, at about 100 bytes each.
 const SAVED_AT_ONCE: usize = 2_000;
 
-/// With more records to count than this a node is catching up, a [`LOT`] at a time.
+/// With a larger backlog of CDRs, the node is catching up and reads one [`BATCH`] at a time.
 const BEHIND_FROM: usize = 16_000;
-const LOT: usize = 2_000;
+const BATCH: usize = 2_000;
 
-/// A restart counts again what came in so long, or so many records, at most.
+/// Maximum time and number of CDRs between checkpoints, which bounds the work repeated after a
+/// restart.
 const CHECKPOINT_MS: u64 = 300_000;
 const CHECKPOINT_RECORDS: usize = 300_000;
 

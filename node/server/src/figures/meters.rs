@@ -1,4 +1,4 @@
-//! The figures as metrics: every call of the cluster, counted when it has ended.
+//! Exports the call statistics as metrics. Every call in the cluster is counted when it ends.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,14 @@ use holdline_model::Name;
 use holdline_stats::{Dimension, OTHER, Seizure, SeizureOutcome};
 use holdline_metrics::{Counter, Histogram};
 
-/// The series of each dimension. Peers choose statuses and destinations, so their number is bounded.
+/// The metric series of each dimension. Peers control status codes and destinations, so the number
+/// of series is limited.
 #[derive(Debug, Default)]
-pub(super) struct FigureMeters(BTreeMap<Dimension, BTreeMap<Name, NamedSeries>>);
+pub(super) struct StatsMeters(BTreeMap<Dimension, BTreeMap<Name, NamedSeries>>);
 
 type NamedSeries = BTreeMap<SeriesKey, SeriesMeters>;
 
-/// The status, or its first digit.
+/// The status code (or only its first digit), and the outcome.
 type SeriesKey = (u16, SeizureOutcome);
 
 #[derive(Debug)]
@@ -25,21 +26,19 @@ struct SeriesMeters {
     pdd: Histogram,
 }
 
-impl FigureMeters {
+impl StatsMeters {
     pub(super) fn count(&mut self, seizure: &Seizure) {
         let Some((status, outcome)) = seizure.status.zip(seizure.outcome()) else { return };
         let status = if STATUSES.contains(&status) { status } else { status / 100 };
         for (by, name) in seizure.subject.counts_in() {
             let known = self.0.entry(by).or_default();
-            let has_room = known.len() < MAX_NAMES || known.contains_key(name);
-            let name = if has_room { name.clone() } else { OTHER.into() };
+            let has_capacity = known.len() < MAX_NAMES || known.contains_key(name);
+            let name = if has_capacity { name.clone() } else { OTHER.into() };
             let series = known.entry(name.clone()).or_default().entry((status, outcome));
             let meters = series.or_insert_with(|| SeriesMeters::new(by, &name, (status, outcome)));
             meters.attempts.increment(1);
             meters.completed.increment(seizure.is_completed.into());
-            let talk_ms = meters.talk_remainder_ms.saturating_add(seizure.duration_ms.unwrap_or(0));
-            meters.talk.increment(talk_ms / 1_000);
-            meters.talk_remainder_ms = talk_ms % 1_000;
+            meters.add_talk(seizure.duration_ms.unwrap_or(0));
             if let Some(ms) = seizure.pdd_ms {
                 meters.pdd.record(f64::from(ms) / 1_000.0);
             }
@@ -63,11 +62,35 @@ impl SeriesMeters {
             },
         }
     }
+
+    fn add_talk(&mut self, ms: u64) {
+        let ms = self.talk_remainder_ms.saturating_add(ms);
+        self.talk.increment(ms / 1_000);
+        self.talk_remainder_ms = ms % 1_000;
+    }
 }
 
-/// Any other counts as its class: `4xx`.
+/// Status codes that have their own series. Any other is counted under its class, such as `4xx`.
 const STATUSES: [u16; 17] =
     [200, 403, 404, 408, 410, 480, 484, 486, 487, 488, 500, 502, 503, 504, 600, 603, 604];
 
-/// Further names of a dimension stand under [`OTHER`].
+/// Maximum number of values per dimension. Further values are counted under [`OTHER`].
 const MAX_NAMES: usize = 1_024;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+
+    #[test]
+    fn fractions_of_a_second_add_up_in_the_talk_time() {
+        let seconds = Arc::new(AtomicU64::new(0));
+        let key = (200, SeizureOutcome::Answered);
+        let mut meters = SeriesMeters::new(Dimension::Trunk, &"carrier-a".into(), key);
+        meters.talk = Counter::from_arc(Arc::clone(&seconds));
+        (0..5).for_each(|_| meters.add_talk(1_700));
+        assert_eq!(seconds.load(Ordering::Relaxed), 8);
+    }
+}

@@ -1,11 +1,10 @@
-//! Figures of calls: the task that folds this node's call detail records into rollups, and reads of them.
+//! Call statistics: the task that aggregates this node's CDRs into rollups, and queries on them.
 //!
-//! Fetching ([`lot`]) and checkpoints share locks with commits, and run on an ordinary thread.
-//! Counting and answering happen on one
-//! that yields to all others, one piece of work at a time.
+//! Reading a [`batch`] and writing checkpoints share locks with commits, so they run at normal
+//! priority. Counting and queries run one at a time on a low-priority thread.
 
 mod fold;
-mod lot;
+mod batch;
 mod meters;
 
 use std::sync::Arc;
@@ -24,16 +23,16 @@ use crate::clock::Clock;
 use crate::node_runner::NodeContext;
 use fold::{CdrFold, DiskRollups};
 
-/// A node's figures.
+/// Maintains and serves this node's call statistics.
 #[derive(Debug)]
 pub(crate) struct FigureKeeper {
     state: StateReader,
     clock: Clock,
     tasks: TaskTracker,
-    /// `None` until it is read from the disk.
+    /// `None` until the rollups have been loaded from disk.
     fold: Arc<Mutex<Option<CdrFold>>>,
-    /// Questions queue here, so that the task waits for one of them and not for all.
-    asking: Mutex<()>,
+    /// Queries queue on this lock, so that the background task waits for at most one of them.
+    query_lock: Mutex<()>,
     breakaways: watch::Sender<Option<Vec<Breakaway>>>,
     is_behind: AtomicBool,
 }
@@ -46,43 +45,45 @@ impl FigureKeeper {
         halt: &CancellationToken,
     ) -> Arc<Self> {
         let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
-        let (fold, asking, breakaways, is_behind) = Default::default();
-        let keeper = Arc::new(Self { state, clock, tasks, fold, asking, breakaways, is_behind });
+        let (fold, query_lock, breakaways, is_behind) = Default::default();
+        let keeper = Arc::new(Self { state, clock, tasks, fold, query_lock, breakaways, is_behind });
         context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&keeper).run()));
         keeper
     }
 
-    /// As last judged; `None` before that, and while records are lacking.
+    /// Returns the latest anomalies, or `None` before the first evaluation and while the node is
+    /// catching up.
     pub(crate) fn breakaways(&self) -> Option<Vec<Breakaway>> {
         self.breakaways.borrow().clone()
     }
 
-    /// Whether it is catching up with a backlog of records.
+    /// Returns whether the node is catching up with a backlog of CDRs.
     pub(crate) fn is_behind(&self) -> bool {
         self.is_behind.load(Ordering::Relaxed)
     }
 
-    /// Looks at all calls, those that are up included. Cancel-safe.
+    /// Runs `read` on the current statistics, including the active calls. Cancel-safe.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        look: impl FnOnce(Reading<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
+        read: impl FnOnce(Reading<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
-        let _turn = self.asking.lock().await;
-        self.advance(true, |fold| look(fold.reading())).await
+        let _turn = self.query_lock.lock().await;
+        self.advance(true, |fold| read(fold.reading())).await
     }
 
     async fn run(self: Arc<Self>) {
         self.clock.wait_until_set().await;
-        let (mut pause, mut judged_ms) = (FOLD_EVERY, None);
+        let (mut pause, mut evaluated_ms) = (FOLD_EVERY, None);
         loop {
             tokio::time::sleep(pause).await;
-            pause = match self.turn(&mut judged_ms).await {
+            pause = match self.turn(&mut evaluated_ms).await {
                 Ok(pause) => pause,
                 Err(ClusterApiError::Stopping) => return,
                 Err(error) => {
                     tracing::error!(event = "stats.update_failed", %error, "cannot update the statistics; retrying");
                     self.breakaways.send_replace(None);
-                    // No vote waits for figures that cannot be counted.
+                    // A learner's promotion waits for this flag, and must not be blocked by a
+                    // failure here.
                     self.is_behind.store(false, Ordering::Relaxed);
                     AFTER_FAILURE
                 }
@@ -90,28 +91,29 @@ impl FigureKeeper {
         }
     }
 
-    /// Counts a lot, and judges if that is due; how long to pause.
-    async fn turn(&self, judged_ms: &mut Option<u64>) -> Result<Duration, ClusterApiError> {
+    /// Counts one batch and detects anomalies if that is due. Returns the pause before the next
+    /// step.
+    async fn turn(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, ClusterApiError> {
         let (is_behind, is_saving) =
             self.advance(false, |fold| Ok((fold.reading().is_behind, fold.is_saving()))).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
         holdline_metrics::stats_catching_up().set(u8::from(is_behind));
         if is_behind {
             self.breakaways.send_replace(None);
-            return Ok(BETWEEN_LOTS);
+            return Ok(BETWEEN_BATCHES);
         }
         let now_ms = self.clock.elapsed_ms();
-        if judged_ms.is_none_or(|then| now_ms >= then + JUDGE_EVERY_MS) {
-            self.judge().await?;
-            *judged_ms = Some(now_ms);
+        if evaluated_ms.is_none_or(|then| now_ms >= then + EVALUATE_EVERY_MS) {
+            self.detect_anomalies().await?;
+            *evaluated_ms = Some(now_ms);
         }
-        Ok(if is_saving { BETWEEN_LOTS } else { FOLD_EVERY })
+        Ok(if is_saving { BETWEEN_BATCHES } else { FOLD_EVERY })
     }
 
-    async fn judge(&self) -> Result<(), ClusterApiError> {
+    async fn detect_anomalies(&self) -> Result<(), ClusterApiError> {
         let state = self.state.clone();
         let compared = self.advance(true, move |fold| {
-            let known = fold::known_breakaways(&state)?;
+            let known = fold::read_anomalies(&state)?;
             Ok((fold.reading().compare(RECENT_MS, None, &known)?, known))
         });
         let (found, known) = compared.await?;
@@ -122,49 +124,49 @@ impl FigureKeeper {
         holdline_metrics::stats_anomalies().set(found.len() as f64);
         self.breakaways.send_replace(Some(found.clone()));
         if found != known {
-            told(offload(&self.tasks, move || fold::keep_breakaways(&state, &found)).await)?;
+            to_api_result(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
         }
         Ok(())
     }
 
     async fn advance<T: Send + 'static>(
         &self,
-        is_asked: bool,
-        look: impl FnOnce(&CdrFold) -> Result<T, StateError> + Send + 'static,
+        is_query: bool,
+        read: impl FnOnce(&CdrFold) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
         let mut turn = Arc::clone(&self.fold).lock_owned().await;
         let (state, clock) = (self.state.clone(), self.clock.clone());
         let fetched = offload(&self.tasks, move || {
             let fold = turn.take().map_or_else(|| CdrFold::open(state, clock), Ok)?;
-            let lot = turn.insert(fold).fetch(is_asked)?;
-            Ok((turn, lot))
+            let batch = turn.insert(fold).fetch(is_query)?;
+            Ok((turn, batch))
         });
-        let (mut turn, lot) = told(fetched.await)?;
-        let looked = low_priority(&self.tasks, move || {
-            let fold = turn.as_mut().expect("it was opened under the same lock");
-            lot.map_or(Ok(()), |lot| fold.count(lot))?;
-            let seen = look(fold)?;
-            Ok((turn, seen))
+        let (mut turn, batch) = to_api_result(fetched.await)?;
+        let counted = low_priority(&self.tasks, move || {
+            let fold = turn.as_mut().expect("the rollups were opened under the same lock");
+            batch.map_or(Ok(()), |batch| fold.count(batch))?;
+            let output = read(fold)?;
+            Ok((turn, output))
         });
-        let (mut turn, seen) = told(looked.await)?;
+        let (mut turn, output) = to_api_result(counted.await)?;
         if turn.as_ref().is_some_and(CdrFold::is_saving) {
-            told(
+            to_api_result(
                 offload(&self.tasks, move || turn.as_mut().map_or(Ok(()), CdrFold::save_some))
                     .await,
             )?;
         }
-        Ok(seen)
+        Ok(output)
     }
 }
 
-fn told<T, E>(done: Result<Result<T, StateError>, E>) -> Result<T, ClusterApiError> {
+fn to_api_result<T, E>(done: Result<Result<T, StateError>, E>) -> Result<T, ClusterApiError> {
     done.map_err(|_| ClusterApiError::Stopping)?
         .map_err(|error| ClusterApiError::Unreadable(Box::new(error)))
 }
 
 const FOLD_EVERY: Duration = Duration::from_secs(2);
-const JUDGE_EVERY_MS: u64 = 30_000;
+const EVALUATE_EVERY_MS: u64 = 30_000;
 const AFTER_FAILURE: Duration = Duration::from_secs(60);
 
-/// The pace of catching up: 20,000 records a second at most.
-const BETWEEN_LOTS: Duration = Duration::from_millis(100);
+/// Limits catching up to 20,000 CDRs per second.
+const BETWEEN_BATCHES: Duration = Duration::from_millis(100);

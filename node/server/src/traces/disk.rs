@@ -31,7 +31,7 @@ impl RingThread {
     pub(super) fn start(ring: TraceReader, loss: Arc<UnwrittenLoss>) -> Self {
         let (jobs, queued) = mpsc::sync_channel(QUEUE);
         let lost = Arc::clone(&loss);
-        let work = move || match TraceWriter::open(&ring.folder, ring.keys) {
+        let work = move || match TraceWriter::open(&ring.directory, ring.keys) {
             Ok(writer) => run(writer, &queued, &lost),
             Err(error) => unavailable(&error),
         };
@@ -59,7 +59,7 @@ fn run(mut writer: TraceWriter, jobs: &mpsc::Receiver<RingJob>, loss: &Unwritten
     let mut has_warned = false;
     for job in jobs {
         let done = match job {
-            RingJob::Bound { bytes, oldest } => writer.bound(bytes, oldest),
+            RingJob::Bound { bytes, oldest } => writer.set_limits(bytes, oldest),
             RingJob::Write(now, batch) => {
                 write(&mut writer, now, &batch, loss).map(|()| has_warned = false)
             }

@@ -27,7 +27,7 @@ use holdline_model::Millis;
 use holdline_storage::StateReader;
 use holdline_storage::seal::SealKey;
 use holdline_trace::{
-    NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceQuestion, TraceReader,
+    NodeTraces, Observation, TraceKeys, TraceLoss, TraceOptions, TraceRequest, TraceReader,
     count_dropped,
 };
 use parking_lot::Mutex;
@@ -79,9 +79,9 @@ impl Traces {
         stop: &CancellationToken,
     ) -> Arc<Self> {
         let (flush, flushes) = mpsc::channel(READERS);
-        let folder = context.config.node.data_dir.join("traces");
+        let directory = context.config.node.data_dir.join("traces");
         let traces = Arc::new(Self {
-            reader: TraceReader { folder, keys: keys(&context.config) },
+            reader: TraceReader { directory, keys: keys(&context.config) },
             fill,
             state,
             config: config.subscribe(),
@@ -99,7 +99,7 @@ impl Traces {
     }
 
     /// What this node has, all that it has observed by now included. Cancel-safe.
-    pub(crate) async fn read(&self, question: TraceQuestion) -> io::Result<NodeTraces> {
+    pub(crate) async fn read(&self, question: TraceRequest) -> io::Result<NodeTraces> {
         if self.fill.is_none() {
             return Ok(NodeTraces::default());
         }
@@ -113,7 +113,7 @@ impl Traces {
             let (reader, oldest) = (self.reader.clone(), self.oldest(&self.options()));
             let loss = *self.loss.0.lock();
             let answer =
-                move || (reader.answer(&question, oldest, || clock.monotonic() > until), permit).0;
+                move || (reader.query(&question, oldest, || clock.monotonic() > until), permit).0;
             let mut found = holdline_raft::offload(&self.tasks, answer).await??;
             found.losses.extend(loss);
             Ok(found)
@@ -122,7 +122,7 @@ impl Traces {
     }
 
     /// The same for another node.
-    pub(crate) async fn answer(&self, question: TraceQuestion) -> Result<Bytes, QueryRejection> {
+    pub(crate) async fn answer(&self, question: TraceRequest) -> Result<Bytes, QueryRejection> {
         let answer = self.read(question).await.and_then(|found| found.encode());
         answer.map(Bytes::from).map_err(|error| QueryRejection { reason: error.to_string() })
     }
@@ -165,7 +165,7 @@ fn keys(config: &Config) -> TraceKeys {
     let root = SealKey::new(*config.cluster.key.bytes());
     let hashing = root.derive(b"holdline trace hash v1").first_chunk().copied().unwrap_or_default();
     let keys = config.storage.keys.iter().chain([&root]);
-    TraceKeys { hashing, sealing: keys.map(|key| key.derive(b"holdline trace ring v1")).collect() }
+    TraceKeys { hashing, encryption: keys.map(|key| key.derive(b"holdline trace ring v1")).collect() }
 }
 
 const QUEUE_BYTES: usize = 32 << 20;

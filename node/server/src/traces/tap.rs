@@ -9,7 +9,7 @@ use holdline_model::{
     CallChange, CallCommand, CallId, CallRecord, Epoch, Hop, Millis, Name, Reply, SlotId,
 };
 use holdline_sip::message::Method;
-use holdline_trace::{CallEnding, CallFacts, Handover, Observation, TraceEvent};
+use holdline_trace::{CallEnding, AdmittedCall, Handover, Observation, TraceEvent};
 
 use super::Traces;
 use super::failure_log::FailureLog;
@@ -82,14 +82,14 @@ impl TraceTap {
 
     pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, hop: Hop, bytes: &Bytes) {
         if let Some(cause) = self.refusal.take()
-            && let Some((trace, status)) = self.traces.reader.keys.refused_invite(hop, bytes)
+            && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(hop, bytes)
         {
             let (trunk, ending) =
-                (engine.trunk(hop), CallEnding::refused(status, cause, Name::default()));
+                (engine.trunk(hop), CallEnding::rejected(status, cause, Name::default()));
             self.failures.ended(now, trace.as_call(), trunk, &ending);
             let trunk = trunk.and_then(|name| self.config.routing.trunk(name));
             let source = trunk.map(|trunk| (trunk.name.clone(), trunk.tenant.clone()));
-            self.observe(now, || Observation::Refused(trace, Box::new(ending), source));
+            self.observe(now, || Observation::Rejected(trace, Box::new(ending), source));
         }
         self.observe(now, || Observation::Sent(hop, bytes.clone()));
     }
@@ -97,7 +97,7 @@ impl TraceTap {
     pub(crate) fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
         let (call, mut trunk) = (command.call, None);
         if let CallChange::Admit(admit) = &command.change {
-            self.observe(now, || Observation::Began(Box::new(CallFacts::new(call, admit))));
+            self.observe(now, || Observation::Began(Box::new(AdmittedCall::new(call, admit))));
             trunk = Some(admit.trunk.clone());
         }
         TappedProposal { call, change: name_of(&command.change), trunk }
@@ -113,7 +113,7 @@ impl TraceTap {
         let TappedProposal { call, change, trunk } = proposal;
         match reply {
             Reply::Refused(LimitRejection { class, status, .. }) if trunk.is_some() => {
-                let ending = CallEnding::refused(*status, "limited", class.clone());
+                let ending = CallEnding::rejected(*status, "limited", class.clone());
                 self.ended(now, call, trunk.as_ref(), ending);
             }
             Reply::Refused(LimitRejection { class, .. }) => {

@@ -1,8 +1,9 @@
-//! What breaks away, and what only seems to.
+//! Tests of anomaly detection, including false positives.
 
 use super::*;
 
-/// Ten calls a minute to each of two countries by each of two trunks: six are answered, or one where it is broken.
+/// Generates ten calls per minute to each of two countries via each of two trunks. Six of the ten
+/// are answered, or one while `is_broken`.
 fn traffic(minutes: u64, is_broken: impl Fn(u64, &str, &str) -> bool) -> Vec<Cdr> {
     let ways =
         [("+33", "carrier-a"), ("+33", "carrier-b"), ("+49", "carrier-a"), ("+49", "carrier-b")];
@@ -18,57 +19,57 @@ fn traffic(minutes: u64, is_broken: impl Fn(u64, &str, &str) -> bool) -> Vec<Cdr
     }))
 }
 
-fn told(minutes: u64, log: &[Cdr]) -> Vec<String> {
+fn anomalies_at(minutes: u64, log: &[Cdr]) -> Vec<String> {
     let found = Node::at(minutes * MINUTE, log).reading().compare(HOUR, None, &[]).unwrap();
     found.breakaways.iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn one_fault_is_named_once_by_what_it_has_hit_and_not_when_it_is_over() {
+fn a_failure_is_reported_once_for_the_affected_subject_until_it_ends() {
     let one = traffic(90, |minute, to, trunk| {
         (62..80).contains(&minute) && (to, trunk) == ("+33", "carrier-b")
     });
-    assert_eq!(told(75, &one), ["+33 by carrier-b: ASR 60 → 10 %, 503 since 14:02 UTC"]);
-    assert_eq!(told(85, &one), [""; 0]);
+    assert_eq!(anomalies_at(75, &one), ["+33 via carrier-b: ASR fell from 60% to 10% since 14:02 UTC, with more 503 responses"]);
+    assert_eq!(anomalies_at(85, &one), [""; 0]);
     let all = traffic(75, |minute, _, trunk| minute >= 62 && trunk == "carrier-b");
-    assert_eq!(told(75, &all), ["carrier-b: ASR 60 → 10 %, 503 since 14:02 UTC"]);
+    assert_eq!(anomalies_at(75, &all), ["carrier-b: ASR fell from 60% to 10% since 14:02 UTC, with more 503 responses"]);
 }
 
 #[test]
-fn an_outage_does_not_become_normal_by_lasting() {
+fn a_long_outage_does_not_become_the_baseline() {
     let log = traffic(140, |minute, _, trunk| (20..120).contains(&minute) && trunk == "carrier-b");
     let (mut node, mut known) = (Node::at(0, &log), Vec::new());
     for minute in (5..140).step_by(10) {
-        node.go_on(minute * MINUTE, &log);
+        node.advance_to(minute * MINUTE, &log);
         known = node.reading().compare(HOUR, None, &known).unwrap().breakaways;
         assert_eq!(known.len(), usize::from((20..120).contains(&minute)), "{minute}: {known:?}");
     }
 }
 
 #[test]
-fn chance_few_calls_and_a_burst_that_still_rings_are_no_breakaway() {
+fn noise_small_samples_and_a_burst_of_ringing_calls_are_not_anomalies() {
     for seed in 0..150 {
         let mut draw = rng(seed);
         let (calls, asr) = (30 + draw(200), 10 + draw(85));
         let random = (0..calls)
             .map(|_| call(draw(HOUR), "+33", &[("a", if draw(100) < asr { 200 } else { 503 })]));
-        assert_eq!(told(60, &log(random)), [""; 0], "seed {seed}");
+        assert_eq!(anomalies_at(60, &log(random)), [""; 0], "seed {seed}");
     }
     let failing = |last: u64| {
         log((0..60)
             .map(|n| call(n * MINUTE, "+33", &[("a", if n < 60 - last { 200 } else { 503 })])))
     };
-    assert_eq!((told(60, &failing(4)).len(), told(60, &failing(10)).len()), (0, 1));
+    assert_eq!((anomalies_at(60, &failing(4)).len(), anomalies_at(60, &failing(10)).len()), (0, 1));
     let burst = (0..500).map(|n| match n % 5 {
         0 | 1 => call(HOUR - 1_500, "+33", &[("carrier-a", 486)]),
         _ => call(HOUR - 500, "+33", &[("carrier-a", 200)]),
     });
-    assert_eq!(told(60, &log(burst.chain(traffic(60, |_, _, _| false)))), [""; 0]);
+    assert_eq!(anomalies_at(60, &log(burst.chain(traffic(60, |_, _, _| false)))), [""; 0]);
 }
 
 #[test]
-fn calls_that_ring_late_are_one() {
+fn an_increase_in_post_dial_delay_is_an_anomaly() {
     let slow = [("a", 0), ("a", 0), ("a", 0), ("a", 200)];
     let calls = (0..120).map(|n| call(n * 30_000, "+33", &slow[if n < 100 { 3 } else { 0 }..]));
-    assert_eq!(told(60, &log(calls)), ["+33 by a: PDD 0.1 → 3.2 s since 13:50 UTC"]);
+    assert_eq!(anomalies_at(60, &log(calls)), ["+33 via a: median PDD rose from 0.1 s to 3.2 s since 13:50 UTC"]);
 }

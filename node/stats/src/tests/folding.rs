@@ -1,4 +1,4 @@
-//! Rollups against counting call by call; crashes; bounds.
+//! Compares rollups with a brute-force count, and tests crash recovery and size limits.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn traffic(calls: u64, over_ms: u64) -> Vec<Cdr> {
 }
 
 #[test]
-fn counts_and_peaks_are_those_of_looking_at_every_second_calls_that_are_up_included() {
+fn counts_and_peaks_match_a_brute_force_count_including_active_calls() {
     let log = traffic(3_000, 4 * HOUR);
     let node = Node::at(3 * HOUR + 5 * MINUTE + 4_321, &log);
     for step in Resolution::ALL {
@@ -22,11 +22,11 @@ fn counts_and_peaks_are_those_of_looking_at_every_second_calls_that_are_up_inclu
         for row in report.rows.iter().chain([&report.total]) {
             let trunk = row.subject.value(Dimension::Trunk);
             let own = log.iter().filter(|it| trunk.is_none() || trunk == it.trunk_out.as_ref());
-            let (mut begun, mut up) = (vec![0_u32; 86_400], vec![0_u32; 86_400]);
+            let (mut started, mut up) = (vec![0_u32; 86_400], vec![0_u32; 86_400]);
             let ms = |at: Millis| at.since(Resolution::Day.floor(START)) as usize;
             let mut live = 0;
             for cdr in own.filter(|it| it.started_at <= node.now) {
-                begun[ms(cdr.started_at) / 1_000] += 1;
+                started[ms(cdr.started_at) / 1_000] += 1;
                 let end =
                     if cdr.ended_at > node.now { node.now.plus_ms(1_000) } else { cdr.ended_at };
                 (ms(cdr.started_at).div_ceil(1_000)..ms(end).div_ceil(1_000))
@@ -34,13 +34,13 @@ fn counts_and_peaks_are_those_of_looking_at_every_second_calls_that_are_up_inclu
                 live += u64::from(cdr.ended_at > node.now);
             }
             assert!(live > 5 && !row.series.is_empty());
-            let lately: u32 = begun[ms(node.now) / 1_000 - 10..][..10].iter().sum();
-            assert_eq!((row.calls_now, row.cps_now), (live, Some(f64::from(lately) / 10.0)));
+            let recent_seconds: u32 = started[ms(node.now) / 1_000 - 10..][..10].iter().sum();
+            assert_eq!((row.calls_now, row.cps_now), (live, Some(f64::from(recent_seconds) / 10.0)));
             for (at, Figures { tally, peak }) in &row.series {
-                let [begun, up] = [&begun, &up]
+                let [started, up] = [&started, &up]
                     .map(|all| all[ms(*at) / 1_000..][..step.ms() as usize / 1_000].iter());
-                assert_eq!(tally.attempts() + tally.pending, u64::from(begun.clone().sum::<u32>()));
-                let expected = Peak { cps: *begun.max().unwrap(), calls: *up.max().unwrap() };
+                assert_eq!(tally.attempts() + tally.pending, u64::from(started.clone().sum::<u32>()));
+                let expected = Peak { cps: *started.max().unwrap(), calls: *up.max().unwrap() };
                 assert_eq!(*peak, Some(expected), "{} at {at} by {step:?}", row.subject);
             }
         }
@@ -49,7 +49,7 @@ fn counts_and_peaks_are_those_of_looking_at_every_second_calls_that_are_up_inclu
 }
 
 #[test]
-fn a_node_that_crashes_anywhere_comes_to_the_same_rollups_and_old_minutes_go() {
+fn crashes_do_not_change_the_rollups_and_expired_minutes_are_removed() {
     let log = traffic(1_000, 30 * HOUR);
     let mut steady = Node::at(31 * HOUR, &log);
     let now = steady.now;
@@ -75,7 +75,7 @@ fn a_node_that_crashes_anywhere_comes_to_the_same_rollups_and_old_minutes_go() {
 }
 
 #[test]
-fn whatever_is_dialled_by_however_many_a_rollup_is_bounded_and_its_sums_are_exact() {
+fn a_rollup_stays_bounded_with_exact_totals_under_high_cardinality() {
     let mut draw = rng(1);
     let calls = (0..5_000).map(|n| Cdr {
         tenant: format!("t{n}").into(),

@@ -1,4 +1,4 @@
-//! Records in, figures out.
+//! Test fixtures that turn CDRs into statistics.
 
 mod breakaways;
 mod counting;
@@ -17,7 +17,8 @@ const START: Millis = Millis(1_795_392_000_000 + 13 * HOUR);
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 
-/// A call that tries trunks for a second each. 0 is silence; 200 and 487 ring after 100 ms; an answer lasts a minute.
+/// Builds the CDR of a call that tries each trunk for one second. Status 0 means no response. With
+/// 200 and 487 the trunk rings after 100 ms. An answered call lasts one minute.
 fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
     let attempts = tried.iter().zip(0_u32..).map(|(&(trunk, status), n)| TrunkAttempt {
         target: n as u16,
@@ -56,7 +57,7 @@ fn call(after_ms: u64, number: &str, tried: &[(&str, u16)]) -> Cdr {
     }
 }
 
-/// In the order in which they end, with ids.
+/// Sorts CDRs by end time and assigns their IDs.
 fn log(calls: impl IntoIterator<Item = Cdr>) -> Vec<Cdr> {
     let mut log: Vec<_> = calls.into_iter().collect();
     log.sort_by_key(|cdr| cdr.ended_at);
@@ -64,7 +65,8 @@ fn log(calls: impl IntoIterator<Item = Cdr>) -> Vec<Cdr> {
     log
 }
 
-/// A node at a moment: later calls have not begun, and some have not ended.
+/// A node's statistics at one point in time, when some calls have not started and others are still
+/// active.
 struct Node {
     rollups: Rollups<MemoryRollups>,
     live: Vec<Seizure>,
@@ -75,11 +77,11 @@ impl Node {
     fn at(after_ms: u64, log: &[Cdr]) -> Self {
         let rollups = Rollups::open(MemoryRollups::default()).unwrap();
         let mut node = Self { rollups, live: Vec::new(), now: START };
-        node.go_on(after_ms, log);
+        node.advance_to(after_ms, log);
         node
     }
 
-    fn go_on(&mut self, after_ms: u64, log: &[Cdr]) {
+    fn advance_to(&mut self, after_ms: u64, log: &[Cdr]) {
         let (now, cursor) = (START.plus_ms(after_ms), self.rollups.progress().cursor);
         (self.now, self.live) = (now, Vec::new());
         for cdr in log.iter().filter(|it| Some(it.id) > cursor && it.started_at <= now) {
@@ -87,7 +89,7 @@ impl Node {
                 self.rollups.fold(now, cdr).unwrap();
                 continue;
             }
-            for mut seizure in Seizure::of_record(cdr) {
+            for mut seizure in Seizure::from_cdr(cdr) {
                 (seizure.ended_at, seizure.duration_ms) = (None, None);
                 seizure.status = cdr.answered_at.filter(|at| *at <= now).map(|_| 200);
                 self.live.push(seizure);
@@ -108,7 +110,7 @@ fn by(dimensions: &[Dimension]) -> StatsQuery {
     StatsQuery { from: Some(START), by: dimensions.to_vec(), limit: 1_000, ..StatsQuery::default() }
 }
 
-/// Returns a seeded generator of numbers below a given bound.
+/// Returns a deterministic generator of numbers below a given bound.
 fn rng(seed: u64) -> impl FnMut(u64) -> u64 {
     let mut rng = SplitMix64::seed_from_u64(seed);
     move |bound| rng.random_range(0..bound)

@@ -1,4 +1,5 @@
-//! The rules and dashboards in `deploy/` against the list: they name no metric and no label that is not there.
+//! Checks that the Prometheus rules and Grafana dashboards in `deploy/` use only declared metrics
+//! and labels.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use super::all_metrics;
 
-/// Labels, by the name of a series.
+/// Maps each series name to its labels.
 type SeriesLabels = BTreeMap<String, BTreeSet<String>>;
 
 fn deploy(path: &str) -> PathBuf {
@@ -28,7 +29,8 @@ fn scraped() -> SeriesLabels {
     series.chain([("up".to_owned(), Vec::new())]).map(|(name, own)| (name, whole(own))).collect()
 }
 
-/// The labels of the series in a query; or a word that is neither of these, nor PromQL.
+/// Returns the labels of all series in a query, or the first word that is not a known series, label
+/// or PromQL keyword.
 fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String> {
     const PROMQL: &str = "absent and by ceil count histogram_quantile increase label_values max min on or rate \
         sum topk unless vector without";
@@ -45,7 +47,7 @@ fn labels(query: &str, known: &SeriesLabels) -> Result<BTreeSet<String>, String>
 }
 
 #[test]
-fn rules_and_dashboards_name_what_there_is() {
+fn rules_and_dashboards_use_only_declared_metrics_and_labels() {
     let read = |path| std::fs::read_to_string(path).unwrap();
     let (rules, tests) =
         (read(deploy("prometheus/rules.yml")), read(deploy("prometheus/rules_test.yml")));

@@ -1,6 +1,6 @@
-//! The ladder: what all nodes have of one trace, in order of time and in words.
+//! Builds a ladder diagram by merging all nodes' entries of one trace in time order.
 //!
-//! Invariant: no text of it holds a character that steers a terminal.
+//! Invariant: no text in a ladder contains terminal control characters.
 
 pub(crate) mod parts;
 mod verdict;
@@ -17,64 +17,64 @@ use crate::{
     TraceEntry, TraceEvent,
 };
 
-/// One call, ready to be drawn.
+/// The ladder diagram of one call, ready to be rendered.
 #[derive(Clone, Debug)]
 pub struct Ladder {
-    /// Which; as it came from the network.
+    /// The call's summary. Its text comes from the network and is not escaped.
     pub call: CallSummary,
-    /// The caller, the nodes, the callees.
+    /// The columns: the caller, then the nodes, then the callees.
     pub participants: Vec<Participant>,
-    /// In order.
+    /// In time order.
     pub rows: Vec<LadderRow>,
-    /// `None` while it is up.
+    /// `None` while the call is active.
     pub verdict: Option<TraceVerdict>,
 }
 
-/// An arrow or a note.
+/// An arrow for a SIP message, or a note.
 #[derive(Clone, Debug)]
 pub struct LadderRow {
-    /// When.
     pub at: Millis,
-    /// What it is.
     pub kind: RowKind,
-    /// The index of a participant.
+    /// Index of the participant that sent the message or made the note.
     pub from: usize,
-    /// The same, for an arrow.
+    /// Index of the recipient. `None` for a note.
     pub to: Option<usize>,
-    /// The label, or the note.
+    /// The arrow's label, or the note's text.
     pub text: String,
-    /// Of a response.
+    /// The status code, if the message is a response.
     pub status: Option<u16>,
-    /// The same message went this way before.
+    /// True if an identical message was sent on the same flow earlier.
     pub is_retransmission: bool,
-    /// As it is kept.
+    /// The message as stored, after redaction.
     pub message: Option<CapturedMessage>,
 }
 
-/// A ladder under way, and what its rows so far have told.
+/// A ladder being built, and the call's state according to the rows so far.
 #[derive(Default)]
 struct LadderBuilder<'a> {
     participants: Vec<Participant>,
     rows: Vec<LadderRow>,
-    /// Time and column of the entry at hand.
+    /// Time and node column of the current entry.
     at: Millis,
     node: usize,
     seen: HashSet<&'a CapturedMessage>,
-    /// The present ones first.
+    /// All known targets, the current ones first.
     targets: Vec<(Name, SocketAddr)>,
     limits: &'a [String],
-    /// The column of the callee that was invited or has answered last, and its last status.
+    /// The column of the callee that was invited or responded most recently, and its last status
+    /// code.
     callee: Option<usize>,
-    heard: Option<u16>,
-    /// When it was invited, as long as it is known not to have rung.
+    last_status: Option<u16>,
+    /// When that callee was invited. `None` once it rings, or if a gap could hide the ringing.
     silent_since: Option<Millis>,
-    /// How long that had lasted when the call was given up.
+    /// How long the callee had gone without ringing when the call was canceled.
     silent_ms: u64,
     ending: Option<&'a CallEnding>,
 }
 
 impl Ladder {
-    /// Of the answers to [`crate::TraceQuestion::ReadTrace`]; `None` if they hold nothing.
+    /// Builds a ladder from the responses to [`crate::TraceRequest::ReadTrace`]. Returns `None` if
+    /// they are empty.
     #[must_use]
     pub fn new(gathered: &GatheredTraces) -> Option<Self> {
         let call = gathered.summaries().into_iter().next()?;
@@ -93,14 +93,15 @@ impl Ladder {
         }
         let mut gaps = gathered.gaps();
         if gaps.is_empty() && first.at > call.started {
-            gaps.push("the call's beginning was not written, or is not kept any more".to_owned());
+            gaps.push("the start of the call is missing: it was not recorded, or has expired".to_owned());
         }
         let until = call.status.and(entries.last()).map_or(Millis(u64::MAX), |(_, it)| it.at);
         for (node, traces) in
             gathered.nodes.iter().filter(|(node, _)| call.status.is_none() || nodes.contains(node))
         {
             if traces.losses.iter().any(|it| it.from <= until && it.until >= call.started) {
-                gaps.push(format!("node {node} dropped parts of traces during this call: it was too busy, or its disk slow or full"));
+                gaps.push(format!("node {node} dropped trace entries during this call because it was busy, or \
+                 its disk was slow or full"));
             }
         }
         gaps.iter().for_each(|gap| builder.note(RowKind::Gap, gap));
@@ -109,17 +110,18 @@ impl Ladder {
             builder.node = 1 + nodes.iter().position(|it| *it == node)?;
             builder.event(node, &entry.event);
         }
-        let LadderBuilder { participants, rows, ending, heard, silent_ms, .. } = builder;
+        let LadderBuilder { participants, rows, ending, last_status, silent_ms, .. } = builder;
         Some(Self {
             call,
             participants,
             rows,
-            verdict: ending.map(|it| verdict::of(it, heard, silent_ms)),
+            verdict: ending.map(|it| verdict::of(it, last_status, silent_ms)),
         })
     }
 
-    /// For the caller's tenant: without routes and limits, and of the callee's leg, which is a carrier's or another
-    /// tenant's, only the arrows.
+    /// Restricts the ladder to what the caller's tenant may see. It removes routing and limit
+    /// decisions. The callee's leg belongs to a carrier or another tenant, so only its arrows
+    /// remain.
     #[must_use]
     pub fn for_tenant(mut self) -> Self {
         self.rows.retain(|row| row.kind != RowKind::Decision);
@@ -131,7 +133,8 @@ impl Ladder {
     }
 }
 
-/// The record's copy of the INVITE stands in only if no node has the INVITE itself.
+/// Returns all entries in time order. The record's copy of the INVITE is included only if no node
+/// traced the original.
 fn in_order(gathered: &GatheredTraces) -> Vec<(NodeId, &TraceEntry)> {
     let nodes = gathered.nodes.iter();
     let mut entries: Vec<_> =
@@ -151,11 +154,12 @@ impl<'a> LadderBuilder<'a> {
             TraceEvent::Message(message) => self.message(message),
             TraceEvent::RecoveredInvite(message) => {
                 self.message(message);
-                self.note(RowKind::Gap, "this INVITE is from the call's replicated record: its first owner's trace is missing");
+                self.note(RowKind::Gap, "this INVITE was restored from the replicated call record because the first \
+                 owner's trace is missing");
             }
             TraceEvent::Ignored(reason) => self.decision(&match &**reason {
-                "no_lease" => "not acted upon: the node has no lease".to_owned(),
-                other => format!("not acted upon: {}", other.replace('_', " ")),
+                "no_lease" => "message ignored: the node has no lease".to_owned(),
+                other => format!("message ignored: {}", other.replace('_', " ")),
             }),
             TraceEvent::Routed(route) => self.routed(route),
             TraceEvent::Committed { change, took_us } => {
@@ -172,16 +176,17 @@ impl<'a> LadderBuilder<'a> {
                 self.targets.splice(..0, target.clone());
                 self.taken_over(node, *handover);
                 if self.ending.take().is_some_and(|it| it.phase != EndingPhase::Admission) {
-                    self.decision("it had ended: the new owner repeats what may not have arrived");
+                    self.decision("the call had already ended; the new owner retransmits messages that may have been lost");
                 }
             }
             TraceEvent::AfterFailureOf(failed) => self.note(
                 RowKind::Gap,
-                &format!("node {failed} failed just before: if the INVITE went there first, it may not have written that"),
+                &format!("node {failed} failed just before this call; if it received the INVITE \
+                 first, that may not have been recorded"),
             ),
-            TraceEvent::Truncated => self.note(RowKind::Gap, "the trace is too long: no more is kept"),
-            TraceEvent::Forgotten => {
-                self.note(RowKind::Gap, &format!("node {node} had no room to hold earlier rows"));
+            TraceEvent::Truncated => self.note(RowKind::Gap, "trace truncated: maximum size reached"),
+            TraceEvent::Discarded => {
+                self.note(RowKind::Gap, &format!("node {node} discarded earlier rows because its trace buffer was full"));
             }
             TraceEvent::Ended(ending) => {
                 if self.ending.replace(ending) != Some(ending) {
@@ -202,7 +207,7 @@ impl<'a> LadderBuilder<'a> {
         self.participants[peer].address.get_or_insert_with(|| message.hop.peer.to_string());
         let is_response = !message.is_sent && status.is_some() && method == "INVITE";
         if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
-            (self.callee, self.heard) = (Some(peer), status);
+            (self.callee, self.last_status) = (Some(peer), status);
             match status {
                 None => self.silent_since = Some(self.at),
                 Some(101..=299) => self.silent_since = None,
@@ -219,7 +224,8 @@ impl<'a> LadderBuilder<'a> {
         self.rows.push(LadderRow { from, to: Some(to), status, is_retransmission, message, ..row });
     }
 
-    /// A callee may answer from another port, and have its dialog go on at another host.
+    /// Returns the column of the callee at `peer`. A callee may respond from another port or
+    /// continue its dialog from another host, so the match need not be exact.
     fn callee_at(&mut self, peer: SocketAddr) -> usize {
         let exact = self.targets.iter().find(|(_, address)| *address == peer);
         let host = || self.targets.iter().find(|(_, address)| address.ip() == peer.ip());
@@ -239,14 +245,14 @@ impl<'a> LadderBuilder<'a> {
         if route.targets.is_empty() {
             return;
         }
-        let by = match route.route.as_deref() {
+        let route_name = match route.route.as_deref() {
             Some("") => "route \"any\"".to_owned(),
             Some(name) => format!("route \"{name}\""),
-            None => "the number".to_owned(),
+            None => "the dialed number".to_owned(),
         };
-        let version = (route.version > 0).then(|| format!(" (configuration {})", route.version));
+        let version = (route.version > 0).then(|| format!(" (configuration version {})", route.version));
         self.decision(&format!(
-            "{by} leads to {}{}",
+            "{route_name} selected {}{}",
             names(&route.targets),
             version.unwrap_or_default()
         ));
@@ -255,39 +261,39 @@ impl<'a> LadderBuilder<'a> {
     fn passed(&mut self, hold_ms: u64, is_marked: bool, skipped: u16) {
         let limits = self.limits.join(", ");
         if let Some(full) = self.targets.get(..skipped.into()).filter(|it| !it.is_empty()) {
-            self.decision(&format!("passed over, with too many calls up: {}", names(full)));
+            self.decision(&format!("skipped {}: concurrent call limit reached", names(full)));
         } else if hold_ms == 0 && !is_marked && !limits.is_empty() {
-            self.decision(&format!("limits had room: {limits}"));
+            self.decision(&format!("within limits: {limits}"));
         }
         if hold_ms > 0 {
-            self.decision(&format!("held back for {hold_ms} ms by one of these limits: {limits}"));
+            self.decision(&format!("delayed for {hold_ms} ms by one of these limits: {limits}"));
         }
         if is_marked {
-            self.decision(&format!("marked as over one of these limits: {limits}"));
+            self.decision(&format!("admitted but marked for exceeding one of these limits: {limits}"));
         }
     }
 
     fn failed_over(&mut self, targets: &[(Name, SocketAddr)]) {
-        let before = match (self.callee.map(|it| &self.participants[it].name), self.heard) {
-            (Some(trunk), Some(status @ 300..)) => format!("trunk {trunk} answered {status}, "),
-            (Some(trunk), _) => format!("trunk {trunk} did not answer, "),
+        let before = match (self.callee.map(|it| &self.participants[it].name), self.last_status) {
+            (Some(trunk), Some(status @ 300..)) => format!("trunk {trunk} responded with {status}, "),
+            (Some(trunk), _) => format!("no final response from trunk {trunk}, "),
             (None, _) => String::new(),
         };
-        self.decision(&format!("{before}next is {}", names(targets)));
+        self.decision(&format!("{before}failing over to {}", names(targets)));
         self.targets.splice(..0, targets.iter().cloned());
     }
 
     fn taken_over(&mut self, node: NodeId, Handover { from, reason }: Handover) {
         let (why, is_sudden) = match reason {
             TransferReason::Failure => ("failed", true),
-            TransferReason::Restart => ("was started again", true),
-            TransferReason::Drain => ("is drained", false),
-            TransferReason::Failback | TransferReason::Formed => ("hands the slot back", false),
+            TransferReason::Restart => ("restarted", true),
+            TransferReason::Drain => ("is draining", false),
+            TransferReason::Failback | TransferReason::Formed => ("returns the slot to its preferred owner", false),
         };
         if is_sudden {
             self.note(
                 RowKind::Gap,
-                &format!("node {from} {why}: what it had not written yet is missing"),
+                &format!("node {from} {why}: trace entries that it had not yet written are missing"),
             );
         }
         self.note(
@@ -296,7 +302,7 @@ impl<'a> LadderBuilder<'a> {
         );
     }
 
-    /// What peers did is seen in their messages.
+    /// Adds a note on how the call ended, unless the peers' own messages already show it.
     fn ended(&mut self, ending: &CallEnding) {
         match (ending.phase, &*ending.cause) {
             (
@@ -304,9 +310,9 @@ impl<'a> LadderBuilder<'a> {
                 "caller_hung_up" | "callee_hung_up" | "canceled" | "busy" | "rejected"
                 | "challenged",
             ) => {}
-            (_, "limited") => self.decision(&format!("limit {} had no room", ending.detail)),
+            (_, "limited") => self.decision(&format!("limit \"{}\" reached", ending.detail)),
             (EndingPhase::Admission, cause) => {
-                self.decision(&format!("refused: {}", cause.replace('_', " ")))
+                self.decision(&format!("rejected: {}", cause.replace('_', " ")))
             }
             _ => self.decision(&ending.detail),
         }
@@ -352,7 +358,8 @@ fn names(targets: &[(Name, SocketAddr)]) -> String {
     names.join(", ")
 }
 
-/// One line of text, with `\u{1b}` for each character that steers a terminal or turns the direction of writing.
+/// Returns `text` as one line that is safe to print. Control characters and bidirectional
+/// formatting characters are escaped, for example as `\u{1b}`.
 #[must_use]
 pub fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());

@@ -1,71 +1,72 @@
-//! The parts of a ladder that the API shows as they are.
+//! The parts of a ladder that the API returns unchanged.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A column of a ladder.
+/// A column of a ladder diagram.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Participant {
-    /// What it is to the call.
+    /// The participant's role in the call.
     pub role: ParticipantRole,
-    /// A trunk's name, `node 2`, or `caller`.
+    /// A trunk name, a node such as `node 2`, or `caller`.
     pub name: String,
-    /// A peer's address and port; `null` for a node.
+    /// The peer's IP address and port. `null` for a node.
     pub address: Option<String>,
 }
 
-/// What a participant is to a call.
+/// A participant's role in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum ParticipantRole {
-    /// Who placed it.
+    /// The party that placed the call.
     Caller,
-    /// One of its owners.
+    /// A node that owned the call.
     Node,
     /// A target that was tried.
     Callee,
 }
 
-/// What a row of a ladder is.
+/// The type of a ladder row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RowKind {
     /// A SIP message.
     Message,
-    /// An entry of the replicated log.
+    /// A commit to the replicated log.
     Commit,
-    /// What routes, limits or failover decided.
+    /// A routing, limit or failover decision.
     Decision,
-    /// Another node goes on with the call.
+    /// Another node took over the call.
     Takeover,
-    /// Rows may be missing here.
+    /// Rows may be missing at this point.
     Gap,
 }
 
-/// How a call ended.
+/// The diagnosis of how a call ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TraceVerdict {
-    /// It was not answered, or it was cut off.
+    /// True if the call was not answered or was dropped.
     pub failed: bool,
-    /// Whose fault that was.
+    /// The party responsible for the outcome.
     pub blame: Blame,
-    /// One sentence: whose fault it was, what happened, and what to do.
+    /// One sentence that states where the problem is, what happened and what to do.
     pub text: String,
 }
 
-/// Whose fault the end of a call was.
+/// The party responsible for how a call ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Blame {
-    /// An ordinary end: hung up, busy, given up.
+    /// No party is known to be at fault: for example, the call was hung up, busy or canceled.
     NoFault,
-    /// Who placed the call.
+    /// The party that placed the call.
     Caller,
     /// The called device.
     Callee,
-    /// The outgoing trunk.
+    /// The outbound trunk.
     Trunk,
-    /// A route, barring or limit, or the lack of one.
+    /// A route, barring rule, limit or credential that is wrong or missing, or that rejected the
+    /// call.
     Configuration,
     /// This cluster.
     Switch,

@@ -1,7 +1,8 @@
-//! The recorder: finds the trace of each observation, redacts messages, and chooses what is kept.
+//! Assigns each observation to a trace, redacts messages, and selects the traces to keep.
 //!
-//! A message is a call's by our tag in it, and without one by its [`TraceId`]. Whether a trace is kept is decided at
-//! the end of each round, when an INVITE's admission or refusal is usually known. While that is open its entries wait.
+//! A message is matched to a call by our tag, or by its [`TraceId`] if it has no such tag. Whether
+//! to keep a trace is decided at the end of each round, when the INVITE has usually been admitted
+//! or rejected. Until then, its entries are buffered.
 
 mod open_trace;
 
@@ -16,46 +17,44 @@ use holdline_model::{
     CallId, CallToken, Hop, Millis, Name, NodeId, Side, SlotId, TokenKind, TransferReason,
 };
 
-use self::open_trace::{OpenTrace, TraceFate};
+use self::open_trace::{OpenTrace, TraceDecision};
 use crate::head::MessageHead;
 use crate::{
-    CallEnding, CallFacts, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
+    CallEnding, AdmittedCall, CallSummary, CapturedMessage, Handover, Observation, RecoveredCall,
     RouteTaken, TraceEntry, TraceEvent, TraceId, TraceKeys, TraceOptions, count_dropped,
 };
 
-/// Makes traces of what one node's shards observe.
+/// Builds traces from the observations of one node's shards.
 #[derive(Debug)]
 pub struct Recorder {
-    /// What is traced.
     pub options: TraceOptions,
-    /// The limits in force.
+    /// The active limits, used to list those that apply to a call.
     pub limits: Option<Arc<LimitPlan>>,
     keys: TraceKeys,
     traces: HashMap<TraceId, Box<OpenTrace>>,
     calls: HashMap<CallId, TraceId>,
-    /// When slots came here because their owners failed.
+    /// For each slot gained after a node failure, the time of the takeover and the failed node.
     failures: HashMap<SlotId, (Millis, NodeId)>,
     round: Vec<TraceEntry>,
     /// The trace of the last message.
     last: Option<TraceId>,
     held_bytes: usize,
-    strangers: Meter,
+    unknown_sources: Meter,
     sweep_at: Millis,
 }
 
-/// What is to be kept: about a quarter of a MiB at most.
+/// Trace data to be stored and sent to collectors: at most about 256 KiB.
 #[derive(Debug, Default)]
 pub struct TraceBatch {
     pub(crate) summaries: Vec<CallSummary>,
-    /// In order.
+    /// In the order in which they were observed.
     pub entries: Vec<TraceEntry>,
-    /// For each entry its caller's Call-ID, if there are collectors.
+    /// The caller's Call-ID for each entry. Empty if there are no collectors.
     pub(crate) call_ids: Vec<Name>,
     bytes: usize,
 }
 
 impl Recorder {
-    /// One that knows no call yet.
     #[must_use]
     pub fn new(keys: TraceKeys, options: TraceOptions) -> Self {
         Self {
@@ -68,12 +67,12 @@ impl Recorder {
             round: Vec::new(),
             last: None,
             held_bytes: 0,
-            strangers: Meter::default(),
+            unknown_sources: Meter::default(),
             sweep_at: Millis(0),
         }
     }
 
-    /// Takes one observation of a round.
+    /// Adds an observation to the current round.
     pub fn observe(&mut self, at: Millis, observation: Observation) {
         match observation {
             Observation::Received(hop, bytes) => self.last = self.message(at, false, hop, bytes),
@@ -82,8 +81,8 @@ impl Recorder {
                 let event = TraceEvent::Ignored(reason.into());
                 self.round.extend(self.last.map(|trace| TraceEntry { trace, at, event }));
             }
-            Observation::Refused(trace, ending, source) => self.refused(at, trace, ending, source),
-            Observation::Began(facts) => self.began(at, *facts),
+            Observation::Rejected(trace, ending, source) => self.rejected(at, trace, ending, source),
+            Observation::Began(admitted) => self.began(at, *admitted),
             Observation::Call(call, event) => {
                 if let Some(trace) = self.calls.get(&call) {
                     self.add(*trace, at, event);
@@ -93,7 +92,8 @@ impl Recorder {
                 if handover.reason == TransferReason::Failure {
                     self.failures.insert(slot, (at, handover.from));
                 }
-                // Of the calls of one trace the newest counts.
+                // If several calls share a trace, the newest must be processed last so that it
+                // determines the summary.
                 calls.sort_by_key(|call| call.started);
                 calls.into_iter().for_each(|call| self.recovered(at, handover, call));
             }
@@ -101,21 +101,21 @@ impl Recorder {
         }
     }
 
-    /// Ends a round: what is to be kept of it.
+    /// Ends the current round and returns the data to keep.
     pub fn finish(&mut self, now: Millis) -> Vec<TraceBatch> {
         let (mut batches, mut batch) = (Vec::new(), TraceBatch::default());
-        let is_flooded = self.traces.len() > self.calls.len() + MAX_REFUSED;
-        let mut refused = Vec::new();
+        let is_flooded = self.traces.len() > self.calls.len() + MAX_WITHOUT_CALL;
+        let mut rejected = Vec::new();
         for entry in self.round.drain(..) {
             let Some(trace) = self.traces.get_mut(&entry.trace) else { continue };
-            refused.extend((is_flooded && trace.summary.calls.is_empty()).then_some(entry.trace));
-            let has_changed = trace.decide(entry.at, &self.options, &mut self.strangers);
-            if trace.fate == TraceFate::Open {
+            rejected.extend((is_flooded && trace.summary.calls.is_empty()).then_some(entry.trace));
+            let has_changed = trace.decide(entry.at, &self.options, &mut self.unknown_sources);
+            if trace.decision == TraceDecision::Pending {
                 trace.hold(entry, &mut self.held_bytes);
                 continue;
             }
             let held = trace.release(&mut self.held_bytes);
-            if trace.fate == TraceFate::Dropped {
+            if trace.decision == TraceDecision::Dropped {
                 continue;
             }
             if has_changed && !(trace.is_full() && trace.summary.calls.is_empty()) {
@@ -134,7 +134,7 @@ impl Recorder {
             }
         }
         batches.extend((batch.bytes + batch.summaries.len() > 0).then_some(batch));
-        for trace in refused {
+        for trace in rejected {
             if let Some(mut trace) = self.traces.remove(&trace) {
                 trace.release(&mut self.held_bytes);
             }
@@ -164,7 +164,7 @@ impl Recorder {
         Some(trace)
     }
 
-    fn refused(
+    fn rejected(
         &mut self,
         at: Millis,
         trace: TraceId,
@@ -172,8 +172,8 @@ impl Recorder {
         source: Option<(Name, Name)>,
     ) {
         let Some(open) = self.open(trace, at) else { return };
-        // A copy of the INVITE is refused, and the call goes on.
-        if open.is_up && ending.cause != "not_admitted" {
+        // Rejecting a duplicate INVITE does not end the active call.
+        if open.is_active && ending.cause != "not_admitted" {
             return;
         }
         if let Some((trunk, tenant)) = source {
@@ -183,18 +183,18 @@ impl Recorder {
         self.add(trace, at, TraceEvent::Ended(ending));
     }
 
-    fn began(&mut self, at: Millis, facts: CallFacts) {
-        // It is proposed again.
-        if self.calls.contains_key(&facts.call) {
+    fn began(&mut self, at: Millis, admitted: AdmittedCall) {
+        // The admission is being retried.
+        if self.calls.contains_key(&admitted.call) {
             return;
         }
-        let Some(trace) = self.enter(at, &facts, false) else { return };
-        if let Some(&(failed_at, node)) = self.failures.get(&facts.call.slot)
+        let Some(trace) = self.enter(at, &admitted, false) else { return };
+        if let Some(&(failed_at, node)) = self.failures.get(&admitted.call.slot)
             && at.since(failed_at) < RETRANSMITTED_WITHIN_MS
         {
             self.add(trace, at, TraceEvent::AfterFailureOf(node));
         }
-        let CallFacts { tenant, trunk, hop, demand, decision, targets, .. } = facts;
+        let AdmittedCall { tenant, trunk, hop, demand, decision, targets, .. } = admitted;
         let request = LimitRequest {
             operation: Operation::Invite,
             pop: &demand.pop,
@@ -213,16 +213,16 @@ impl Recorder {
     }
 
     fn recovered(&mut self, at: Millis, handover: Handover, call: RecoveredCall) {
-        let RecoveredCall { facts, started, attempt, invite, ending } = call;
-        let Some(trace) = self.enter(started, &facts, ending.is_none()) else { return };
+        let RecoveredCall { admitted, started, attempt, invite, ending } = call;
+        let Some(trace) = self.enter(started, &admitted, ending.is_none()) else { return };
         if !invite.is_empty() {
             let bytes =
                 MessageHead::read(&invite).redacted(&invite, &self.options).unwrap_or(invite);
             let invite =
-                CapturedMessage { leg: Side::Caller, is_sent: false, hop: facts.hop, bytes };
+                CapturedMessage { leg: Side::Caller, is_sent: false, hop: admitted.hop, bytes };
             self.add(trace, started, TraceEvent::RecoveredInvite(invite));
         }
-        let target = facts.targets.into_iter().nth(attempt.into());
+        let target = admitted.targets.into_iter().nth(attempt.into());
         self.add(trace, at, TraceEvent::TakenOver(handover, target));
         if let Some(ending) = ending {
             self.add(trace, at, TraceEvent::Ended(Box::new(ending)));
@@ -233,19 +233,19 @@ impl Recorder {
         self.failures.remove(&slot);
         for (_, &trace) in self.calls.iter().filter(|(call, _)| call.slot == slot) {
             if self.traces.get_mut(&trace).is_some_and(|open| open.leave()) {
-                let event = TraceEvent::Remark("no longer the call's owner".to_owned());
+                let event = TraceEvent::Remark("this node no longer owns the call".to_owned());
                 self.round.push(TraceEntry { trace, at, event });
             }
         }
     }
 
-    fn enter(&mut self, at: Millis, facts: &CallFacts, has_moved: bool) -> Option<TraceId> {
-        let CallFacts { call_id, from_tag, hop, .. } = facts;
+    fn enter(&mut self, at: Millis, admitted: &AdmittedCall, has_moved: bool) -> Option<TraceId> {
+        let AdmittedCall { call_id, from_tag, hop, .. } = admitted;
         let trace = self.keys.trace(call_id.as_bytes(), from_tag.as_bytes(), hop.peer.ip());
-        if let Some(oldest) = self.open(trace, at)?.begin(facts, has_moved) {
+        if let Some(oldest) = self.open(trace, at)?.begin(admitted, has_moved) {
             self.calls.remove(&oldest);
         }
-        self.calls.insert(facts.call, trace);
+        self.calls.insert(admitted.call, trace);
         Some(trace)
     }
 
@@ -282,7 +282,7 @@ impl Recorder {
         }
     }
 
-    /// Whether it remembers no call.
+    /// Returns whether the recorder holds no traces.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.traces.is_empty() && self.calls.is_empty() && self.held_bytes == 0
@@ -291,12 +291,15 @@ impl Recorder {
 
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Calls that are up, tombstones and refusals together; further ones are not traced.
+/// Maximum number of open traces, for active calls, tombstones and rejected INVITEs together.
+/// Further calls are not traced.
 const MAX_TRACES: usize = 400_000;
 
-/// Traces without a call; further ones are closed after their first round.
-const MAX_REFUSED: usize = 20_000;
+/// Maximum number of open traces that have no call. Further ones are closed after their first
+/// round.
+const MAX_WITHOUT_CALL: usize = 20_000;
 const SWEEP_EVERY_MS: u64 = 10_000;
 
-/// An INVITE that went to a node as it failed has come again by then (RFC 3261 section 17.1.1.2).
+/// An INVITE sent to a node just as it failed is retransmitted within this time (RFC 3261 section
+/// 17.1.1.2).
 const RETRANSMITTED_WITHIN_MS: u64 = 8_000;

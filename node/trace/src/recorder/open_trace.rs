@@ -1,4 +1,4 @@
-//! A trace that may get more entries, and whether it is kept.
+//! The state of a trace that may still receive entries, and the decision whether to keep it.
 
 use bytes::Bytes;
 use holdline_guard::{Meter, MeterRate};
@@ -7,22 +7,22 @@ use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
 use crate::{
-    CallEnding, CallFacts, CallSummary, EndingPhase, TraceEntry, TraceEvent, TraceId, TraceOptions,
+    CallEnding, AdmittedCall, CallSummary, EndingPhase, TraceEntry, TraceEvent, TraceId, TraceOptions,
     count_dropped,
 };
 
 #[derive(Debug, Default)]
 pub(super) struct OpenTrace {
     pub(super) summary: CallSummary,
-    pub(super) fate: TraceFate,
-    /// This node has its call, and that has not ended.
-    pub(super) is_up: bool,
+    pub(super) decision: TraceDecision,
+    /// True while this node owns the call and the call has not ended.
+    pub(super) is_active: bool,
     is_answered: bool,
     has_moved: bool,
-    /// Its fate is to be decided again.
+    /// True if the decision must be reevaluated.
     has_changed: bool,
     targets: Vec<Name>,
-    /// It is parsed only if no admission says who calls whom.
+    /// Parsed for the caller and callee only if no admission provides them.
     first_message: Option<Bytes>,
     held: Vec<TraceEntry>,
     last_entry: Millis,
@@ -30,13 +30,13 @@ pub(super) struct OpenTrace {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum TraceFate {
-    /// Its entries wait.
+pub(super) enum TraceDecision {
+    /// Entries are buffered.
     #[default]
-    Open,
-    /// For good.
+    Pending,
+    /// Entries are stored. This decision is final.
     Kept,
-    /// Unless its INVITE leads to another call.
+    /// Entries are discarded, unless the INVITE results in another call.
     Dropped,
 }
 
@@ -52,46 +52,48 @@ impl OpenTrace {
         }
     }
 
-    /// Its INVITE has led to a call. The answer is an older one that it forgets for that.
-    pub(super) fn begin(&mut self, facts: &CallFacts, has_moved: bool) -> Option<CallId> {
-        (self.is_up, self.is_answered, self.has_changed) = (true, false, true);
+    /// Adds a call that the INVITE resulted in. Returns the oldest call if it had to be evicted.
+    pub(super) fn begin(&mut self, admitted: &AdmittedCall, has_moved: bool) -> Option<CallId> {
+        (self.is_active, self.is_answered, self.has_changed) = (true, false, true);
         self.has_moved |= has_moved;
         self.first_message = None;
-        self.targets = facts.targets.iter().map(|(trunk, _)| trunk.clone()).collect();
+        self.targets = admitted.targets.iter().map(|(trunk, _)| trunk.clone()).collect();
         let summary = &mut self.summary;
-        summary.belongs_to(facts.tenant.clone());
-        summary.trunk = Some(facts.trunk.clone());
-        summary.call_id = shortened(facts.call_id.clone());
-        summary.from = facts.demand.caller.as_str().into();
-        let before = std::mem::replace(&mut summary.to, facts.demand.called.as_str().into());
-        let received = facts.decision.received_from.iter().chain(&facts.decision.received_to);
+        summary.belongs_to(admitted.tenant.clone());
+        summary.trunk = Some(admitted.trunk.clone());
+        summary.call_id = shortened(admitted.call_id.clone());
+        summary.from = admitted.demand.caller.as_str().into();
+        let before = std::mem::replace(&mut summary.to, admitted.demand.called.as_str().into());
+        let received = admitted.decision.received_from.iter().chain(&admitted.decision.received_to);
         summary.aliases.extend(received.map(|uri| Routing::number(uri).into()));
         summary.aliases.extend(Some(before).filter(|it| !it.is_empty() && *it != summary.to));
         summary.aliases.truncate(MAX_CALLS);
         (summary.status, summary.is_failure) = (None, false);
-        summary.calls.retain(|call| *call != facts.call);
-        summary.calls.push(facts.call);
+        summary.calls.retain(|call| *call != admitted.call);
+        summary.calls.push(admitted.call);
         (summary.calls.len() > MAX_CALLS).then(|| summary.calls.remove(0))
     }
 
     pub(super) fn end(&mut self, ending: &CallEnding) {
         (self.summary.status, self.summary.is_failure) = (Some(ending.status), ending.is_failure());
-        (self.is_up, self.has_changed) = (false, true);
+        (self.is_active, self.has_changed) = (false, true);
     }
 
-    /// Another node has its slot; whether its call was up. This node will not hear how that ends.
+    /// Records that the slot moved to another node, so this node will not see the call end. Returns
+    /// whether the call was active.
     pub(super) fn leave(&mut self) -> bool {
-        self.has_moved |= self.is_up;
-        self.has_changed |= self.is_up && self.fate == TraceFate::Open;
-        std::mem::take(&mut self.is_up)
+        self.has_moved |= self.is_active;
+        self.has_changed |= self.is_active && self.decision == TraceDecision::Pending;
+        std::mem::take(&mut self.is_active)
     }
 
-    /// Decides its fate before an entry of this time; whether its summary has changed.
+    /// Updates the decision before an entry with time `at` is processed. Returns whether the
+    /// summary has changed.
     pub(super) fn decide(
         &mut self,
         at: Millis,
         options: &TraceOptions,
-        strangers: &mut Meter,
+        unknown_sources: &mut Meter,
     ) -> bool {
         self.last_entry = self.last_entry.max(at);
         if !std::mem::take(&mut self.has_changed) {
@@ -103,19 +105,19 @@ impl OpenTrace {
             summary.from = Routing::number(message.from().uri).into();
             summary.to = Routing::number(message.request_uri().unwrap_or(message.to().uri)).into();
         }
-        // Whoever is challenged may still prove to be somebody.
+        // A caller that was challenged may still authenticate, so its trace stays undecided.
         let is_known = !summary.calls.is_empty() || summary.is_failure;
-        let unwanted = if is_known { TraceFate::Dropped } else { TraceFate::Open };
-        self.fate = if self.fate == TraceFate::Kept {
-            TraceFate::Kept
+        let unwanted = if is_known { TraceDecision::Dropped } else { TraceDecision::Pending };
+        self.decision = if self.decision == TraceDecision::Kept {
+            TraceDecision::Kept
         } else if !options.selects(summary, &self.targets) {
             unwanted
         } else if options.failures_only && !summary.is_failure && !self.has_moved {
-            if self.is_up { TraceFate::Open } else { unwanted }
+            if self.is_active { TraceDecision::Pending } else { unwanted }
         } else if summary.trunk.is_some()
-            || strangers.take(at.0.saturating_mul(1_000_000), STRANGERS)
+            || unknown_sources.take(at.0.saturating_mul(1_000_000), UNKNOWN_SOURCE_RATE)
         {
-            TraceFate::Kept
+            TraceDecision::Kept
         } else {
             count_dropped("unknown_source", usize::from(is_known));
             unwanted
@@ -123,12 +125,14 @@ impl OpenTrace {
         true
     }
 
-    /// Whether only the end of its call is still kept, so that one peer cannot push all others out of the ring.
+    /// Returns whether the trace has reached its size limit, which stops one peer from filling the
+    /// ring. After that, only the call's ending is stored.
     pub(super) const fn is_full(&self) -> bool {
-        self.kept_bytes > if self.summary.trunk.is_some() { TRACE_BYTES } else { STRANGER_BYTES }
+        self.kept_bytes > if self.summary.trunk.is_some() { TRACE_BYTES } else { UNKNOWN_SOURCE_BYTES }
     }
 
-    /// What is kept of an entry.
+    /// Returns the entry to store, if any. The entry that exceeds the size limit is replaced by a
+    /// marker.
     pub(super) fn keep(&mut self, entry: TraceEntry) -> Option<TraceEntry> {
         if matches!(&entry.event, TraceEvent::Ended(it) if it.phase != EndingPhase::Admission) {
             return Some(entry);
@@ -145,14 +149,15 @@ impl OpenTrace {
         })
     }
 
-    /// Has an entry wait. Calls that are being set up, where most failures are, have half of the room to themselves.
+    /// Buffers an entry. Half of the buffer is reserved for calls that are being set up, which is
+    /// when most failures occur.
     pub(super) fn hold(&mut self, mut entry: TraceEntry, held_bytes: &mut usize) {
         self.is_answered |=
             matches!(&entry.event, TraceEvent::Committed { change, .. } if change == "Answer");
-        let room = if self.is_up && !self.is_answered { HELD_BYTES } else { HELD_BYTES / 2 };
-        if *held_bytes > room {
+        let capacity = if self.is_active && !self.is_answered { HELD_BYTES } else { HELD_BYTES / 2 };
+        if *held_bytes > capacity {
             count_dropped("memory", self.release(held_bytes).len());
-            entry.event = TraceEvent::Forgotten;
+            entry.event = TraceEvent::Discarded;
         }
         *held_bytes += entry.bytes();
         self.held.push(entry);
@@ -164,7 +169,7 @@ impl OpenTrace {
     }
 
     pub(super) fn is_over(&self, now: Millis) -> bool {
-        now.since(self.last_entry) > if self.is_up { SILENT_CALL_MS } else { limits::TOMBSTONE_MS }
+        now.since(self.last_entry) > if self.is_active { SILENT_CALL_MS } else { limits::TOMBSTONE_MS }
     }
 }
 
@@ -173,13 +178,15 @@ fn shortened(call_id: Name) -> Name {
     if end < call_id.len() { call_id[..end].into() } else { call_id }
 }
 
-/// Traces of calls from no trunk and no user, so that a scanner cannot push the others out of the ring.
-const STRANGERS: MeterRate = MeterRate::new(10, 200);
-const STRANGER_BYTES: usize = 8 << 10;
+/// Limits the rate of traces from unknown sources, so that a scanner cannot push other traces out
+/// of the ring.
+const UNKNOWN_SOURCE_RATE: MeterRate = MeterRate::new(10, 200);
+const UNKNOWN_SOURCE_BYTES: usize = 8 << 10;
 const TRACE_BYTES: usize = 1 << 20;
 const HELD_BYTES: usize = 64 << 20;
 const MAX_CALLS: usize = 16;
 const MAX_CALL_ID_BYTES: usize = 256;
 
-/// A call's end may have been dropped on its way here.
+/// The trace of an active call is closed after this long without an entry, in case the call's
+/// ending was dropped.
 const SILENT_CALL_MS: u64 = 24 * 3_600_000;

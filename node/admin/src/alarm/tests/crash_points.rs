@@ -1,19 +1,21 @@
-//! The crash-point sweep: a trunk fails twice, and leaders die before every step, and every pair of steps.
+//! A crash-point sweep: a trunk fails twice, while the leader crashes before each step and each
+//! pair of steps.
 //!
-//! What a leader was about to propose or post is lost, or arrives after any number of its successor's rounds.
+//! The proposal or notification that a crashed leader was about to send is either lost or arrives
+//! after any number of its successor's rounds.
 
 use super::*;
 
-/// What leaves a leader.
+/// An output of the leader.
 enum LeaderStep {
     Propose(AlarmCommand),
     Post(Notification),
 }
 
-/// Bugs that the sweep must find.
+/// Bugs that are injected to prove that the sweep detects them.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum KnownBug {
-    NotesBeforePosting,
+    CommitsCursorBeforePosting,
     PostsBeforeCommit,
     NoCompareAndSet,
 }
@@ -22,25 +24,25 @@ enum KnownBug {
 struct SweptCluster {
     leader: SteadyLeader,
     bug: Option<KnownBug>,
-    heard: Vec<Notification>,
+    received: Vec<Notification>,
     steps: usize,
 }
 
 impl SweptCluster {
-    /// One round of the leader, as the server runs it.
+    /// Runs one round of the leader, in the same order as the server.
     fn round(&mut self, is_down: bool) -> Vec<LeaderStep> {
         let SteadyLeader { state, hysteresis, config, now } = &mut self.leader;
         *now = now.plus_ms(1_000);
         let (table, receiver, mut steps) = (state.table(), &config.receivers[0], Vec::new());
-        let noted = table.receivers.get(&receiver.name).map_or(0, |it| it.delivered);
-        let events = Delivery::new("c", receiver, &table, &state.events(noted)).events;
+        let cursor = table.receivers.get(&receiver.name).map_or(0, |it| it.delivered);
+        let events = Delivery::new("c", receiver, &table, &state.events(cursor)).events;
         if let Some(&(up_to, _)) = events.last() {
             steps.extend(events.into_iter().filter_map(|it| it.1).map(LeaderStep::Post));
             let note = AlarmCommand::Delivered { receiver: receiver.name.clone(), up_to };
-            let at = if self.bug == Some(KnownBug::NotesBeforePosting) { 0 } else { steps.len() };
+            let at = if self.bug == Some(KnownBug::CommitsCursorBeforePosting) { 0 } else { steps.len() };
             steps.insert(at, LeaderStep::Propose(note));
         }
-        let seen = wrong(TrunkDown, if is_down { "a" } else { "" });
+        let seen = failing(TrunkDown, if is_down { "a" } else { "" });
         if let Some(review) = hysteresis.review(*now, &seen, &table, config) {
             if self.bug == Some(KnownBug::PostsBeforeCommit) && table.last_event == 0 {
                 let guess = FakeAlarms::default();
@@ -59,8 +61,8 @@ impl SweptCluster {
 
     fn take(&mut self, step: LeaderStep) {
         match step {
-            LeaderStep::Post(again) if self.heard.contains(&again) => {}
-            LeaderStep::Post(notification) => self.heard.push(notification),
+            LeaderStep::Post(again) if self.received.contains(&again) => {}
+            LeaderStep::Post(notification) => self.received.push(notification),
             LeaderStep::Propose(mut command) => {
                 if let (AlarmCommand::Review(it), Some(KnownBug::NoCompareAndSet)) =
                     (&mut command, self.bug)
@@ -72,8 +74,9 @@ impl SweptCluster {
         }
     }
 
-    /// Whether there were exactly two alarms, and the receiver has heard their events, in order, and nothing else.
-    fn survives(&mut self, deaths: [usize; 2], delay: usize) -> bool {
+    /// Returns whether exactly two alarms were raised, and the receiver got exactly their events,
+    /// in order.
+    fn survives(&mut self, crashes: [usize; 2], delay: usize) -> bool {
         let mut late = Vec::new();
         for round in 0..ROUNDS {
             for (_, step) in late.extract_if(.., |(at, _)| *at == round) {
@@ -81,7 +84,7 @@ impl SweptCluster {
             }
             for step in self.round([0, 2].contains(&(round / PHASE))) {
                 self.steps += 1;
-                if deaths.contains(&self.steps) {
+                if crashes.contains(&self.steps) {
                     self.leader.hysteresis = Hysteresis::default();
                     late.push((round + delay, step));
                     break;
@@ -93,40 +96,40 @@ impl SweptCluster {
             (self.leader.state.events(0), self.leader.config.receivers[0].format);
         let life = [AlarmStep::Began, AlarmStep::Acknowledged, AlarmStep::Ended];
         events.iter().map(|it| it.step).eq(life.repeat(2))
-            && events.iter().map(|it| Notification::of("c", format, it)).eq(self.heard.clone())
+            && events.iter().map(|it| Notification::of("c", format, it)).eq(self.received.clone())
     }
 }
 
-/// The first deaths and delay that are not survived.
+/// Returns the first combination of crash points and delay that fails.
 fn sweep(bug: Option<KnownBug>) -> Option<([usize; 2], usize)> {
     let config = config(&format!("[alarms]\nraise_after_ms = 1000\nclear_after_ms = 1000\n{HOOK}"));
     let cluster = || {
         let leader = SteadyLeader { config: config.clone(), ..SteadyLeader::default() };
         SweptCluster { leader, bug, ..SweptCluster::default() }
     };
-    let mut calm = cluster();
-    assert!(calm.survives([0, 0], 0) && calm.steps >= 19, "{bug:?} shows only with a death");
-    let last = calm.steps + 2;
+    let mut baseline = cluster();
+    assert!(baseline.survives([0, 0], 0) && baseline.steps >= 19, "{bug:?} must show only after a crash");
+    let last = baseline.steps + 2;
     let one = (1..=last).flat_map(|at| (1..=ROUNDS).map(move |delay| ([at, at], delay)));
     let pairs = (1..=last).flat_map(|at| (at + 1..=last).map(move |next| [at, next]));
-    let two = pairs.flat_map(|deaths| [1, 2, PHASE + 2, ROUNDS].map(|delay| (deaths, delay)));
-    one.chain(two).find(|(deaths, delay)| !cluster().survives(*deaths, *delay))
+    let two = pairs.flat_map(|crashes| [1, 2, PHASE + 2, ROUNDS].map(|delay| (crashes, delay)));
+    one.chain(two).find(|(crashes, delay)| !cluster().survives(*crashes, *delay))
 }
 
 #[test]
-fn wherever_leaders_die_each_event_is_committed_once_and_heard() {
+fn each_event_is_committed_once_and_delivered_wherever_leaders_crash() {
     assert_eq!(sweep(None), None);
 }
 
 #[test]
-fn known_bugs_are_found() {
+fn the_sweep_detects_injected_bugs() {
     for bug in
-        [KnownBug::NotesBeforePosting, KnownBug::PostsBeforeCommit, KnownBug::NoCompareAndSet]
+        [KnownBug::CommitsCursorBeforePosting, KnownBug::PostsBeforeCommit, KnownBug::NoCompareAndSet]
     {
         assert!(sweep(Some(bug)).is_some(), "{bug:?}");
     }
 }
 
-/// Rounds for which the trunk is down, or up.
+/// Number of rounds for which the trunk stays down or up.
 const PHASE: usize = 8;
 const ROUNDS: usize = 4 * PHASE;

@@ -1,4 +1,4 @@
-//! The steps together, over the real apply.
+//! Tests of the alarm steps together, on the real state machine.
 
 mod crash_points;
 mod observation;
@@ -13,7 +13,7 @@ use super::AlarmKind::*;
 use super::*;
 use crate::fake::alarm::FakeAlarms;
 
-/// With the secret of the test vector of Standard Webhooks.
+/// A receiver with the secret from the Standard Webhooks test vector.
 const HOOK: &str = "[[alarms.receiver]]\nname = \"hook\"\nurl = \"http://127.0.0.1:9\"\n\
     secret = \"whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\"\n";
 
@@ -21,12 +21,12 @@ fn config(text: &str) -> AlarmsConfig {
     SharedConfig::from_toml(text, Path::new("c.toml")).unwrap().0.alarms
 }
 
-fn wrong(kind: AlarmKind, subjects: &str) -> Observation {
+fn failing(kind: AlarmKind, subjects: &str) -> Observation {
     let found = subjects.split_whitespace().map(|it| kind.finding(it, "cause", "step"));
     Observation { found: found.collect(), unknown: Vec::new() }
 }
 
-/// A leader to which nothing happens.
+/// A leader that never fails.
 #[derive(Default)]
 struct SteadyLeader {
     state: FakeAlarms,
@@ -40,8 +40,8 @@ impl SteadyLeader {
         Self { config: config(HOOK), ..Self::default() }
     }
 
-    /// Sees the same for so many seconds; how many entries it has written.
-    fn sees(&mut self, seconds: u64, seen: &Observation) -> usize {
+    /// Repeats an observation once per second, and returns the number of log entries written.
+    fn observe_for(&mut self, seconds: u64, seen: &Observation) -> usize {
         let wrote = (0..seconds).filter_map(|_| {
             self.now = self.now.plus_ms(1_000);
             let review =
@@ -51,73 +51,73 @@ impl SteadyLeader {
         wrote.count()
     }
 
-    /// What the receiver is owed.
-    fn owed(&self) -> Vec<String> {
+    /// Returns the events that the receiver has yet to get.
+    fn pending(&self) -> Vec<String> {
         let events = self.state.events(0);
         let delivery = Delivery::new("c", &self.config.receivers[0], &self.state.table(), &events);
-        let owed = events.iter().zip(delivery.events).filter(|(_, (_, it))| it.is_some());
-        owed.map(|(it, _)| format!("{:?} {}", it.step, it.alarm.finding.key.subject)).collect()
+        let pending = events.iter().zip(delivery.events).filter(|(_, (_, it))| it.is_some());
+        pending.map(|(it, _)| format!("{:?} {}", it.step, it.alarm.finding.key.subject)).collect()
     }
 }
 
 #[test]
-fn a_blip_and_a_steady_state_write_nothing_and_what_flaps_is_one_alarm() {
-    let (mut leader, down, well) =
-        (SteadyLeader::default(), wrong(TrunkDown, "a a"), Observation::default());
+fn blips_and_steady_states_write_nothing_and_flapping_raises_one_alarm() {
+    let (mut leader, down, healthy) =
+        (SteadyLeader::default(), failing(TrunkDown, "a a"), Observation::default());
     for _ in 0..5 {
-        assert_eq!(leader.sees(10, &down) + leader.sees(30, &well), 0);
+        assert_eq!(leader.observe_for(10, &down) + leader.observe_for(30, &healthy), 0);
     }
-    assert_eq!((leader.sees(11, &down), leader.sees(1_000, &down)), (1, 0));
+    assert_eq!((leader.observe_for(11, &down), leader.observe_for(1_000, &down)), (1, 0));
     for _ in 0..5 {
-        assert_eq!(leader.sees(30, &well) + leader.sees(1, &down), 0);
+        assert_eq!(leader.observe_for(30, &healthy) + leader.observe_for(1, &down), 0);
     }
-    assert_eq!((leader.sees(31, &well), leader.sees(1_000, &well)), (1, 0));
+    assert_eq!((leader.observe_for(31, &healthy), leader.observe_for(1_000, &healthy)), (1, 0));
     assert_eq!(leader.state.events(0).len(), 2);
-    let flaps = (0..99).map(|_| leader.sees(5, &down) + leader.sees(5, &well));
+    let flaps = (0..99).map(|_| leader.observe_for(5, &down) + leader.observe_for(5, &healthy));
     assert_eq!(flaps.sum::<usize>(), 1);
-    leader.sees(31, &well);
-    let upgrade = wrong(VersionMismatch, "cluster");
-    assert_eq!((leader.sees(600, &upgrade), leader.sees(1, &upgrade)), (0, 1));
+    leader.observe_for(31, &healthy);
+    let upgrade = failing(VersionMismatch, "cluster");
+    assert_eq!((leader.observe_for(600, &upgrade), leader.observe_for(1, &upgrade)), (0, 1));
 }
 
 #[test]
-fn what_is_not_known_neither_begins_nor_ends_and_a_pause_counts_for_little() {
-    let (mut leader, down) = (SteadyLeader::default(), wrong(TrunkDown, "a"));
+fn an_unknown_condition_or_a_long_pause_neither_raises_nor_clears() {
+    let (mut leader, down) = (SteadyLeader::default(), failing(TrunkDown, "a"));
     let unknown = Observation { found: Vec::new(), unknown: vec![TrunkDown.matcher(None)] };
-    assert_eq!(leader.sees(10, &down) + leader.sees(100, &unknown), 0);
-    assert_eq!(leader.sees(1, &down), 1);
+    assert_eq!(leader.observe_for(10, &down) + leader.observe_for(100, &unknown), 0);
+    assert_eq!(leader.observe_for(1, &down), 1);
     leader.hysteresis = Hysteresis::default();
-    assert_eq!(leader.sees(100, &unknown) + leader.sees(100, &down), 0);
+    assert_eq!(leader.observe_for(100, &unknown) + leader.observe_for(100, &down), 0);
     for _ in 0..2 {
         leader.now = leader.now.plus_ms(3_600_000);
-        assert_eq!(leader.sees(1, &Observation::default()), 0);
+        assert_eq!(leader.observe_for(1, &Observation::default()), 0);
     }
 }
 
 #[test]
-fn what_begins_in_a_silence_is_told_only_if_it_outlasts_it() {
+fn an_alarm_raised_during_a_silence_is_notified_only_if_it_outlasts_it() {
     let mut leader = SteadyLeader::notifying();
-    leader.sees(20, &wrong(TrunkDown, "before"));
+    leader.observe_for(20, &failing(TrunkDown, "before"));
     let silence =
         Silence { matcher: TrunkDown.matcher(None), until: Millis(100_000), ..Silence::default() };
     leader.state.apply(AlarmCommand::Silence(silence));
-    leader.sees(20, &wrong(TrunkDown, "within beyond"));
-    leader.sees(59, &wrong(TrunkDown, "beyond"));
-    assert_eq!(leader.owed(), ["Began before", "Ended before"]);
-    leader.sees(1, &wrong(TrunkDown, "beyond"));
-    assert_eq!(leader.owed(), ["Began before", "Ended before", "Began beyond"]);
+    leader.observe_for(20, &failing(TrunkDown, "within beyond"));
+    leader.observe_for(59, &failing(TrunkDown, "beyond"));
+    assert_eq!(leader.pending(), ["Began before", "Ended before"]);
+    leader.observe_for(1, &failing(TrunkDown, "beyond"));
+    assert_eq!(leader.pending(), ["Began before", "Ended before", "Began beyond"]);
 }
 
 #[test]
-fn a_new_receiver_hears_of_what_lasts_and_is_severe_enough() {
-    let (mut leader, mut seen) = (SteadyLeader::default(), wrong(TrunkDown, "lasts"));
-    seen.found.extend(wrong(ClockSkew, "mild").found);
-    leader.sees(20, &wrong(TrunkDown, "over lasts"));
-    leader.sees(40, &seen);
+fn a_new_receiver_gets_the_active_alarms_of_sufficient_severity() {
+    let (mut leader, mut seen) = (SteadyLeader::default(), failing(TrunkDown, "lasts"));
+    seen.found.extend(failing(ClockSkew, "mild").found);
+    leader.observe_for(20, &failing(TrunkDown, "over lasts"));
+    leader.observe_for(40, &seen);
     leader.config =
         config(&format!("{HOOK}min_severity = \"critical\"\nformat = \"alertmanager\""));
-    assert_eq!(leader.sees(9, &seen), 1);
-    assert_eq!(leader.owed(), ["Began lasts"]);
+    assert_eq!(leader.observe_for(9, &seen), 1);
+    assert_eq!(leader.pending(), ["Began lasts"]);
     let refresh =
         Notification::refresh("c", &leader.config.receivers[0], &leader.state.table(), Millis(0));
     let body = refresh.unwrap().body;
@@ -128,12 +128,12 @@ fn a_new_receiver_hears_of_what_lasts_and_is_severe_enough() {
 }
 
 #[test]
-fn a_storm_hides_no_other_kind_and_everything_is_bounded() {
+fn an_alarm_storm_hides_no_other_kind_and_all_tables_are_bounded() {
     let mut leader = SteadyLeader::notifying();
-    let mut storm = wrong(TrunkDown, &(0..300).map(|n| n.to_string() + " ").collect::<String>());
+    let mut storm = failing(TrunkDown, &(0..300).map(|n| n.to_string() + " ").collect::<String>());
     storm.found.push(DiskFull.finding("node-1", &"é\n".repeat(999), ""));
-    assert_eq!(leader.sees(20, &storm), 3);
-    assert_eq!((leader.state.table().active.len(), leader.hysteresis.without_room()), (51, 250));
+    assert_eq!(leader.observe_for(20, &storm), 3);
+    assert_eq!((leader.state.table().active.len(), leader.hysteresis.suppressed()), (51, 250));
     let (begin, receivers) = (storm.found[..50].to_vec(), ["hook".into()].into());
     let end = begin.iter().map(|it| it.key.clone()).collect();
     let again = AlarmReview { begin, end, receivers, ..AlarmReview::default() };
@@ -151,7 +151,7 @@ fn a_storm_hides_no_other_kind_and_everything_is_bounded() {
 }
 
 #[test]
-fn the_signature_is_that_of_standard_webhooks() {
+fn the_signature_matches_the_standard_webhooks_test_vector() {
     let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".into(), r#"{"test": 2432232314}"#.into());
     let receiver = &config(&format!("{HOOK}username = \"u\"\npassword = \"p\"")).receivers[0];
     let headers = Notification { id, body }.headers(receiver, Millis(1_614_265_330_999));
@@ -160,15 +160,15 @@ fn the_signature_is_that_of_standard_webhooks() {
 }
 
 #[test]
-fn a_secret_part_of_a_url_is_a_token() {
+fn the_token_replaces_its_placeholder_in_the_url() {
     let text = format!("{}token = \"T0/B1\"", HOOK.replace(":9", ":9/{token}"));
     let receiver = &config(&text).receivers[0];
     assert_eq!((&*receiver.url, &receiver.authorization), ("http://127.0.0.1:9/T0/B1", &None));
 }
 
 #[test]
-fn a_faulty_receiver_is_refused_without_its_secret() {
-    for (text, fault) in [
+fn an_invalid_receiver_is_rejected_without_revealing_its_secret() {
+    for (text, expected) in [
         (HOOK.replace("http:", "ftp:"), "expected http://"),
         (HOOK.replace("//", "//u:MfKQ@"), "no user or password"),
         (HOOK.replace("LaSw", ""), "24 bytes"),
@@ -178,7 +178,7 @@ fn a_faulty_receiver_is_refused_without_its_secret() {
         (HOOK.repeat(9), "9 is out of range"),
     ] {
         let error = SharedConfig::from_toml(&text, Path::new("c.toml")).unwrap_err().to_string();
-        assert!(error.contains(fault) && !error.contains("MfKQ"), "{error}");
+        assert!(error.contains(expected) && !error.contains("MfKQ"), "{error}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! From facts to findings.
+//! Tests of how status becomes findings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,19 +9,19 @@ use super::*;
 use crate::cluster_api::{ClusterStatus, LocalStatus, LostMessages, TrunkStatus};
 use crate::fake;
 
-type Trouble = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
+type Fault = fn(&mut ClusterStatus, &mut LocalStatus, &mut NodeVitals);
 
-fn observed(trouble: Trouble) -> Observation {
+fn observed(fault: Fault) -> Observation {
     let (mut facts, mut local) = (fake::cluster_status(), fake::local_status());
     let (mut vitals, table) = (NodeVitals::default(), AlarmTable::default());
-    trouble(&mut facts, &mut local, &mut vitals);
+    fault(&mut facts, &mut local, &mut vitals);
     let report = NodeReport::new((&facts, &local), &vitals, &[], &table);
     Observation::of_cluster(&facts, &[(NodeId(1), report)].into(), &table)
 }
 
 #[test]
-fn each_trouble_is_found_with_its_subject() {
-    let cases: &[(Trouble, &str)] = &[
+fn each_condition_is_found_with_its_subject() {
+    let cases: &[(Fault, &str)] = &[
         (|it, _, _| it.members[1].record.as_mut().unwrap().draining = true, ""),
         (
             |it, _, _| it.members[2].alive = false,
@@ -52,15 +52,15 @@ fn each_trouble_is_found_with_its_subject() {
             "certificate_expired node-1, certificate_expiring node-1",
         ),
     ];
-    for (trouble, expected) in cases {
-        let keys = observed(*trouble).found.into_iter().map(|it| it.key);
+    for (fault, expected) in cases {
+        let keys = observed(*fault).found.into_iter().map(|it| it.key);
         let found: BTreeSet<_> = keys.map(|it| format!("{} {}", it.kind, it.subject)).collect();
         assert_eq!(Vec::from_iter(found).join(", "), *expected);
     }
 }
 
 #[test]
-fn a_silent_node_and_a_value_near_its_threshold_are_not_well() {
+fn a_missing_report_or_a_value_near_its_threshold_is_unknown() {
     let seen = observed(|_, _, it| (it.clock_ahead_ms, it.dropped_per_s) = (900, 50));
     let is_unknown = |kind: &str, subject: &str| {
         seen.is_unknown(&AlarmKey { kind: kind.into(), subject: subject.into() })
@@ -68,14 +68,14 @@ fn a_silent_node_and_a_value_near_its_threshold_are_not_well() {
     assert!(
         seen.found.is_empty() && is_unknown("clock_skew", "node-1") && !is_unknown("flood", "node-1")
     );
-    assert!(is_unknown("flood", "node-2") && is_unknown("of_a_newer_program", "cluster"));
-    assert!(!is_unknown("flood", "node-9"), "it was removed");
+    assert!(is_unknown("flood", "node-2") && is_unknown("from_a_newer_version", "cluster"));
+    assert!(!is_unknown("flood", "node-9"), "node 9 is not a member");
 }
 
 #[test]
-fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
+fn a_trunk_alarm_clears_only_after_the_trunk_has_responded() {
     let (mut leader, facts) = (SteadyLeader::default(), fake::cluster_status());
-    leader.sees(11, &wrong(TrunkDown, "a"));
+    leader.observe_for(11, &failing(TrunkDown, "a"));
     let table = leader.state.table();
     let report = |state: &str| {
         let (word, pop) = state.split_once('@').unwrap_or((state, "fra"));
@@ -85,7 +85,7 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
             "disabled" => TrunkState::Disabled,
             _ => TrunkState::Up,
         };
-        let (reachability, latency_ms) = (Reachability::Reachable, (word == "heard").then_some(5));
+        let (reachability, latency_ms) = (Reachability::Reachable, (word == "responded").then_some(5));
         let trunk = TrunkStatus {
             name: if word == "gone" { "b" } else { "a" }.into(),
             tenant: "t".into(),
@@ -106,12 +106,12 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
         facts.members[0].pop = pop.into();
         NodeReport::new((&facts, &fake::local_status()), &NodeVitals::default(), &[trunk], &table)
     };
-    for (nodes, is_well) in [
-        ("heard heard shut", false),
+    for (nodes, is_cleared) in [
+        ("responded responded shut", false),
         ("started started started", false),
-        ("heard heard", false),
-        ("heard heard trial@ams", false),
-        ("heard started trial", true),
+        ("responded responded", false),
+        ("responded responded trial@ams", false),
+        ("responded started trial", true),
         ("disabled disabled disabled", true),
         ("gone gone gone", true),
     ] {
@@ -119,7 +119,7 @@ fn a_trunk_is_well_again_only_when_somebody_has_heard_it() {
         let seen = Observation::of_cluster(&facts, &reports, &table);
         assert_eq!(
             seen.found.is_empty() && !seen.is_unknown(&table.active[0].finding.key),
-            is_well,
+            is_cleared,
             "{nodes}"
         );
     }

@@ -1,24 +1,24 @@
-//! A lot: the next call detail records, and the calls that were up before they were read.
+//! Reads the next CDRs, and the calls that were active just before.
 
 use holdline_limit::ActiveCall;
 use holdline_model::{CallId, Cdr, CdrId, Millis};
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
 
-/// What is counted in one go.
+/// The input of one update of the statistics.
 #[derive(Debug, Default)]
-pub(super) struct FigureLot {
+pub(super) struct StatsBatch {
     pub(super) at: Millis,
-    /// Some of them may have ended since, and be among `cdrs`.
+    /// Some of these calls may have ended since, and also appear in `cdrs`.
     pub(super) up: Vec<(CallId, ActiveCall)>,
-    /// The last of the records that should have come first, and are purged.
+    /// The last CDR that was purged before it could be read.
     pub(super) purged: Option<CdrId>,
     pub(super) cdrs: Vec<Cdr>,
-    /// More follow, here or in a gap.
+    /// True if more CDRs follow, either on this node or in a gap that is still being fetched.
     pub(super) has_more: bool,
 }
 
-impl FigureLot {
-    /// A page at a time, since apply waits meanwhile.
+impl StatsBatch {
+    /// Copies the active calls one page at a time, because the lock blocks apply.
     pub(super) fn read_calls(&mut self, state: &StateReader) -> Result<(), StateError> {
         loop {
             let (after, before) = (self.up.last().map(|(call, _)| *call), self.up.len());
@@ -30,7 +30,7 @@ impl FigureLot {
             if self.up.len() < before + CALLS_AT_ONCE {
                 return Ok(());
             }
-            // The lock is not fair.
+            // The lock is not fair, so give apply a chance to take it.
             std::thread::yield_now();
         }
     }
@@ -41,7 +41,7 @@ impl FigureLot {
         cursor: Option<CdrId>,
         limit: usize,
     ) -> Result<(), StateError> {
-        // Only who names a record is told of a purge.
+        // A query reports a purge only if it has a cursor.
         let cursor = cursor.or_else(|| (state.cdr_keeping().purged > 0).then(CdrId::default));
         loop {
             let after = self.purged.or(cursor);
