@@ -201,7 +201,7 @@ async fn alertmanager_fires_hears_again_after_its_restart_and_resolves() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "figures go by minutes: make chaos"]
 #[expect(clippy::disallowed_methods, reason = "minutes go by the time of day")]
-async fn a_carrier_that_turns_busy_is_a_breakaway() {
+async fn a_carrier_that_turns_busy_is_an_anomaly() {
     let mut cluster = Cluster::prepare(&ClusterOptions::default()).unwrap();
     let (from, carrier) = (cluster.site().sipp_caller(), cluster.site().address(61, 5060));
     let route = "[[route]]\nprefix = '+33'\ntrunks = ['b']\n";

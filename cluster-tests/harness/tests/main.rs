@@ -21,7 +21,7 @@ mod diagnostics;
 mod disk;
 mod edges;
 mod encryption;
-mod figures;
+mod stats;
 mod format;
 mod interop;
 mod ipv6;

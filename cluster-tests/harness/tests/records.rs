@@ -90,7 +90,7 @@ async fn cluster() -> Cluster {
     cluster.start_all().await.unwrap();
     for id in 1..=3 {
         // That reads all of them once, which is not what is measured.
-        crate::figures::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null())
+        crate::stats::once(&cluster.admin(id), "/v1/stats", |it| it["incomplete"].is_null())
             .await;
     }
     cluster
@@ -132,7 +132,7 @@ async fn counts_them_once(cluster: &mut Cluster, id: u64) {
     let (admin, all) = (cluster.admin(id), ENTRIES * u64::from(records_per_entry()));
     let counted = async || {
         let stats =
-            crate::figures::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
+            crate::stats::once(&admin, "/v1/stats", |it| it["incomplete"].is_null()).await;
         assert_eq!(stats["total"]["stats"]["attempts"], all);
     };
     counted().await;

@@ -11,7 +11,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// What node `id` says of a trunk.
 async fn trunk(cluster: &Cluster, id: u64, name: &str) -> Value {
-    crate::figures::once(&cluster.admin(id), &format!("/v1/trunks/{name}"), |_| true).await
+    crate::stats::once(&cluster.admin(id), &format!("/v1/trunks/{name}"), |_| true).await
 }
 
 /// Waits until what these nodes say of a trunk meets a condition.

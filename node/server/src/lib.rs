@@ -9,7 +9,7 @@
 //! | `admin_backend` | what the admin API asks of a node |
 //! | `alarms` | finds what is wrong, and notifies |
 //! | `controller` | what the leader has the cluster do |
-//! | `figures` | folds call detail records into figures |
+//! | `stats` | aggregates CDRs into call statistics |
 //! | `diagnostics` | the doctor's checks, reports for support, test calls |
 //! | [`clock`] | the process's one clock |
 //! | [`bootstrap`] | makes a running node of all the parts |
@@ -28,7 +28,7 @@ pub mod bootstrap;
 pub mod clock;
 mod controller;
 mod diagnostics;
-mod figures;
+mod stats;
 pub mod node_runner;
 pub mod open_files;
 mod protect;

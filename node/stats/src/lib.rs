@@ -10,12 +10,12 @@
 //! - Memory use is bounded, regardless of the dialed numbers and the number of CDRs.
 #![warn(clippy::wildcard_enum_match_arm, clippy::iter_over_hash_type)]
 
-mod breakaway;
+mod anomaly;
 mod counts;
 mod destination;
 mod load;
 mod query;
-mod reading;
+mod reader;
 mod rollup;
 mod rollups;
 mod seizure;
@@ -25,10 +25,10 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
-pub use breakaway::{Breakaway, BrokenFigure, Comparison};
+pub use anomaly::{Anomaly, AnomalyMetric, Comparison};
 pub use load::Peak;
-pub use query::{Coverage, FigureRow, Figures, StatsQuery, StatsQueryError, StatsReport};
-pub use reading::Reading;
+pub use query::{Coverage, StatsRow, CallStats, StatsQuery, StatsQueryError, StatsReport};
+pub use reader::StatsReader;
 pub use rollup::{Resolution, Rollup};
 pub use rollups::{FoldProgress, RECENT_MS, Rollups};
 pub use seizure::{Seizure, SeizureOutcome};

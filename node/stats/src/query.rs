@@ -56,9 +56,9 @@ pub struct StatsReport {
     pub period: Range<Millis>,
     pub coverage: Coverage,
     /// All calls that match the filter.
-    pub total: FigureRow,
+    pub total: StatsRow,
     /// Sorted by number of attempts, highest first.
-    pub rows: Vec<FigureRow>,
+    pub rows: Vec<StatsRow>,
     /// Number of rows omitted because of the limit.
     pub omitted: usize,
 }
@@ -66,34 +66,34 @@ pub struct StatsReport {
 /// Whether a result includes all calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coverage {
-    Whole,
+    Complete,
     /// The node is still reading CDRs. Only calls that ended by this time are included.
     CatchingUp(Option<Millis>),
     /// Some CDRs from before this time were purged before they were counted.
     PurgedUntil(Millis),
     /// All calls are included, but some are grouped under [`crate::OTHER`].
-    Crowded,
+    Overflowed,
     /// A rollup could not be read.
     Unreadable,
 }
 
 /// The statistics of one subject.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct FigureRow {
+pub struct StatsRow {
     pub subject: Subject,
     /// Totals over the period.
-    pub figures: Figures,
+    pub stats: CallStats,
     /// Calls that are established or being set up.
-    pub calls_now: u64,
+    pub active_calls: u64,
     /// Average CPS over the last ten seconds. `None` for subjects that have no peaks.
-    pub cps_now: Option<f64>,
+    pub current_cps: Option<f64>,
     /// The start time and statistics of each step.
-    pub series: Vec<(Millis, Figures)>,
+    pub series: Vec<(Millis, CallStats)>,
 }
 
 /// The statistics of one subject over one period.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Figures {
+pub struct CallStats {
     pub tally: Tally,
     /// `None` for a subject with several dimensions. Peaks are stored only for single dimensions
     /// and cannot be summed.

@@ -65,7 +65,7 @@ pub struct Rollup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum RollupDefect {
     /// The rollup was full, so some subjects were merged or lack their load.
-    Crowded,
+    Overflowed,
     /// The stored rollup could not be decoded, so counting restarted from zero.
     Unreadable,
 }
@@ -97,7 +97,7 @@ impl Rollup {
                 && !self.tallies.contains_key(&subject)
             {
                 subject = subject.with(dimension, Some(OTHER.into()));
-                self.defect.get_or_insert(RollupDefect::Crowded);
+                self.defect.get_or_insert(RollupDefect::Overflowed);
             }
         }
         self.tallies.entry(subject).or_default().add(seizure);
@@ -106,13 +106,13 @@ impl Rollup {
     pub(crate) fn load(&mut self, minute: Millis, subject: &Subject, seizure: &Seizure) {
         let add = |load: &mut MinuteLoad| load.add(minute, seizure.started_at, seizure.ended_at);
         if !change(&mut self.loads, MAX_LOADS, subject, add) {
-            self.defect.get_or_insert(RollupDefect::Crowded);
+            self.defect.get_or_insert(RollupDefect::Overflowed);
         }
     }
 
     pub(crate) fn raise(&mut self, subject: &Subject, peak: Peak) {
         if !change(&mut self.peaks, MAX_PEAKS, subject, |it| it.raise(peak)) {
-            self.defect.get_or_insert(RollupDefect::Crowded);
+            self.defect.get_or_insert(RollupDefect::Overflowed);
         }
     }
 }
@@ -140,7 +140,7 @@ fn change<T: Default>(
 /// [`OTHER`].
 const TALLY_LIMITS: [(Dimension, usize); 5] = [
     (Dimension::Destination, 2_048),
-    (Dimension::Source, 3_072),
+    (Dimension::TrunkIn, 3_072),
     (Dimension::Tenant, 3_584),
     (Dimension::Pop, 3_840),
     (Dimension::Trunk, 4_094),

@@ -172,7 +172,7 @@ impl<S: RollupStore> Rollups<S> {
         }
         let peaks: Vec<_> =
             rollup.loads.iter().map(|(it, load)| (it.clone(), load.peak())).collect();
-        let defect = rollup.defect.filter(|it| *it == RollupDefect::Crowded);
+        let defect = rollup.defect.filter(|it| *it == RollupDefect::Overflowed);
         for resolution in [Hour, Day].into_iter().filter(|_| key.0 == Minute) {
             let longer = self.changed((resolution, resolution.floor(key.1)))?;
             longer.defect = longer.defect.max(defect);

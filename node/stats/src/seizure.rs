@@ -144,7 +144,7 @@ impl Seizure {
     }
 
     fn at(&self, trunk: &Name) -> Self {
-        let subject = self.subject.clone().with(Dimension::Source, None);
+        let subject = self.subject.clone().with(Dimension::TrunkIn, None);
         Self { subject: subject.with(Dimension::Trunk, Some(trunk.clone())), ..*self }
     }
 }
@@ -152,7 +152,7 @@ impl Seizure {
 fn subject(destination: Name, source: &Name, tenant: &Name, pop: Name) -> Subject {
     Subject::default()
         .with(Dimension::Destination, Some(destination))
-        .with(Dimension::Source, Some(source.clone()))
+        .with(Dimension::TrunkIn, Some(source.clone()))
         .with(Dimension::Tenant, Some(tenant.clone()))
         .with(Dimension::Pop, Some(pop))
 }

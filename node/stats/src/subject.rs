@@ -13,7 +13,7 @@ pub enum Dimension {
     /// The outbound trunk that was tried.
     Trunk,
     /// The trunk on which the call arrived.
-    Source,
+    TrunkIn,
     Tenant,
     /// The PoP at which the call arrived.
     Pop,
@@ -22,7 +22,7 @@ pub enum Dimension {
 impl Dimension {
     /// All dimensions, in storage order.
     pub const ALL: [Self; 5] =
-        [Self::Destination, Self::Trunk, Self::Source, Self::Tenant, Self::Pop];
+        [Self::Destination, Self::Trunk, Self::TrunkIn, Self::Tenant, Self::Pop];
 
     /// Returns the name used in the API and in metric labels.
     #[must_use]

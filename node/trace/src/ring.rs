@@ -150,7 +150,7 @@ impl RingWriter {
 
 impl std::fmt::Debug for RingWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("RingWriter").field("folder", &self.directory).finish_non_exhaustive()
+        f.debug_struct("RingWriter").field("directory", &self.directory).finish_non_exhaustive()
     }
 }
 

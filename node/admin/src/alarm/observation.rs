@@ -45,7 +45,7 @@ pub struct NodeVitals {
     /// True if the active configuration is older than the latest one that the node has applied.
     pub is_config_behind: bool,
     /// The subject and description of each anomaly. `None` while the statistics are catching up.
-    pub breakaways: Option<Vec<(String, String)>>,
+    pub anomalies: Option<Vec<(String, String)>>,
 }
 
 /// A node's report to the leader.
@@ -129,8 +129,8 @@ impl NodeReport {
         let down = trunks.iter().filter_map(|trunk| of_trunk(trunk, &report.pop));
         report.own.found.extend(down.take(AlarmTable::MAX_ACTIVE));
         // Every node reports anomalies, because a single node may lack the baselines.
-        report.has_stats = vitals.breakaways.is_some();
-        for (subject, cause) in vitals.breakaways.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
+        report.has_stats = vitals.anomalies.is_some();
+        for (subject, cause) in vitals.anomalies.iter().flatten().take(AlarmTable::MAX_ACTIVE) {
             let next_step = "run `holdline stats compare`, then route around the trunk or contact the carrier";
             report.own.found.push(Anomaly.finding(subject, cause, next_step));
         }

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use holdline_model::Name;
-use holdline_stats::{Breakaway, Comparison, StatsQuery, StatsQueryError, StatsReport};
+use holdline_stats::{Anomaly, Comparison, StatsQuery, StatsQueryError, StatsReport};
 
 use super::ClusterApiError;
 
@@ -25,5 +25,5 @@ pub trait StatsApi: Send + Sync + 'static {
 
     /// Returns the anomalies found by this node's last periodic check (at most 30 s ago), or `None`
     /// if unknown.
-    fn breakaways(&self) -> Option<Vec<Breakaway>>;
+    fn anomalies(&self) -> Option<Vec<Anomaly>>;
 }

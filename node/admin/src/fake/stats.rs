@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use holdline_limit::ActiveCall;
 use holdline_model::{Name, Phase};
 use holdline_stats::{
-    Breakaway, Comparison, MemoryRollups, RECENT_MS, Reading, Rollups, Seizure, StatsQuery,
+    Anomaly, Comparison, MemoryRollups, RECENT_MS, StatsReader, Rollups, Seizure, StatsQuery,
     StatsQueryError, StatsReport,
 };
 
@@ -13,7 +13,7 @@ use super::{Fake, START};
 use crate::cluster_api::{ClusterApiError, StatsApi};
 
 impl Fake {
-    fn reading<T>(&self, read: impl FnOnce(Reading<'_, MemoryRollups>) -> T) -> T {
+    fn reader<T>(&self, read: impl FnOnce(StatsReader<'_, MemoryRollups>) -> T) -> T {
         let now = self.cdrs.values().map(|cdr| cdr.ended_at).max().unwrap_or(START);
         let mut rollups = Rollups::open(MemoryRollups::default()).unwrap();
         for cdr in self.cdrs.values() {
@@ -21,7 +21,7 @@ impl Fake {
         }
         let up = self.calls.values().filter(|call| call.phase != Phase::Finished);
         let live: Vec<_> = up.map(ActiveCall::new).flat_map(|up| Seizure::of_live(&up)).collect();
-        read(Reading { rollups: &rollups, live: &live, now, is_behind: false })
+        read(StatsReader { rollups: &rollups, live: &live, now, is_behind: false })
     }
 }
 
@@ -31,7 +31,7 @@ impl StatsApi for Fake {
         &self,
         query: StatsQuery,
     ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
-        Ok(self.reading(|it| it.report(&query)).unwrap())
+        Ok(self.reader(|it| it.report(&query)).unwrap())
     }
 
     async fn compare_stats(
@@ -39,10 +39,10 @@ impl StatsApi for Fake {
         before_ms: u64,
         tenant: Option<Name>,
     ) -> Result<Comparison, ClusterApiError> {
-        Ok(self.reading(|it| it.compare(before_ms, tenant, &[])).unwrap())
+        Ok(self.reader(|it| it.compare(before_ms, tenant, &[])).unwrap())
     }
 
-    fn breakaways(&self) -> Option<Vec<Breakaway>> {
-        Some(self.reading(|it| it.compare(RECENT_MS, None, &[])).unwrap().breakaways)
+    fn anomalies(&self) -> Option<Vec<Anomaly>> {
+        Some(self.reader(|it| it.compare(RECENT_MS, None, &[])).unwrap().anomalies)
     }
 }

@@ -113,7 +113,7 @@ impl StatsParams {
         by.dedup();
         let filter = Subject::default()
             .with(Dimension::Trunk, self.trunk.map(Name::from))
-            .with(Dimension::Source, self.trunk_in.map(Name::from))
+            .with(Dimension::TrunkIn, self.trunk_in.map(Name::from))
             .with(Dimension::Tenant, caller.resolve_tenant(self.tenant.map(Name::from))?)
             // A + that was not percent-encoded arrives as a space.
             .with(Dimension::Destination, self.destination.map(|it| it.replace(' ', "+").into()))

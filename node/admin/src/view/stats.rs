@@ -1,6 +1,6 @@
 //! Call statistics.
 
-use holdline_stats::{Breakaway, Coverage, Dimension, FigureRow, Figures, StatsReport, Subject};
+use holdline_stats::{Anomaly, Coverage, Dimension, StatsRow, CallStats, StatsReport, Subject};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -27,7 +27,7 @@ pub struct StatsView {
 /// What a row of statistics is about. Dimensions that it is not grouped by are `null`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StatsSubjectView {
-    /// A label made from all dimensions, such as `+33 by carrier-b`.
+    /// A label made from all dimensions, such as `+33 via carrier-b`.
     pub name: String,
     /// The outbound trunk.
     pub trunk: Option<String>,
@@ -138,7 +138,7 @@ pub struct AnomalyView {
     pub since: Timestamp,
     /// The failure status that increased most; `null` for PDD.
     pub status: Option<u16>,
-    /// A summary, such as `+33 by carrier-b: ASR 61 → 12 %, 503 since 14:02 UTC`.
+    /// A summary, such as `+33 via carrier-b: ASR fell from 61% to 12% since 14:02 UTC, with more 503 responses`.
     pub summary: String,
     /// The statistics before the anomaly.
     pub before: CallStatsView,
@@ -164,8 +164,8 @@ impl From<&holdline_stats::Comparison> for StatsComparisonView {
         Self {
             from: time::format(comparison.from),
             incomplete: incomplete(comparison.coverage),
-            evaluated: comparison.judged,
-            anomalies: comparison.breakaways.iter().map(Into::into).collect(),
+            evaluated: comparison.evaluated,
+            anomalies: comparison.anomalies.iter().map(Into::into).collect(),
         }
     }
 }
@@ -176,7 +176,7 @@ impl From<&Subject> for StatsSubjectView {
         Self {
             name: subject.to_string(),
             trunk: of(Dimension::Trunk),
-            trunk_in: of(Dimension::Source),
+            trunk_in: of(Dimension::TrunkIn),
             tenant: of(Dimension::Tenant),
             destination: of(Dimension::Destination),
             pop: of(Dimension::Pop),
@@ -184,24 +184,24 @@ impl From<&Subject> for StatsSubjectView {
     }
 }
 
-impl From<&FigureRow> for StatsRowView {
-    fn from(row: &FigureRow) -> Self {
+impl From<&StatsRow> for StatsRowView {
+    fn from(row: &StatsRow) -> Self {
         let series = row
             .series
             .iter()
-            .map(|(at, figures)| StatsPointView { at: time::format(*at), stats: figures.into() });
+            .map(|(at, stats)| StatsPointView { at: time::format(*at), stats: stats.into() });
         Self {
             subject: (&row.subject).into(),
-            stats: (&row.figures).into(),
-            active_calls: row.calls_now,
-            current_cps: row.cps_now,
+            stats: (&row.stats).into(),
+            active_calls: row.active_calls,
+            current_cps: row.current_cps,
             series: series.collect(),
         }
     }
 }
 
-impl From<&Figures> for CallStatsView {
-    fn from(Figures { tally, peak }: &Figures) -> Self {
+impl From<&CallStats> for CallStatsView {
+    fn from(CallStats { tally, peak }: &CallStats) -> Self {
         let mut statuses: Vec<_> =
             tally.statuses().map(|(status, count)| StatusCountView { status, count }).collect();
         statuses.sort_by_key(|it| std::cmp::Reverse(it.count));
@@ -227,23 +227,23 @@ impl From<&Figures> for CallStatsView {
     }
 }
 
-impl From<&Breakaway> for AnomalyView {
-    fn from(breakaway: &Breakaway) -> Self {
+impl From<&Anomaly> for AnomalyView {
+    fn from(anomaly: &Anomaly) -> Self {
         Self {
-            subject: (&breakaway.subject).into(),
-            metric: breakaway.figure.as_str().to_owned(),
-            since: time::format(breakaway.since),
-            status: breakaway.status,
-            summary: breakaway.to_string(),
-            before: (&breakaway.before).into(),
-            after: (&breakaway.after).into(),
+            subject: (&anomaly.subject).into(),
+            metric: anomaly.metric.as_str().to_owned(),
+            since: time::format(anomaly.since),
+            status: anomaly.status,
+            summary: anomaly.to_string(),
+            before: (&anomaly.before).into(),
+            after: (&anomaly.after).into(),
         }
     }
 }
 
 fn incomplete(coverage: Coverage) -> Option<String> {
     Some(match coverage {
-        Coverage::Whole => return None,
+        Coverage::Complete => return None,
         Coverage::CatchingUp(None) => {
             "this node is still copying CDRs: try another node".to_owned()
         }
@@ -258,7 +258,7 @@ fn incomplete(coverage: Coverage) -> Option<String> {
         Coverage::Unreadable => {
             "this node cannot read some of its rollups: try another node".to_owned()
         }
-        Coverage::Crowded => {
+        Coverage::Overflowed => {
             "there were too many combinations of trunk, tenant and destination, so some \
              calls are counted under (other): use a shorter period or step"
                 .to_owned()

@@ -19,7 +19,7 @@ pub(crate) struct MonitorState {
     pub(super) health: ClusterHealthView,
     pub(super) trunks: Vec<TrunkView>,
     pub(super) stats: Result<StatsView, String>,
-    pub(super) breakaways: Vec<String>,
+    pub(super) anomalies: Vec<String>,
     /// Tenths of calls per second at each poll, the newest first; `None` where nobody answered.
     pub(super) rates: VecDeque<Option<u64>>,
     /// Why no node answered the last poll.
@@ -45,9 +45,9 @@ impl MonitorFeed {
         let context = ClusterContext::of(&target)?;
         let client = AdminClient::of(&target, context.clone())?.within(PATIENCE);
         let stats = Err("not asked yet".to_owned());
-        let (trunks, breakaways, rates, fault) = Default::default();
+        let (trunks, anomalies, rates, fault) = Default::default();
         let state =
-            MonitorState { health: health(&client)?, trunks, stats, breakaways, rates, fault };
+            MonitorState { health: health(&client)?, trunks, stats, anomalies, rates, fault };
         Ok(Self {
             urls: client.each().map(|(url, _)| url).collect(),
             target,
@@ -103,7 +103,7 @@ impl MonitorFeed {
         self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
         if polls.is_multiple_of(COMPARE_EVERY) {
             let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;
-            self.state.breakaways = found.anomalies.into_iter().map(|it| it.summary).collect();
+            self.state.anomalies = found.anomalies.into_iter().map(|it| it.summary).collect();
         }
         client.get("/v1/stats?by=trunk&since=5m&limit=1000", &[])?.read()
     }

@@ -51,7 +51,7 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
-    lines.extend(state.breakaways.iter().map(|it| line(it).red()));
+    lines.extend(state.anomalies.iter().map(|it| line(it).red()));
     lines
         .extend(state.stats.as_ref().err().map(|why| line(&format!("no figures: {why}")).yellow()));
     let incomplete = state.stats.iter().flat_map(|it| &it.incomplete);

@@ -38,7 +38,7 @@ use crate::bootstrap::round_trips;
 use crate::clock::Clock;
 use crate::controller::formats;
 use crate::controller::leader;
-use crate::figures::FigureKeeper;
+use crate::stats::StatsService;
 use crate::protect::Protection;
 use crate::protect::disk::DiskFill;
 use crate::switch::SharedTable;
@@ -72,7 +72,7 @@ pub(crate) struct NodeApi {
     pub(crate) config: watch::Receiver<Arc<ActiveConfig>>,
     /// What this node's file says.
     pub(crate) of_node: Arc<Config>,
-    pub(crate) figures: Arc<FigureKeeper>,
+    pub(crate) stats: Arc<StatsService>,
     pub(crate) fit: RaftTiming,
     pub(crate) trunk_view: watch::Receiver<Arc<TrunksView>>,
     pub(crate) locator: Locator,

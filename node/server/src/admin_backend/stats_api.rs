@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{ClusterApiError, StatsApi};
 use holdline_model::Name;
-use holdline_stats::{Breakaway, Comparison, StatsQuery, StatsQueryError, StatsReport};
+use holdline_stats::{Anomaly, Comparison, StatsQuery, StatsQueryError, StatsReport};
 
 use super::api::NodeApi;
 
@@ -13,7 +13,7 @@ impl StatsApi for NodeApi {
         &self,
         query: StatsQuery,
     ) -> Result<Result<StatsReport, StatsQueryError>, ClusterApiError> {
-        self.figures.read(move |reading| reading.report(&query)).await
+        self.stats.read(move |reader| reader.report(&query)).await
     }
 
     async fn compare_stats(
@@ -21,11 +21,11 @@ impl StatsApi for NodeApi {
         before_ms: u64,
         tenant: Option<Name>,
     ) -> Result<Comparison, ClusterApiError> {
-        let known = self.breakaways().filter(|_| tenant.is_none()).unwrap_or_default();
-        self.figures.read(move |reading| reading.compare(before_ms, tenant, &known)).await
+        let known = self.anomalies().filter(|_| tenant.is_none()).unwrap_or_default();
+        self.stats.read(move |reader| reader.compare(before_ms, tenant, &known)).await
     }
 
-    fn breakaways(&self) -> Option<Vec<Breakaway>> {
-        self.figures.breakaways()
+    fn anomalies(&self) -> Option<Vec<Anomaly>> {
+        self.stats.anomalies()
     }
 }

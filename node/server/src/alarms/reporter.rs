@@ -60,8 +60,8 @@ fn vitals(api: &NodeApi, certificates: &[(PathBuf, Tls)], dropped_per_s: u64) ->
         snapshot_missing_bytes: api.raft.snapshot_missing_bytes(),
         clock_ahead_ms: api.clock.machine_ahead_ms(),
         dropped_per_s,
-        breakaways: api
-            .breakaways()
+        anomalies: api
+            .anomalies()
             .map(|all| all.iter().map(|it| (it.subject.to_string(), it.to_string())).collect()),
         is_overloaded: api.protection.overload().0 != OverloadState::Open,
         is_config_behind: api.state.config().is_some_and(|newest| newest.version > active_version),

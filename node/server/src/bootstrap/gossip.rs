@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::NodeError;
 use super::key_exchange::KeyExchange;
 use super::keys::gossip_key;
-use crate::figures::FigureKeeper;
+use crate::stats::StatsService;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::DiskFill;
 use crate::trust::ClusterKeys;
@@ -25,7 +25,7 @@ use crate::trust::ClusterKeys;
 pub(super) struct LoadSources {
     pub(super) calls: Vec<Arc<AtomicUsize>>,
     pub(super) fill: Option<watch::Receiver<DiskFill>>,
-    pub(super) figures: Arc<FigureKeeper>,
+    pub(super) stats: Arc<StatsService>,
 }
 
 /// Starts gossip about this run of the node; its view of the others, and its broadcast.
@@ -82,7 +82,7 @@ fn secrets(ring: &ClusterKeys) -> Vec<GossipKey> {
 async fn tell_load(
     gossip: Arc<Gossip>,
     raft: RaftHandle,
-    LoadSources { calls, fill, figures }: LoadSources,
+    LoadSources { calls, fill, stats }: LoadSources,
     halt: CancellationToken,
 ) {
     loop {
@@ -91,7 +91,7 @@ async fn tell_load(
         let calls = u64::try_from(up).unwrap_or(u64::MAX);
         let full = fill.as_ref().is_some_and(|fill| *fill.borrow() >= DiskFill::Protect);
         let safe = raft.lease().is_safe();
-        let settled = raft.state().is_settled() && !figures.is_behind();
+        let settled = raft.state().is_settled() && !stats.is_behind();
         gossip.set_load(NodeLoad { calls, cpu_percent: None, safe, full, settled });
         tokio::select! {
             () = halt.cancelled() => return,

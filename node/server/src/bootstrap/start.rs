@@ -39,7 +39,7 @@ use crate::controller::formats;
 use crate::controller::leader::{self, LeaderLoop};
 use crate::controller::refused_moves::RefusedMoves;
 use crate::diagnostics::Diagnostics;
-use crate::figures::FigureKeeper;
+use crate::stats::StatsService;
 use crate::node_runner::NodeContext;
 use crate::protect::disk::{self, DiskFill};
 use crate::protect::pressure::Pressure;
@@ -101,7 +101,7 @@ struct NodeShared<'a> {
     protection: Arc<Protection>,
     locator: Locator,
     traces: Arc<Traces>,
-    figures: Arc<FigureKeeper>,
+    stats: Arc<StatsService>,
     tls_peers: Arc<TlsPeers>,
     /// Ours.
     tls: Tls,
@@ -165,7 +165,7 @@ impl RunningNode {
             raft: node.handle.clone(),
             table: SharedTable::default(),
             traces: Traces::start(context, node.handle.state(), &active, fill.clone(), halt),
-            figures: FigureKeeper::start(context, node.handle.state(), halt),
+            stats: StatsService::start(context, node.handle.state(), halt),
             forwarder,
             ports,
             again,
@@ -236,8 +236,8 @@ impl NodeShared<'_> {
         announcement: &NodeUp,
         calls: Vec<Arc<AtomicUsize>>,
     ) -> Result<Arc<Gossip>, NodeError> {
-        let (fill, figures) = (self.fill.clone(), Arc::clone(&self.figures));
-        let (network, load) = (machine.gossip(), gossip::LoadSources { calls, fill, figures });
+        let (fill, stats) = (self.fill.clone(), Arc::clone(&self.stats));
+        let (network, load) = (machine.gossip(), gossip::LoadSources { calls, fill, stats });
         gossip::start(network, self.context, announcement, &self.keys, load, self.halt).await
     }
 

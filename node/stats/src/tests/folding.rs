@@ -35,8 +35,8 @@ fn counts_and_peaks_match_a_brute_force_count_including_active_calls() {
             }
             assert!(live > 5 && !row.series.is_empty());
             let recent_seconds: u32 = started[ms(node.now) / 1_000 - 10..][..10].iter().sum();
-            assert_eq!((row.calls_now, row.cps_now), (live, Some(f64::from(recent_seconds) / 10.0)));
-            for (at, Figures { tally, peak }) in &row.series {
+            assert_eq!((row.active_calls, row.current_cps), (live, Some(f64::from(recent_seconds) / 10.0)));
+            for (at, CallStats { tally, peak }) in &row.series {
                 let [started, up] = [&started, &up]
                     .map(|all| all[ms(*at) / 1_000..][..step.ms() as usize / 1_000].iter());
                 assert_eq!(tally.attempts() + tally.pending, u64::from(started.clone().sum::<u32>()));
@@ -44,7 +44,7 @@ fn counts_and_peaks_match_a_brute_force_count_including_active_calls() {
                 assert_eq!(*peak, Some(expected), "{} at {at} by {step:?}", row.subject);
             }
         }
-        assert_eq!(report.total.figures, node.report(&by(&[])).total.figures);
+        assert_eq!(report.total.stats, node.report(&by(&[])).total.stats);
     }
 }
 
@@ -86,6 +86,6 @@ fn a_rollup_stays_bounded_with_exact_totals_under_high_cardinality() {
         node.rollups.cached.values().all(|it| it.tallies.len() <= 4_096 && it.loads.len() <= 1_024)
     );
     let report = node.report(&by(&[Dimension::Trunk]));
-    assert_eq!(report.coverage, Coverage::Crowded);
-    assert_eq!([&report.total, &report.rows[0]].map(|it| it.figures.tally.attempts()), [5_000; 2]);
+    assert_eq!(report.coverage, Coverage::Overflowed);
+    assert_eq!([&report.total, &report.rows[0]].map(|it| it.stats.tally.attempts()), [5_000; 2]);
 }

@@ -1,6 +1,6 @@
 //! Test fixtures that turn CDRs into statistics.
 
-mod breakaways;
+mod anomalies;
 mod counting;
 mod folding;
 
@@ -97,12 +97,12 @@ impl Node {
         }
     }
 
-    fn reading(&self) -> Reading<'_, MemoryRollups> {
-        Reading { rollups: &self.rollups, live: &self.live, now: self.now, is_behind: false }
+    fn reader(&self) -> StatsReader<'_, MemoryRollups> {
+        StatsReader { rollups: &self.rollups, live: &self.live, now: self.now, is_behind: false }
     }
 
     fn report(&self, query: &StatsQuery) -> StatsReport {
-        self.reading().report(query).unwrap().unwrap()
+        self.reader().report(query).unwrap().unwrap()
     }
 }
 

@@ -37,7 +37,7 @@ fn each_condition_is_found_with_its_subject() {
         (|_, it, _| it.addresses_missing = 1, "virtual_ip_unavailable node-1"),
         (|_, _, it| it.is_disk_filling = true, "disk_space_low node-1"),
         (|_, _, it| it.snapshot_missing_bytes = 1, "snapshot_postponed node-1"),
-        (|_, _, it| it.breakaways = Some(vec![("+33".into(), "ASR".into())]), "anomaly +33"),
+        (|_, _, it| it.anomalies = Some(vec![("+33".into(), "ASR".into())]), "anomaly +33"),
         (|_, _, it| it.is_overloaded = true, "overload node-1"),
         (|_, _, it| it.is_config_behind = true, "config_mismatch node-1"),
         (|_, _, it| it.clock_ahead_ms = -1_001, "clock_skew node-1"),

@@ -67,7 +67,7 @@ impl NodeShared<'_> {
             protection: Arc::clone(&self.protection),
             heard: seen.broadcast.remote(),
             changes: MemberChanges::default(),
-            figures: Arc::clone(&self.figures),
+            stats: Arc::clone(&self.stats),
             fit: self.fit.clone(),
             table: self.table.clone(),
             ports: self.ports.clone(),

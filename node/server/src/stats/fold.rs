@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdline_model::{CdrId, Millis};
 use holdline_stats::{
-    Breakaway, FoldProgress, Reading, Resolution, Rollup, RollupStore, Rollups, Seizure,
+    Anomaly, FoldProgress, StatsReader, Resolution, Rollup, RollupStore, Rollups, Seizure,
 };
 use holdline_storage::{RollupTable, StateError, StateReader};
 
@@ -45,8 +45,8 @@ impl CdrFold {
         })
     }
 
-    pub(super) fn reading(&self) -> Reading<'_, DiskRollups> {
-        Reading {
+    pub(super) fn reader(&self) -> StatsReader<'_, DiskRollups> {
+        StatsReader {
             rollups: &self.rollups,
             live: &self.live,
             now: self.read_at,
@@ -155,11 +155,11 @@ impl RollupStore for DiskRollups {
 
 /// Reads the anomalies that this node found last. They are stored because an outage may predate the
 /// process.
-pub(super) fn read_anomalies(state: &StateReader) -> Result<Vec<Breakaway>, StateError> {
+pub(super) fn read_anomalies(state: &StateReader) -> Result<Vec<Anomaly>, StateError> {
     Ok(or_fallback(state.rollups().read(ANOMALY_TIER, Millis(0)), Vec::new)?.unwrap_or_default())
 }
 
-pub(super) fn write_anomalies(state: &StateReader, all: &[Breakaway]) -> Result<(), StateError> {
+pub(super) fn write_anomalies(state: &StateReader, all: &[Anomaly]) -> Result<(), StateError> {
     state.rollups().write(ANOMALY_TIER, Millis(0), &all)
 }
 

@@ -15,13 +15,13 @@ use crate::query::MAX_POINTS;
 use crate::rollup::RollupDefect;
 use crate::rollups::{RollupKey, recent};
 use crate::{
-    Coverage, Dimension, FigureRow, Figures, Peak, Resolution, Rollup, RollupStore, Rollups,
+    Coverage, Dimension, StatsRow, CallStats, Peak, Resolution, Rollup, RollupStore, Rollups,
     Seizure, StatsQuery, StatsQueryError, StatsReport, Subject,
 };
 
 /// A consistent view of ended and active calls.
 #[derive(Debug)]
-pub struct Reading<'a, S> {
+pub struct StatsReader<'a, S> {
     /// Calls that have ended.
     pub rollups: &'a Rollups<S>,
     /// Seizures of the active calls.
@@ -36,12 +36,12 @@ pub struct Reading<'a, S> {
 pub(crate) struct RowSet<'a> {
     query: &'a StatsQuery,
     period: Range<Millis>,
-    pub(crate) rows: BTreeMap<Subject, FigureRow>,
+    pub(crate) rows: BTreeMap<Subject, StatsRow>,
     omitted: usize,
     pub(crate) defect: Option<RollupDefect>,
 }
 
-impl<S: RollupStore> Reading<'_, S> {
+impl<S: RollupStore> StatsReader<'_, S> {
     /// Runs a query. The inner error reports an invalid query.
     ///
     /// # Errors
@@ -51,7 +51,7 @@ impl<S: RollupStore> Reading<'_, S> {
         query: &StatsQuery,
     ) -> Result<Result<StatsReport, StatsQueryError>, S::Error> {
         let period = query.period(self.now);
-        if query.names(Dimension::Trunk) && query.names(Dimension::Source) {
+        if query.names(Dimension::Trunk) && query.names(Dimension::TrunkIn) {
             return Ok(Err(StatsQueryError::TrunkAndTrunkIn));
         }
         if query
@@ -67,14 +67,14 @@ impl<S: RollupStore> Reading<'_, S> {
             return Ok(Err(StatsQueryError::TooManyPoints(points)));
         }
         let is_total = !Dimension::ALL.into_iter().any(|it| query.names(it));
-        let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Crowded);
+        let defect = set.defect.filter(|it| !is_total || *it != RollupDefect::Overflowed);
         let (coverage, omitted) = (self.coverage(period.start, defect), set.omitted);
         let mut rows = self.finished(set)?;
         if !query.by.is_empty() {
             let all = StatsQuery { by: Vec::new(), ..query.clone() };
             rows.extend(self.finished(self.sums(&all, &[])?)?);
         }
-        let total = FigureRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
+        let total = StatsRow { subject: query.filter.clone(), ..rows.pop().unwrap_or_default() };
         Ok(Ok(StatsReport { period, coverage, total, rows, omitted }))
     }
 
@@ -84,8 +84,8 @@ impl<S: RollupStore> Reading<'_, S> {
             _ if self.is_behind => Coverage::CatchingUp(progress.ended_at),
             Some(until) if from < until => Coverage::PurgedUntil(until),
             _ if defect == Some(RollupDefect::Unreadable) => Coverage::Unreadable,
-            _ if defect.is_some() => Coverage::Crowded,
-            _ => Coverage::Whole,
+            _ if defect.is_some() => Coverage::Overflowed,
+            _ => Coverage::Complete,
         }
     }
 
@@ -97,21 +97,21 @@ impl<S: RollupStore> Reading<'_, S> {
     ) -> Result<RowSet<'q>, S::Error> {
         let (period, rows) = (query.period(self.now), BTreeMap::new());
         let mut set = RowSet { query, period: period.clone(), rows, omitted: 0, defect: None };
-        set.rows.extend(query.by.is_empty().then(<(Subject, FigureRow)>::default));
+        set.rows.extend(query.by.is_empty().then(<(Subject, StatsRow)>::default));
         for key in set.keys() {
             let rollup = self.rollups.read(key)?;
             set.defect = set.defect.max(rollup.defect);
             for (subject, tally) in &rollup.tallies {
                 if let Some(row) = set.row(subject) {
-                    row.figures.tally.merge(tally);
+                    row.stats.tally.merge(tally);
                 }
             }
         }
         for seizure in self.live {
             let Some(row) = set.row(&seizure.subject) else { continue };
-            row.calls_now += u64::from(seizure.ended_at.is_none());
+            row.active_calls += u64::from(seizure.ended_at.is_none());
             if period.contains(&seizure.started_at) {
-                row.figures.tally.add(seizure);
+                row.stats.tally.add(seizure);
             }
         }
         set.omitted = set.rows.len().saturating_sub(query.limit);
@@ -124,7 +124,7 @@ impl<S: RollupStore> Reading<'_, S> {
     pub(crate) fn add_series(&self, set: &mut RowSet<'_>) -> Result<(), S::Error> {
         let Some(step) = set.query.step.filter(|_| !set.rows.is_empty()) else { return Ok(()) };
         for at in step.within(set.period.clone()) {
-            set.rows.values_mut().for_each(|row| row.series.push((at, Figures::default())));
+            set.rows.values_mut().for_each(|row| row.series.push((at, CallStats::default())));
             for (subject, tally) in &self.rollups.read((step, at))?.tallies {
                 if let Some(point) = set.point(subject, at) {
                     point.tally.merge(tally);
@@ -139,7 +139,7 @@ impl<S: RollupStore> Reading<'_, S> {
         Ok(())
     }
 
-    fn finished(&self, mut set: RowSet<'_>) -> Result<Vec<FigureRow>, S::Error> {
+    fn finished(&self, mut set: RowSet<'_>) -> Result<Vec<StatsRow>, S::Error> {
         self.add_series(&mut set)?;
         if set.query.load_of(&Subject::default()).is_some() {
             // Hour and day rollups do not include the peaks of minutes that have not been written
@@ -177,7 +177,7 @@ impl<S: RollupStore> Reading<'_, S> {
                     load.merge(ended);
                 }
                 own.started_recently += load.started(|second| recent_seconds.contains(&(at.0 / 1_000 + second)));
-                row.cps_now = Some(own.started_recently as f64 / CPS_OVER_S as f64);
+                row.current_cps = Some(own.started_recently as f64 / CPS_OVER_S as f64);
                 if set.period.contains(&at) {
                     row.raise(at, load.peak());
                 }
@@ -203,10 +203,10 @@ impl RowSet<'_> {
         keys
     }
 
-    fn row(&mut self, subject: &Subject) -> Option<&mut FigureRow> {
+    fn row(&mut self, subject: &Subject) -> Option<&mut StatsRow> {
         let mut subject = self.query.row_of(subject)?;
         if self.rows.len() >= MAX_ROWS && !self.rows.contains_key(&subject) {
-            self.defect.get_or_insert(RollupDefect::Crowded);
+            self.defect.get_or_insert(RollupDefect::Overflowed);
             subject = self
                 .query
                 .by
@@ -214,11 +214,11 @@ impl RowSet<'_> {
                 .fold(subject, |all, it| all.with(*it, Some(crate::OTHER.into())));
         }
         let new =
-            |subject: &Subject| FigureRow { subject: subject.clone(), ..FigureRow::default() };
+            |subject: &Subject| StatsRow { subject: subject.clone(), ..StatsRow::default() };
         Some(self.rows.entry(subject).or_insert_with_key(new))
     }
 
-    fn point(&mut self, subject: &Subject, at: Millis) -> Option<&mut Figures> {
+    fn point(&mut self, subject: &Subject, at: Millis) -> Option<&mut CallStats> {
         let row = self.query.row_of(subject).filter(|_| self.period.contains(&at))?;
         self.rows.get_mut(&row)?.point(at)
     }
@@ -232,14 +232,14 @@ impl RowSet<'_> {
     }
 }
 
-impl FigureRow {
-    fn point(&mut self, at: Millis) -> Option<&mut Figures> {
+impl StatsRow {
+    fn point(&mut self, at: Millis) -> Option<&mut CallStats> {
         let index = self.series.partition_point(|(begin, _)| *begin <= at).checked_sub(1)?;
-        self.series.get_mut(index).map(|(_, figures)| figures)
+        self.series.get_mut(index).map(|(_, stats)| stats)
     }
 
     fn raise(&mut self, at: Millis, peak: Peak) {
-        self.figures.peak.get_or_insert_default().raise(peak);
+        self.stats.peak.get_or_insert_default().raise(peak);
         if let Some(point) = self.point(at) {
             point.peak.get_or_insert_default().raise(peak);
         }
@@ -273,9 +273,9 @@ impl LiveLoad {
     }
 }
 
-fn busiest_first(rows: BTreeMap<Subject, FigureRow>) -> Vec<FigureRow> {
+fn busiest_first(rows: BTreeMap<Subject, StatsRow>) -> Vec<StatsRow> {
     let mut rows: Vec<_> = rows.into_values().collect();
-    rows.sort_by_key(|row| Reverse(row.figures.tally.attempts()));
+    rows.sort_by_key(|row| Reverse(row.stats.tally.attempts()));
     rows
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdline_admin::cluster_api::ClusterApiError;
 use holdline_raft::{low_priority, offload};
-use holdline_stats::{Breakaway, Coverage, RECENT_MS, Reading};
+use holdline_stats::{Anomaly, Coverage, RECENT_MS, StatsReader};
 use holdline_storage::{StateError, StateReader};
 use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ use fold::{CdrFold, DiskRollups};
 
 /// Maintains and serves this node's call statistics.
 #[derive(Debug)]
-pub(crate) struct FigureKeeper {
+pub(crate) struct StatsService {
     state: StateReader,
     clock: Clock,
     tasks: TaskTracker,
@@ -33,11 +33,11 @@ pub(crate) struct FigureKeeper {
     fold: Arc<Mutex<Option<CdrFold>>>,
     /// Queries queue on this lock, so that the background task waits for at most one of them.
     query_lock: Mutex<()>,
-    breakaways: watch::Sender<Option<Vec<Breakaway>>>,
+    anomalies: watch::Sender<Option<Vec<Anomaly>>>,
     is_behind: AtomicBool,
 }
 
-impl FigureKeeper {
+impl StatsService {
     /// Starts the task, which ends when `halt` is cancelled.
     pub(crate) fn start(
         context: &NodeContext,
@@ -45,16 +45,16 @@ impl FigureKeeper {
         halt: &CancellationToken,
     ) -> Arc<Self> {
         let (clock, tasks) = (context.clock.clone(), context.tasks.clone());
-        let (fold, query_lock, breakaways, is_behind) = Default::default();
-        let keeper = Arc::new(Self { state, clock, tasks, fold, query_lock, breakaways, is_behind });
-        context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&keeper).run()));
-        keeper
+        let (fold, query_lock, anomalies, is_behind) = Default::default();
+        let service = Arc::new(Self { state, clock, tasks, fold, query_lock, anomalies, is_behind });
+        context.tasks.spawn(halt.clone().run_until_cancelled_owned(Arc::clone(&service).run()));
+        service
     }
 
     /// Returns the latest anomalies, or `None` before the first evaluation and while the node is
     /// catching up.
-    pub(crate) fn breakaways(&self) -> Option<Vec<Breakaway>> {
-        self.breakaways.borrow().clone()
+    pub(crate) fn anomalies(&self) -> Option<Vec<Anomaly>> {
+        self.anomalies.borrow().clone()
     }
 
     /// Returns whether the node is catching up with a backlog of CDRs.
@@ -65,10 +65,10 @@ impl FigureKeeper {
     /// Runs `read` on the current statistics, including the active calls. Cancel-safe.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(Reading<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
+        read: impl FnOnce(StatsReader<'_, DiskRollups>) -> Result<T, StateError> + Send + 'static,
     ) -> Result<T, ClusterApiError> {
         let _turn = self.query_lock.lock().await;
-        self.advance(true, |fold| read(fold.reading())).await
+        self.advance(true, |fold| read(fold.reader())).await
     }
 
     async fn run(self: Arc<Self>) {
@@ -81,7 +81,7 @@ impl FigureKeeper {
                 Err(ClusterApiError::Stopping) => return,
                 Err(error) => {
                     tracing::error!(event = "stats.update_failed", %error, "cannot update the statistics; retrying");
-                    self.breakaways.send_replace(None);
+                    self.anomalies.send_replace(None);
                     // A learner's promotion waits for this flag, and must not be blocked by a
                     // failure here.
                     self.is_behind.store(false, Ordering::Relaxed);
@@ -95,11 +95,11 @@ impl FigureKeeper {
     /// step.
     async fn turn(&self, evaluated_ms: &mut Option<u64>) -> Result<Duration, ClusterApiError> {
         let (is_behind, is_saving) =
-            self.advance(false, |fold| Ok((fold.reading().is_behind, fold.is_saving()))).await?;
+            self.advance(false, |fold| Ok((fold.reader().is_behind, fold.is_saving()))).await?;
         self.is_behind.store(is_behind, Ordering::Relaxed);
         holdline_metrics::stats_catching_up().set(u8::from(is_behind));
         if is_behind {
-            self.breakaways.send_replace(None);
+            self.anomalies.send_replace(None);
             return Ok(BETWEEN_BATCHES);
         }
         let now_ms = self.clock.elapsed_ms();
@@ -114,15 +114,15 @@ impl FigureKeeper {
         let state = self.state.clone();
         let compared = self.advance(true, move |fold| {
             let known = fold::read_anomalies(&state)?;
-            Ok((fold.reading().compare(RECENT_MS, None, &known)?, known))
+            Ok((fold.reader().compare(RECENT_MS, None, &known)?, known))
         });
         let (found, known) = compared.await?;
         if matches!(found.coverage, Coverage::CatchingUp(_)) {
             return Ok(());
         }
-        let (state, found) = (self.state.clone(), found.breakaways);
+        let (state, found) = (self.state.clone(), found.anomalies);
         holdline_metrics::stats_anomalies().set(found.len() as f64);
-        self.breakaways.send_replace(Some(found.clone()));
+        self.anomalies.send_replace(Some(found.clone()));
         if found != known {
             to_api_result(offload(&self.tasks, move || fold::write_anomalies(&state, &found)).await)?;
         }

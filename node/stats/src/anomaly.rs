@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Dimension::{Destination, Tenant, Trunk};
 use crate::{
-    Coverage, FigureRow, Figures, OTHER, Ratio, Reading, Resolution, RollupStore, StatsQuery,
+    Coverage, StatsRow, CallStats, OTHER, Ratio, StatsReader, Resolution, RollupStore, StatsQuery,
     Subject, Tally,
 };
 
@@ -25,29 +25,29 @@ pub struct Comparison {
     /// Whether calls are missing. A node that is catching up evaluates no subjects.
     pub coverage: Coverage,
     /// Number of subjects that had enough calls to be evaluated.
-    pub judged: usize,
+    pub evaluated: usize,
     /// Sorted by the number of affected calls, highest first.
-    pub breakaways: Vec<Breakaway>,
+    pub anomalies: Vec<Anomaly>,
 }
 
 /// A metric that has degraded and not recovered. `Display` formats it as one sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Breakaway {
+pub struct Anomaly {
     pub subject: Subject,
-    pub figure: BrokenFigure,
+    pub metric: AnomalyMetric,
     /// Start of the first degraded step of the time series.
     pub since: Millis,
     /// The failure status code whose share grew most. `None` for a PDD anomaly.
     pub status: Option<u16>,
     /// The baseline: statistics before `since`.
-    pub before: Figures,
+    pub before: CallStats,
     /// Statistics from `since` onward.
-    pub after: Figures,
+    pub after: CallStats,
 }
 
 /// A metric that is monitored for anomalies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BrokenFigure {
+pub enum AnomalyMetric {
     /// Answer-seizure ratio.
     Asr,
     /// Network effectiveness ratio.
@@ -57,7 +57,7 @@ pub enum BrokenFigure {
     Pdd(u64),
 }
 
-impl<S: RollupStore> Reading<'_, S> {
+impl<S: RollupStore> StatsReader<'_, S> {
     /// Finds the anomalies of the last `before_ms`, in the destinations of one tenant or in all
     /// calls.
     ///
@@ -70,7 +70,7 @@ impl<S: RollupStore> Reading<'_, S> {
         &self,
         before_ms: u64,
         tenant: Option<Name>,
-        known: &[Breakaway],
+        known: &[Anomaly],
     ) -> Result<Comparison, S::Error> {
         let step = Resolution::ALL.into_iter().find(|it| before_ms <= MAX_STEPS * it.ms());
         let mut query = StatsQuery {
@@ -80,7 +80,7 @@ impl<S: RollupStore> Reading<'_, S> {
             limit: MAX_SUBJECTS,
             ..StatsQuery::default()
         };
-        let (mut found, mut judged, mut defect) = (Vec::new(), 0, None);
+        let (mut found, mut evaluated, mut defect) = (Vec::new(), 0, None);
         let reported: Vec<_> = known.iter().map(|it| &it.subject).collect();
         for by in [vec![Destination], vec![Trunk], vec![Destination, Trunk]] {
             if self.is_behind || (query.filter.has(Tenant) && by.contains(&Trunk)) {
@@ -95,49 +95,49 @@ impl<S: RollupStore> Reading<'_, S> {
                     .iter()
                     .any(|it| subject.value(*it).is_some_and(|it| it.as_str() == OTHER));
                 let is_known = reported.contains(&subject);
-                !is_mixed && (is_known || row.figures.tally.attempts() >= MIN_BEFORE + MIN_AFTER)
+                !is_mixed && (is_known || row.stats.tally.attempts() >= MIN_BEFORE + MIN_AFTER)
             });
             self.add_series(&mut set)?;
-            judged += set.rows.len();
+            evaluated += set.rows.len();
             found.extend(set.rows.values().filter_map(|row| detect(self.now, row, known)));
         }
         let from = query.period(self.now).start;
         Ok(Comparison {
             from,
             coverage: self.coverage(from, defect),
-            judged,
-            breakaways: root_causes(&found, &reported),
+            evaluated,
+            anomalies: root_causes(&found, &reported),
         })
     }
 }
 
-fn detect(now: Millis, row: &FigureRow, known: &[Breakaway]) -> Option<Breakaway> {
+fn detect(now: Millis, row: &StatsRow, known: &[Anomaly]) -> Option<Anomaly> {
     let known = known.iter().find(|it| it.subject == row.subject);
     let known = known.filter(|it| now.since(it.since) < Resolution::Day.ms() && it.is_ongoing(row));
-    let known = known.map(|it| Breakaway::new(row, it.figure, it.since, it.before.clone()));
+    let known = known.map(|it| Anomaly::new(row, it.metric, it.since, it.before.clone()));
     // A new anomaly is detected again each time, which refines its start. An older one is kept as
     // it is, because its baseline moves out of the examined period.
     if known.as_ref().is_some_and(|it| now.since(it.since) > SETTLED_MS) {
         return known;
     }
-    let figures = [BrokenFigure::Asr, BrokenFigure::Ner].into_iter();
-    let found = figures.chain(slow_ms(row).map(BrokenFigure::Pdd)).find_map(|figure| {
-        let shares: Vec<_> = row.series.iter().map(|(_, it)| figure.good(&it.tally)).collect();
-        let (before, after) = row.series.split_at(change_point(&shares, figure)?);
-        Some(Breakaway::new(row, figure, after.first()?.0, sum(before))).filter(|it| it.is_ongoing(row))
+    let metrics = [AnomalyMetric::Asr, AnomalyMetric::Ner].into_iter();
+    let found = metrics.chain(slow_ms(row).map(AnomalyMetric::Pdd)).find_map(|metric| {
+        let shares: Vec<_> = row.series.iter().map(|(_, it)| metric.good(&it.tally)).collect();
+        let (before, after) = row.series.split_at(change_point(&shares, metric)?);
+        Some(Anomaly::new(row, metric, after.first()?.0, sum(before))).filter(|it| it.is_ongoing(row))
     });
     found.or(known)
 }
 
 /// Returns the index at which the series becomes significantly worse, if there is one.
-fn change_point(shares: &[Ratio], figure: BrokenFigure) -> Option<usize> {
+fn change_point(shares: &[Ratio], metric: AnomalyMetric) -> Option<usize> {
     let all = shares.iter().copied().fold(Ratio::default(), Ratio::plus);
     let (mut before, mut best, mut most) = (Ratio::default(), None, 0.0);
     for (index, share) in shares.iter().enumerate().filter(|(_, it)| it.whole > 0) {
         let after = Ratio { part: all.part - before.part, whole: all.whole - before.whole };
         if before.whole >= MIN_BEFORE
             && after.whole >= MIN_AFTER
-            && figure.matters(before.share(), after.share())
+            && metric.matters(before.share(), after.share())
         {
             let g = 2.0 * (likelihood(before) + likelihood(after) - likelihood(all));
             if g > most {
@@ -169,7 +169,7 @@ fn dispersion(shares: &[Ratio]) -> f64 {
 
 /// Returns the PDD above which a call counts as slow: twice the median of the subject's earliest
 /// calls, and at least two seconds above that median.
-fn slow_ms(row: &FigureRow) -> Option<u64> {
+fn slow_ms(row: &StatsRow) -> Option<u64> {
     let mut first = Tally::default();
     let usual = row.series.iter().find_map(|(_, point)| {
         first.merge(&point.tally);
@@ -178,8 +178,8 @@ fn slow_ms(row: &FigureRow) -> Option<u64> {
     Some(usual + usual.max(2_000))
 }
 
-fn sum(points: &[(Millis, Figures)]) -> Figures {
-    let mut all = Figures::default();
+fn sum(points: &[(Millis, CallStats)]) -> CallStats {
+    let mut all = CallStats::default();
     points.iter().for_each(|(_, point)| all.tally.merge(&point.tally));
     all
 }
@@ -189,15 +189,15 @@ fn sum(points: &[(Millis, Figures)]) -> Figures {
 /// A whole trunk is reported unless one of its destinations accounts for most affected calls. A
 /// destination is reported by itself only if no trunk explains it. Subjects that were `reported`
 /// last time are preferred, so that alarms do not flap.
-fn root_causes(found: &[Breakaway], reported: &[&Subject]) -> Vec<Breakaway> {
+fn root_causes(found: &[Anomaly], reported: &[&Subject]) -> Vec<Anomaly> {
     let pairs = || found.iter().filter(|it| it.subject.has(Trunk) && it.subject.has(Destination));
-    let is_whole_trunk = |trunk: &Breakaway| {
+    let is_whole_trunk = |trunk: &Anomaly| {
         let mut own = pairs().filter(|it| it.subject.only(&[Trunk]) == trunk.subject);
-        let fifths = |pair: &Breakaway| if reported.contains(&&pair.subject) { 3 } else { 4 };
+        let fifths = |pair: &Anomaly| if reported.contains(&&pair.subject) { 3 } else { 4 };
         reported.contains(&&trunk.subject)
             || own.all(|pair| pair.affected_calls() * 5 < trunk.affected_calls() * fifths(pair))
     };
-    let is_cause = |one: &&Breakaway| match (one.subject.has(Trunk), one.subject.has(Destination)) {
+    let is_cause = |one: &&Anomaly| match (one.subject.has(Trunk), one.subject.has(Destination)) {
         (true, true) => {
             !found.iter().any(|it| it.subject == one.subject.only(&[Trunk]) && is_whole_trunk(it))
         }
@@ -209,53 +209,53 @@ fn root_causes(found: &[Breakaway], reported: &[&Subject]) -> Vec<Breakaway> {
     root_causes
 }
 
-impl Breakaway {
-    fn new(row: &FigureRow, figure: BrokenFigure, since: Millis, before: Figures) -> Self {
+impl Anomaly {
+    fn new(row: &StatsRow, metric: AnomalyMetric, since: Millis, before: CallStats) -> Self {
         let after = sum(&row.series[row.series.partition_point(|(at, _)| *at < since)..]);
         let growth = |status: u16| {
-            let share = |of: &Figures| of.tally.ratio(|it| it == u64::from(status)).share();
+            let share = |of: &CallStats| of.tally.ratio(|it| it == u64::from(status)).share();
             share(&after) - share(&before)
         };
         let failures = after.tally.statuses().map(|(status, _)| status).filter(|it| *it >= 300);
         let status = failures.max_by(|a, b| growth(*a).total_cmp(&growth(*b)));
-        let status = status.filter(|_| !matches!(figure, BrokenFigure::Pdd(_)));
-        Self { subject: row.subject.clone(), figure, since, status, before, after }
+        let status = status.filter(|_| !matches!(metric, AnomalyMetric::Pdd(_)));
+        Self { subject: row.subject.clone(), metric, since, status, before, after }
     }
 
     /// Returns whether the latest attempts are closer to the degraded share than to the baseline.
     /// It samples just enough attempts to distinguish the two.
-    fn is_ongoing(&self, row: &FigureRow) -> bool {
-        let [good, bad] = [&self.before, &self.after].map(|it| self.figure.of(&it.tally).share());
+    fn is_ongoing(&self, row: &StatsRow) -> bool {
+        let [good, bad] = [&self.before, &self.after].map(|it| self.metric.of(&it.tally).share());
         let middle = f64::midpoint(good, bad);
         let enough = 36.0 * middle * (1.0 - middle) / (good - bad).powi(2);
         let mut latest = Ratio::default();
         for (_, point) in row.series.iter().rev().take_while(|(at, _)| *at >= self.since) {
-            latest = latest.plus(self.figure.of(&point.tally));
+            latest = latest.plus(self.metric.of(&point.tally));
             if latest.whole as f64 >= enough {
                 break;
             }
         }
         // Half of the drop that starts an anomaly is enough to keep it, so that it does not flap.
-        latest.whole > 0 && latest.share() < middle && self.figure.matters(good, 2.0 * bad - good)
+        latest.whole > 0 && latest.share() < middle && self.metric.matters(good, 2.0 * bad - good)
     }
 
     /// Estimates how many more calls would have been good at the baseline share.
     fn affected_calls(&self) -> u64 {
-        let [before, after] = [&self.before, &self.after].map(|it| self.figure.of(&it.tally));
+        let [before, after] = [&self.before, &self.after].map(|it| self.metric.of(&it.tally));
         ((before.share() - after.share()) * after.whole as f64) as u64
     }
 }
 
-impl fmt::Display for Breakaway {
+impl fmt::Display for Anomaly {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.subject)?;
         let both = [&self.before.tally, &self.after.tally];
-        if let BrokenFigure::Pdd(_) = self.figure {
+        if let AnomalyMetric::Pdd(_) = self.metric {
             let [before, after] = both.map(|it| it.pdd_ms(50).unwrap_or(0) as f64 / 1_000.0);
             write!(f, "median PDD rose from {before:.1} s to {after:.1} s")?;
         } else {
-            let [before, after] = both.map(|it| self.figure.of(it).share() * 100.0);
-            write!(f, "{} fell from {before:.0}% to {after:.0}%", self.figure.as_str())?;
+            let [before, after] = both.map(|it| self.metric.of(it).share() * 100.0);
+            write!(f, "{} fell from {before:.0}% to {after:.0}%", self.metric.as_str())?;
         }
         let minutes = self.since.0 / 60_000;
         write!(f, " since {:02}:{:02} UTC", minutes / 60 % 24, minutes % 60)?;
@@ -263,7 +263,7 @@ impl fmt::Display for Breakaway {
     }
 }
 
-impl BrokenFigure {
+impl AnomalyMetric {
     /// Returns the abbreviation, such as `ASR`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

@@ -1,4 +1,5 @@
-//! Figures against what SIPp counted, exactly: through a kill, and alike on all nodes.
+//! Checks that the call statistics match SIPp's counts exactly, on every node and across a node
+//! kill.
 
 use std::time::Duration;
 
@@ -13,10 +14,10 @@ const LIMIT: Duration = Duration::from_secs(60);
 const CALLS: [(&str, &str, u32); 3] =
     [("+33", "'down', 'good'", 61), ("+49", "'busy'", 23), ("+44", "'down'", 13)];
 
-/// Each trunk, and what it answers.
+/// Each trunk, and the status code that it responds with.
 const TRUNKS: [(&str, u16); 3] = [("good", 200), ("busy", 486), ("down", 503)];
 
-/// The answer, as soon as it meets a condition.
+/// Polls a path until its response meets a condition, and returns that response.
 pub(super) async fn once(admin: &Admin, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + LIMIT;
     loop {
@@ -46,13 +47,14 @@ async fn cluster() -> Cluster {
     cluster
 }
 
-/// Callees and callers, each of which fails a call that has another status than its own.
+/// Starts the callees and callers. Each caller fails a call that ends with an unexpected status
+/// code.
 fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
-    let (site, folder) = (cluster.site(), cluster.folder());
+    let (site, directory) = (cluster.site(), cluster.folder());
     let callees = ["uas.xml", "uas_busy.xml", "uas_unavailable.xml"].into_iter().zip(61..);
     let callees = callees.map(|(file, host)| {
         let plan = SippPlan::callee(Scenario::Ours(file), site.address(host, 5060));
-        SippPlan { lenient: true, ..plan }.start(folder, file).unwrap()
+        SippPlan { lenient: true, ..plan }.start(directory, file).unwrap()
     });
     let callers =
         ["uac.xml", "uac_busy.xml", "uac_unavailable.xml"].into_iter().zip(CALLS).zip(5070..);
@@ -60,14 +62,14 @@ fn start_sipp(cluster: &Cluster, to: u64) -> [Vec<Sipp>; 2] {
         let from = (site.sipp_caller().ip(), port).into();
         let plan = SippPlan::caller(Scenario::Ours(file), from, cluster.sip(to), calls, calls / 3);
         let number = format!("{prefix}123456");
-        SippPlan { number, hold_ms: 2_000, lenient: true, ..plan }.start(folder, file).unwrap()
+        SippPlan { number, hold_ms: 2_000, lenient: true, ..plan }.start(directory, file).unwrap()
     });
     [callees.collect(), callers.collect()]
 }
 
-/// Holds figures against the number of calls with 200, 486 and 503.
+/// Checks statistics against the expected numbers of calls with status 200, 486 and 503.
 #[track_caller]
-fn assert_figures(row: &Value, counted: [u64; 3]) {
+fn assert_stats(row: &Value, counted: [u64; 3]) {
     let [answered, busy, unavailable] = counted;
     let all = answered + busy + unavailable;
     let percent =
@@ -85,7 +87,7 @@ fn assert_figures(row: &Value, counted: [u64; 3]) {
     }
 }
 
-/// The total, then the rows; without what depends on the moment.
+/// Returns the total followed by the rows, without the values that depend on the current time.
 async fn rows(admin: &Admin, by: &str) -> Vec<Value> {
     let stats = once(admin, &format!("/v1/stats?by={by}"), |it| it["incomplete"].is_null()).await;
     let rows = [&stats["total"]].into_iter().chain(stats["rows"].as_array().unwrap());
@@ -93,12 +95,12 @@ async fn rows(admin: &Admin, by: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the_records() {
+async fn statistics_match_sipp_on_every_node_across_a_kill_and_outlive_the_cdrs() {
     let mut cluster = cluster().await;
     let victim = cluster.leader().await.unwrap();
     let admin = cluster.admin(victim % 3 + 1);
     let [callees, callers] = start_sipp(&cluster, victim);
-    // Calls that are up count before they have a record.
+    // Active calls count before they have a CDR.
     let count = |stats: &Value, key: &str| stats["total"]["stats"][key].as_u64().unwrap();
     once(&admin, "/v1/stats", |it| count(it, "answered") >= count(it, "sdc") + 15).await;
     cluster.kill(victim).unwrap();
@@ -115,15 +117,15 @@ async fn they_are_what_sipp_counted_through_a_kill_on_every_node_and_outlive_the
     }
 
     let by_trunk = rows(&admin, "trunk").await;
-    assert_figures(&by_trunk[0], placed);
+    assert_stats(&by_trunk[0], placed);
     let by_destination = rows(&admin, "destination").await;
     for kind in 0..3 {
         let only = |all: [u64; 3]| std::array::from_fn(|it| if it == kind { all[it] } else { 0 });
-        assert_figures(
+        assert_stats(
             by_trunk.iter().find(|it| it["name"] == TRUNKS[kind].0).unwrap(),
             only(taken),
         );
-        assert_figures(
+        assert_stats(
             by_destination.iter().find(|it| it["name"] == CALLS[kind].0).unwrap(),
             only(placed),
         );

@@ -20,8 +20,8 @@ fn traffic(minutes: u64, is_broken: impl Fn(u64, &str, &str) -> bool) -> Vec<Cdr
 }
 
 fn anomalies_at(minutes: u64, log: &[Cdr]) -> Vec<String> {
-    let found = Node::at(minutes * MINUTE, log).reading().compare(HOUR, None, &[]).unwrap();
-    found.breakaways.iter().map(ToString::to_string).collect()
+    let found = Node::at(minutes * MINUTE, log).reader().compare(HOUR, None, &[]).unwrap();
+    found.anomalies.iter().map(ToString::to_string).collect()
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_long_outage_does_not_become_the_baseline() {
     let (mut node, mut known) = (Node::at(0, &log), Vec::new());
     for minute in (5..140).step_by(10) {
         node.advance_to(minute * MINUTE, &log);
-        known = node.reading().compare(HOUR, None, &known).unwrap().breakaways;
+        known = node.reader().compare(HOUR, None, &known).unwrap().anomalies;
         assert_eq!(known.len(), usize::from((20..120).contains(&minute)), "{minute}: {known:?}");
     }
 }
