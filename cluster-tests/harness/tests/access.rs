@@ -63,7 +63,7 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     ask(&format!("{login} --ca-file node-1/admin-ca.pem")).unwrap();
     let contexts = folder.join(".config/holdline/contexts.toml");
     assert_eq!(fs::metadata(&contexts).unwrap().permissions().mode() & 0o777, 0o600);
-    assert!(!ask("status").unwrap().contains("not asked"));
+    assert!(!ask("status").unwrap().contains("no response from"));
     refused("cdr list", "requires the role billing");
 
     let bob = rcgen::generate_simple_self_signed(["bob".to_owned()]).unwrap();
@@ -72,7 +72,7 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
         format!("login b --client-cert bob.pem --ca-file own/ca.pem --url {}", https(&cluster, 3));
     refused(&login, "the client certificate is unknown");
     root(&cluster, "token create bob --role admin --certificate bob.pem");
-    refused(&format!("{login} --client-key own/node-3.key"), "no certificate of that key");
+    refused(&format!("{login} --client-key own/node-3.key"), "does not match the private key");
     ask(&login).unwrap();
     fs::write(folder.join("c.toml"), cluster.initial_config() + "# edited\n").unwrap();
     ask("config apply c.toml").unwrap();
@@ -87,7 +87,7 @@ async fn tokens_and_certificates_count_at_every_node_over_https_until_they_end()
     until("it expires", async || ask("whoami").is_err_and(|error| error.contains("expired at")))
         .await;
     ask("token renew ann --context b").unwrap();
-    assert!(ask("whoami").unwrap().starts_with("ann: viewer for all tenants, until"));
+    assert!(ask("whoami").unwrap().starts_with("ann: viewer for all tenants, expires"));
     ask("token revoke ann --context b").unwrap();
     refused("whoami", "has been revoked");
     fs::set_permissions(&contexts, fs::Permissions::from_mode(0o644)).unwrap();
@@ -144,7 +144,7 @@ async fn neither_a_death_nor_a_lost_majority_nor_a_flood_takes_a_trace_away() {
     }
     let refusals = log.iter().filter(|it| it["kind"] == "rejection").count();
     assert!((20..=42).contains(&refusals), "{refusals}");
-    assert_eq!(root(&cluster, "audit verify").matches("none altered, no gap").count(), 2);
+    assert_eq!(root(&cluster, "audit verify").matches("none altered or missing").count(), 2);
     cluster.pass().unwrap();
 }
 

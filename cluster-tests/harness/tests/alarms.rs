@@ -96,7 +96,7 @@ async fn the_next_leader_sends_what_is_owed_and_the_last_node_tells_the_truth() 
     let ledger = until("it blocks nothing", async || sink.ledger(&admin).await).await;
     assert!(ledger.faults().iter().any(|it| it.contains("never delivered")));
     let said = say(&cluster, &format!("alarm silence {id} --for 2h"));
-    assert!(said.starts_with("silence 1: quorum_at_risk of cluster until "), "{said}");
+    assert!(said.starts_with("silence 1: quorum_at_risk for cluster until "), "{said}");
     assert!(say(&cluster, "alarm list").contains("silenced until"));
     say(&cluster, "alarm unsilence 1");
     refused(&cluster, "alarm silence 999", "alarm 999 is not active");

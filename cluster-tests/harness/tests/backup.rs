@@ -174,7 +174,7 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     let output = holdline(&stage.cluster, &save);
     said(&output);
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(told.contains("sealed with key") && told.contains("as of entry"), "{told}");
+    assert!(told.contains("encrypted with key") && told.contains("at log index"), "{told}");
     assert!(complained(&holdline(&stage.cluster, &save)).contains("exists"));
     let bytes = fs::read(&file).unwrap();
     assert!(!bytes.windows(11).any(|it| it == b"@users.test"), "the file is sealed");
@@ -183,7 +183,7 @@ async fn a_cluster_that_lost_all_its_disks_is_made_anew_from_a_backup() {
     let text = said(&holdline(&stage.cluster, &["snapshot", "inspect", path, "--key-file", &key]));
     assert!(text.contains("cdrs       20\n") && text.contains("users      2\n"), "{text}");
     assert!(
-        said(&holdline(&stage.cluster, &["snapshot", "inspect", path])).contains("whole by its")
+        said(&holdline(&stage.cluster, &["snapshot", "inspect", path])).contains("checksums verified")
     );
 
     // Calls that are up when it is taken end with it; those of later are not in it.
@@ -256,7 +256,7 @@ async fn restore_again(mut stage: Stage, restore: &[&str], seen: &[String]) {
     let new = exported(&stage.cluster, seen.last());
     assert!(new.len() == 15 && !new.iter().any(|id| seen.contains(id)), "{new:?} after {seen:?}");
     for (after, words) in
-        [(seen[0].as_str(), "was restored since"), ("3000000000000.0", "of this cluster")]
+        [(seen[0].as_str(), "was restored from a backup after record"), ("3000000000000.0", "of this cluster")]
     {
         let output = holdline(&stage.cluster, &["cdr", "export", "--after", after]);
         let told = String::from_utf8_lossy(&output.stderr);

@@ -82,7 +82,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     let callee = callee.start(&folder, "carrier").unwrap();
     // Applying the initial configuration again creates no version.
     let taken = done(&mut cluster.operator(&["config", "apply", &path]));
-    assert_eq!(taken, "version 1 is in force\n");
+    assert_eq!(taken, "version 1 is active\n");
     assert_eq!(in_force(&cluster, 1).await, 1);
     let more = format!(
         "[[trunk]]\nname = \"carrier-c\"\naddress = \"{carrier}\"\nsources = []\n\
@@ -94,7 +94,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     assert!(!call(&cluster, 2, "771", "too-early").await, "nothing was changed yet");
     let applied =
         done(&mut cluster.operator(&["config", "apply", &path, "--comment", "carrier C"]));
-    assert!(applied.ends_with("version 2 is in force\n"), "{applied}");
+    assert!(applied.ends_with("version 2 is active\n"), "{applied}");
     for through in 1..=3 {
         assert!(call(&cluster, through, "771", &format!("through-{through}")).await);
     }

@@ -27,7 +27,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     let more_per_node = "[dns]\nservers = ['127.0.0.1:9']\ntimeout_ms = 300\nretries = 0\n".to_owned();
     let mut cluster =
         Cluster::start(&ClusterOptions { more_per_node, ..ClusterOptions::default() }).await.unwrap();
-    says(&cluster, "doctor", &["3 of 3 nodes", "nothing to mend"]).await;
+    says(&cluster, "doctor", &["3 of 3 nodes", "no problems found"]).await;
     let (a, b) = (cluster.site().address(61, 5060), cluster.site().address(62, 5060));
     let _callee =
         SippPlan::callee(Scenario::Ours("uas.xml"), a).start(cluster.folder(), "a").unwrap();
@@ -40,7 +40,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     );
     let file = cluster.folder().join("cluster.toml");
     std::fs::write(&file, text).unwrap();
-    says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
+    says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     assert_eq!(run(&cluster, "trunk disable b").0, 0);
 
     // No route leads to this number.
@@ -55,7 +55,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
         ["group bad", "503"],
     ];
     assert_eq!((code, lines.map(count)), (5, [3; 4]));
-    let why = said.lines().find_map(|line| line.trim().strip_prefix("why: holdline ")).unwrap();
+    let why = said.lines().find_map(|line| line.trim().strip_prefix("details: holdline ")).unwrap();
     println!("{}", says(&cluster, why, &["INVITE", "404"]).await);
     let cdrs = cluster.admin(1).document("/v1/cdrs?tenant=selftest").await.unwrap();
     assert_eq!(cdrs["items"].as_array().unwrap().len(), 9);
@@ -71,7 +71,7 @@ async fn a_broken_group_a_lost_name_and_a_dead_node_are_found_and_the_bundle_nam
     assert_eq!(run(&cluster, "trunk add c address=sip.ursula.invalid").0, 0);
     cluster.kill(3).unwrap();
     let found =
-        ["dns, seen at node 1, 2", "trunk c does not resolve", "node 3 is down", "2 of 3 nodes"];
+        ["dns (reported by node 1, 2", "trunk c does not resolve", "node 3 is down", "2 of 3 nodes"];
     println!("{}", says(&cluster, "doctor", &found).await);
     says(&cluster, "selftest", &["FAILED  node 3", "2 of 3 calls passed"]).await;
 

@@ -130,7 +130,7 @@ async fn the_key_is_exchanged_under_kills_and_a_removed_node_s_is_good_for_nothi
         let output = rotated.await.unwrap();
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         // The command may have asked the node that died.
-        assert!(output.status.success() || said.contains("reached"), "{said}");
+        assert!(output.status.success() || said.contains("no node is reachable"), "{said}");
         loop {
             let keys = [1, 2, 3].map(|id| good(&stage.cluster, id));
             let keys = futures::future::join_all(keys).await;

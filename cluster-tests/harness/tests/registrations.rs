@@ -40,7 +40,7 @@ async fn import(cluster: &Cluster, users: &[String], domain: &str) {
     let file = cluster.folder().join("users.csv");
     std::fs::write(&file, lines.collect::<String>()).unwrap();
     let output = holdline(cluster, &["user", "import", file.to_str().unwrap()]);
-    assert_eq!(said(&output), format!("{} users are written\n", users.len()));
+    assert_eq!(said(&output), format!("{} users imported\n", users.len()));
     wait_users(cluster, users.len()).await;
 }
 

@@ -50,20 +50,20 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
     );
     let file = cluster.folder().join("cluster.toml");
     std::fs::write(&file, &text).unwrap();
-    says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
+    says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let test = "route test 90033123 --caller +4930555 --trunk office";
     let steps = [
         "callee 90033123 → +33123",
         "route \"ours\"",
         "1. sip:7733123@",
-        "asked: concurrent call limit \"to-a\" (9 calls)",
+        "apply: concurrent call limit \"to-a\" (9 calls)",
         "From: <sip:+4930555@sbc.example>",
     ];
     says(&cluster, test, &steps).await;
     says(
         &cluster,
         "route test +33123",
-        &["applies to other source trunks", "asked: none", ", trunk b\n"],
+        &["applies to other source trunks", "apply: none", ", trunk b\n"],
     )
     .await;
 
@@ -77,10 +77,10 @@ async fn a_call_goes_as_its_route_test_says_and_can_be_tried_again_later() {
         .await;
 
     std::fs::write(&file, text.replace("['a']", "['b']")).unwrap();
-    let moved = "1 of 2 calls of the last hour would have gone elsewhere\n  a → b: 1\n";
+    let moved = "1 of 2 calls in the last hour would have been routed differently\n  a → b: 1\n";
     says(&cluster, &format!("config plan {}", file.display()), &[moved]).await;
     says(&cluster, "barring add france prefixes=+33 --dry-run", &["a → refused (403): 1"]).await;
-    says(&cluster, &format!("config apply {}", file.display()), &["is in force"]).await;
+    says(&cluster, &format!("config apply {}", file.display()), &["is active"]).await;
     let today = [&format!("went to a by {version}"), "callee 90033123 → +33123", ", trunk b\n"];
     says(&cluster, &format!("route test --cdr {}", of(0, "id")), &today).await;
     says(&cluster, &format!("route test --cdr {}", of(1, "call")), &["refused with 603"]).await;

@@ -203,7 +203,7 @@ async fn a_failed_call_has_a_verdict_and_one_line_in_the_log() {
     for unknown in ["4711", "000100c0ffee00000001"] {
         let output = stage.cluster.operator(&["call", "trace", unknown]).output().unwrap();
         assert_eq!(output.status.code(), Some(4));
-        assert_says(&String::from_utf8_lossy(&output.stderr), &["no trace of", "traces since 2"]);
+        assert_says(&String::from_utf8_lossy(&output.stderr), &["no trace found for", "oldest trace is from 2"]);
     }
     let audit = async || stage.cluster.admin(1).request("GET", "/v1/audit").await.unwrap().body;
     until("reading is audited", async || audit().await.contains("GET /v1/traces/ffff")).await;

@@ -1,5 +1,5 @@
-//! The switch with known bugs, for `jepsen mutants`: the same program, in a binary of another name so
-//! that it cannot be taken for the real one.
+//! The `holdline` binary with deliberately injected bugs, for `jepsen mutants`. It has a different
+//! name so that it cannot be mistaken for the real one.
 
 use std::process::ExitCode;
 

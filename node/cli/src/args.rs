@@ -452,18 +452,18 @@ pub(super) struct CallListArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum LimitCommand {
-    /// Show every class, set of buckets and cap, and how it stands
+    /// List rate limits and concurrent call limits with their current usage
     List,
-    /// Print the configuration in force, as `set` takes it
+    /// Print the active limits as JSON, in the format that `limit set` reads
     Show,
-    /// Replace the [limits] section of the cluster configuration with the contents of a file
+    /// Replace all limits in the cluster configuration with those in a file
     Set {
-        /// The file: TOML, or JSON if its name ends in .json
+        /// Limits file in TOML, or in JSON if its name ends in .json
         file: PathBuf,
         #[command(flatten)]
         how: ApplyArgs,
     },
-    /// Add, change or remove a concurrent call limit (keys: calls, by, status, match.tenant, match.trunk_out, ...)
+    /// Manage concurrent call limits
     #[command(subcommand)]
     Concurrent(ThingCommand),
     /// Refill token buckets

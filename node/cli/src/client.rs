@@ -1,4 +1,4 @@
-//! Asks the admin API: the first node that answers, of a list.
+//! A blocking client for the admin API that fails over between nodes.
 
 use std::io::{self, BufRead as _, BufReader};
 use std::thread;
@@ -17,18 +17,18 @@ use super::contexts::ClusterContext;
 use super::credentials::{AdminCredentials, CredentialsError};
 use super::running::RunningNode;
 
-/// The admin API's client.
+/// An admin API client. It tries its URLs in order until a node responds.
 #[derive(Clone, Debug)]
 pub(super) struct AdminClient {
     agent: Agent,
     urls: Vec<String>,
     credentials: AdminCredentials,
     stale: bool,
-    /// For a request from its first byte to the last of its answer.
+    /// Total time allowed for a request that has no body.
     patience: Duration,
 }
 
-/// An answer: its status, and its body as it came.
+/// An HTTP response with its complete body.
 #[derive(Debug)]
 pub(super) struct HttpAnswer {
     pub(super) status: StatusCode,
@@ -36,42 +36,42 @@ pub(super) struct HttpAnswer {
     url: String,
 }
 
-/// Why the cluster did not do what was asked.
+/// A failed API request.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// No node answered.
+    /// No node responded.
     #[error(
-        "no node can be reached: {}; {}", .tried.join("; "), advice(.tried)
+        "no node is reachable: {}; {}", .tried.join("; "), advice(.tried)
     )]
     Unreachable {
-        /// Each URL, with what happened.
+        /// Each URL that was tried, with its error.
         tried: Vec<String>,
     },
-    /// Nobody has said which cluster is meant.
-    #[error("nodes of several clusters run on this host ({}): name one of them with --url", .nodes.join(", "))]
+    /// Nodes of several clusters run on this host, and no cluster was selected.
+    #[error("nodes of several clusters are running on this host ({}); select one with --url", .nodes.join(", "))]
     SeveralClusters {
-        /// Each node's URL, with its cluster.
+        /// The cluster name and URL of each node.
         nodes: Vec<String>,
     },
-    /// Nobody was asked.
+    /// The credentials are unusable, so no request was sent.
     #[error("{0}")]
     Credentials(#[from] CredentialsError),
-    /// A node answered with a problem.
+    /// A node responded with an error (RFC 9457).
     #[error("{}", in_words(.0))]
     Refused(Problem),
-    /// An answer that is not this API's.
+    /// The response is not a valid admin API response.
     #[error(
-        "{url} does not answer as a holdline node does ({detail}); is it one, and of this version?"
+        "unexpected response from {url} ({detail}); check that it is a Holdline node of the \
+         same version as this binary"
     )]
     Foreign {
-        /// Which.
         url: String,
-        /// What is odd.
         detail: String,
     },
 }
 
-/// A list, of mistakes or of changes, has its lines to itself.
+/// Formats a problem for the terminal. A multi-line detail, such as a list of errors, gets its own
+/// lines.
 fn in_words(Problem { title, detail, next_step, .. }: &Problem) -> String {
     let next_step = next_step.replace("consistency=stale", "--stale");
     match detail.contains('\n') {
@@ -85,25 +85,28 @@ impl ClientError {
         matches!(self, Self::Refused(problem) if problem.status == 404)
     }
 
-    /// Whether call detail records that should follow are gone.
+    /// Returns whether CDRs after the requested cursor no longer exist.
     pub(super) fn is_of_missed_records(&self) -> bool {
         matches!(self, Self::Refused(problem) if problem.is_of_missed_records())
     }
 }
 
 impl AdminClient {
+    /// Creates a client for the cluster that the global options select.
+    ///
     /// # Errors
-    /// Nobody has said which cluster is meant, and there are several.
+    /// The credentials are unusable, or several clusters run on this host and none was selected.
     pub(super) fn new(target: &ClusterTarget) -> Result<Self, ClientError> {
         Self::of(target, ClusterContext::of(target)?)
     }
 
-    /// The same for a context that need not be kept yet.
+    /// Creates a client for `context`, which need not have been saved.
     pub(super) fn of(target: &ClusterTarget, context: ClusterContext) -> Result<Self, ClientError> {
         let config = Agent::config_builder()
             .tls_config(context.tls()?)
             .http_status_as_error(false)
-            // A node closes a connection whose request it has not read to the end, when the next may be on its way.
+            // Connections are not reused. A node closes a connection whose request it did not read
+            // to the end, and the next request could be lost with it.
             .max_idle_connections(0)
             .timeout_connect(Some(CONNECT))
             .timeout_global(Some(WHOLE))
@@ -119,7 +122,7 @@ impl AdminClient {
         })
     }
 
-    /// The same, giving up on a node after this time where a request has no body.
+    /// Sets the timeout of requests that have no body.
     pub(super) fn within(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
@@ -132,12 +135,13 @@ impl AdminClient {
         self.request(&Method::GET, &format!("{path}{}", query_string(query)))
     }
 
-    /// Each node's URL, with a client that asks no other.
+    /// Returns each URL with a client that uses only that URL.
     pub(super) fn each(&self) -> impl Iterator<Item = (String, Self)> {
         self.urls.iter().map(|url| (url.clone(), Self { urls: vec![url.clone()], ..self.clone() }))
     }
 
-    /// What each node answers, in the order of the URLs, and why others do not.
+    /// Sends a GET to all nodes in parallel. Returns the successful responses in URL order, and an
+    /// error message for each other node.
     pub(super) fn ask_all(&self, path: &str) -> (Vec<HttpAnswer>, Vec<String>) {
         let ask = |url: &str| {
             let answer = self.ask(&Method::GET, url, path, None);
@@ -148,7 +152,7 @@ impl AdminClient {
             let asked: Vec<_> = self.urls.iter().map(|url| scope.spawn(|| ask(url))).collect();
             let answers = asked.into_iter().map(|asked| asked.join());
             answers
-                .map(|answer| answer.unwrap_or_else(|_| Err("it was not asked".to_owned())))
+                .map(|answer| answer.unwrap_or_else(|_| Err("the request thread panicked".to_owned())))
                 .collect::<Vec<_>>()
         });
         let (mut answers, mut silent) = (Vec::new(), Vec::new());
@@ -161,7 +165,7 @@ impl AdminClient {
         (answers, silent)
     }
 
-    /// Asks for a stream of lines; `skip` says with how many of the nodes to begin later.
+    /// Opens a stream of lines. The first `skip` URLs are tried last.
     pub(super) fn stream(
         &self,
         path: &str,
@@ -180,7 +184,7 @@ impl AdminClient {
         })
     }
 
-    /// Asks for a stream of bytes that may take hours.
+    /// Opens a download that may take hours.
     pub(super) fn download(&self, path: &str) -> Result<BodyReader<'static>, ClientError> {
         let response = first_answer(&self.urls, |url| self.open(url, path, DOWNLOAD))?;
         Ok(response.into_body().into_reader())
@@ -190,10 +194,10 @@ impl AdminClient {
         self.send(&Method::PUT, path, Some(body))
     }
 
-    /// Puts a CSV file, which may take minutes.
+    /// Uploads a CSV file with PUT, which may take minutes.
     pub(super) fn upload(&self, path: &str, file: &[u8]) -> Result<HttpAnswer, ClientError> {
         first_answer(&self.urls, |url| {
-            // A node that refuses says so before the file is sent.
+            // Lets the node reject the request before the file is sent.
             let request = self.head(&Method::PUT, url, path).header("expect", "100-continue");
             let request = request.header("content-type", "text/csv").body(file)?;
             let request = self.agent.configure_request(request).timeout_global(Some(UPLOAD));
@@ -217,7 +221,8 @@ impl AdminClient {
         self.request(&Method::DELETE, path)
     }
 
-    /// Every request may be made twice without harm, so a node that does not answer is passed over.
+    /// Sends a request without a body. Requests are idempotent, so it is safe to try the next node
+    /// when one does not respond.
     fn request(&self, method: &Method, path: &str) -> Result<HttpAnswer, ClientError> {
         self.send(method, path, None)
     }
@@ -252,7 +257,7 @@ impl AdminClient {
         read(url, response?)
     }
 
-    /// Asks, and leaves the body to be read, for as long as a stream may take.
+    /// Sends a GET and leaves the body unread. `timeout` includes the time to read it.
     fn open(&self, url: &str, path: &str, whole: Duration) -> Asked<Response<Body>> {
         let request = self.head(&Method::GET, url, path).body(())?;
         let request = self.agent.configure_request(request);
@@ -268,7 +273,7 @@ impl AdminClient {
             String::new()
         };
         let mut request = Request::builder().method(method).uri(format!("{url}{path}{wanted}"));
-        // As OpenTelemetry hands a trace to a child process.
+        // OpenTelemetry passes the trace context to a child process in this variable.
         if let Ok(traceparent) = std::env::var("TRACEPARENT") {
             request = request.header("traceparent", encoded(&traceparent));
         }
@@ -279,7 +284,7 @@ impl AdminClient {
     }
 }
 
-/// What came of asking one node: no answer, a refusal, or what was wanted.
+/// The result of a request to one node: a transport error, an error response, or a value.
 type Asked<T> = Result<Result<T, HttpAnswer>, ureq::Error>;
 
 fn first_answer<'a, T>(
@@ -290,7 +295,7 @@ fn first_answer<'a, T>(
     for url in urls {
         match ask(url) {
             Ok(Ok(wanted)) => return Ok(wanted),
-            // The next one may be able to.
+            // Another node may be able to serve it.
             Ok(Err(answer)) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
                 unavailable.get_or_insert(answer);
             }
@@ -303,15 +308,16 @@ fn first_answer<'a, T>(
 
 fn advice(tried: &[String]) -> &'static str {
     if tried.iter().any(|why| why.contains("not valid for name")) {
-        "ask by a name that the certificate has, or add this one to the node's admin.tls_names"
+        "connect by a name that is in the certificate, or add this name to the node's admin.tls_names"
     } else if tried.iter().any(|why| why.contains("invalid peer certificate")) {
-        "name the authority with --ca-file: admin-ca.pem of a node's data folder, which changes with the cluster's key"
+        "pass the CA certificate with --ca-file: it is admin-ca.pem in a node's data \
+         directory, and changes when the cluster key is rotated"
     } else {
-        "is the cluster up, and are the addresses right (--url or HOLDLINE_URL)?"
+        "check that the cluster is running and that the addresses are correct (--url or HOLDLINE_URL)"
     }
 }
 
-/// The nodes of this host; where none is found, the usual address.
+/// Returns the URLs of the nodes on this host, or the default URL if there are none.
 fn found(running: &[RunningNode]) -> Result<Vec<String>, ClientError> {
     let mut clusters: Vec<_> = running.iter().filter_map(RunningNode::cluster).collect();
     clusters.sort_unstable();
@@ -329,7 +335,7 @@ fn read(url: &str, mut response: Response<Body>) -> Result<HttpAnswer, ureq::Err
     Ok(HttpAnswer { status: response.status(), body, url: url.to_owned() })
 }
 
-/// An answer that is read line by line. An answer that takes too long breaks off.
+/// A response that is read line by line. Reading fails when the stream times out.
 pub(super) struct StreamedAnswer {
     pub(super) headers: ureq::http::HeaderMap,
     lines: BufReader<BodyReader<'static>>,
@@ -346,12 +352,12 @@ impl StreamedAnswer {
     }
 
     pub(super) fn broke_off(&self) -> ClientError {
-        ClientError::Unreachable { tried: vec![format!("{}: its answer breaks off", self.url)] }
+        ClientError::Unreachable { tried: vec![format!("{}: the response was interrupted", self.url)] }
     }
 }
 
 impl HttpAnswer {
-    /// Reads the body.
+    /// Parses the body as JSON.
     pub(super) fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
         serde_json::from_str(&self.body).map_err(|error| self.foreign(&error.to_string()))
     }
@@ -385,20 +391,20 @@ pub(super) fn encoded(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// Where a node's admin API is that says nothing else.
+/// The default address of a node's admin API.
 const DEFAULT_URL: &str = "http://127.0.0.1:8060";
 
 const CONNECT: Duration = Duration::from_secs(2);
 const WHOLE: Duration = Duration::from_secs(15);
 
-/// For a stream from its first byte to its last.
+/// Total time allowed for a streamed response.
 const STREAM: Duration = Duration::from_secs(120);
 
-/// For a rate deck until it is in force.
+/// Total time allowed for uploading and activating a rate deck.
 const UPLOAD: Duration = Duration::from_secs(30 * 60);
 
-/// For a backup from its first byte to its last.
+/// Total time allowed for downloading a backup.
 const DOWNLOAD: Duration = Duration::from_secs(24 * 3_600);
 
-/// No page is larger, in bytes.
+/// Maximum size of a buffered response body, in bytes.
 const MAX_BODY: u64 = 64 << 20;

@@ -1,4 +1,4 @@
-//! Contexts: the clusters that a user is logged in to, in a file that only its owner can read.
+//! Contexts: saved cluster connections, stored in a file that only its owner can read.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::credentials::{CredentialsError, TokenFile};
 
-/// The file.
+/// The contents of the contexts file.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Contexts {
@@ -18,34 +18,34 @@ pub(crate) struct Contexts {
     pub(crate) context: BTreeMap<String, ClusterContext>,
 }
 
-/// A cluster, and who one is there.
+/// The URLs of a cluster and the credentials to use with it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterContext {
     pub(crate) urls: Vec<String>,
     pub(crate) token: Option<TokenFile>,
-    /// PEM.
+    /// Trusted CA certificates, in PEM.
     pub(crate) ca: Option<String>,
     pub(crate) client_cert: Option<PathBuf>,
     pub(crate) client_key: Option<PathBuf>,
 }
 
 impl Contexts {
-    /// None if there is no file.
+    /// Reads the contexts file. A missing file has no contexts.
     pub(crate) fn load() -> Result<Self, CredentialsError> {
         let Some(path) = path() else { return Ok(Self::default()) };
-        // With sudo -u the home may be another user's.
+        // Treat any error as a missing file: under `sudo -u`, HOME may belong to another user.
         let Ok(found) = fs::metadata(&path) else { return Ok(Self::default()) };
         if found.permissions().mode() & 0o077 != 0 {
             return Err(CredentialsError::OpenToOthers(path));
         }
         let text =
             fs::read_to_string(&path).map_err(|error| CredentialsError::file(&path, error))?;
-        // The whole error would quote a line, which may be a token's.
+        // Report only the message. The full error quotes the line, which may contain a token.
         toml::from_str(&text).map_err(|error| CredentialsError::file(&path, error.message()))
     }
 
-    /// Writes the file; where.
+    /// Writes the file and returns its path.
     pub(crate) fn save(&self) -> Result<PathBuf, CredentialsError> {
         let path = path().ok_or(CredentialsError::NoHome)?;
         let write = || {
@@ -60,7 +60,8 @@ impl Contexts {
         self.context.get(name).ok_or_else(|| CredentialsError::UnknownContext(name.to_owned()))
     }
 
-    /// The context that is meant. A token is shown to no other URL than its own, unless its context is named.
+    /// Selects the context called `name`, or else one that contains all of `urls`. A token is never
+    /// sent to a URL outside its context unless that context was named explicitly.
     pub(crate) fn choose(
         &self,
         name: Option<&str>,
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_context_is_used_for_its_own_urls_only() {
+    fn a_context_is_used_only_for_its_own_urls() {
         let text = "current = 'b'\ncontext.a.urls = ['a1', 'a2']\ncontext.b.urls = ['b1']";
         let contexts: Contexts = toml::from_str(text).unwrap();
         let chosen = |name, urls: &[&str]| {

@@ -1,7 +1,8 @@
-//! By which token or certificate the admin API knows who asks: a given one, a context's, or that of the node on this
-//! host that is asked.
+//! Selects the token or client certificate for the admin API. It comes from an option, a context,
+//! or the data directory of a node on this host.
 //!
-//! Never from the command line itself, which everybody on the host can read, and never in clear to another host.
+//! A token is never accepted on the command line, where other users could read it, and is never
+//! sent to another host in plaintext.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -19,7 +20,7 @@ use super::args::ClusterTarget;
 use super::contexts::{ClusterContext, Contexts};
 use super::running::RunningNode;
 
-/// The text of a token's file. Its debug form hides it.
+/// An API token. Its `Debug` output is redacted.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct TokenFile(pub(super) String);
 
@@ -29,43 +30,42 @@ impl fmt::Debug for TokenFile {
     }
 }
 
-/// Reads a token's file, for `--token-file`.
+/// Value parser of `--token-file`: reads the token.
 pub(super) fn read(path: &str) -> Result<TokenFile, String> {
     read_secret(Path::new(path)).map(TokenFile)
 }
 
-/// What `--token` gets.
+/// Value parser of `--token`: always fails.
 pub(super) fn refuse(_: &str) -> Result<String, &'static str> {
     Err(
-        "everybody on this host can read it in the process list: use --token-file or HOLDLINE_TOKEN",
+        "other users could read the token in the process list: use --token-file or HOLDLINE_TOKEN",
     )
 }
 
-/// Why nobody is asked.
+/// Unusable credentials or connection settings.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// A file cannot be used.
+    /// A file is unreadable or malformed.
     #[error("{}: {cause}", .path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why not.
         cause: String,
     },
-    /// The file of contexts is not its owner's alone.
-    #[error("{} holds tokens and is open to other users: chmod 600 it", .0.display())]
+    /// The contexts file is accessible to other users.
+    #[error("{} contains tokens but is accessible to other users; restrict it with chmod 600", .0.display())]
     OpenToOthers(PathBuf),
-    /// There is no place for it.
-    #[error("there is no home folder for contexts: name a file in HOLDLINE_CONTEXTS")]
+    /// The location of the contexts file cannot be determined.
+    #[error("cannot locate the contexts file because HOME is not set; set HOLDLINE_CONTEXTS to a file path")]
     NoHome,
-    /// There is no such context.
-    #[error("there is no context \"{0}\"; see: holdline context list")]
+    /// The named context does not exist.
+    #[error("context \"{0}\" does not exist; see: holdline context list")]
     UnknownContext(String),
-    /// A new context has no cluster.
-    #[error("name the cluster's nodes: holdline login NAME --url https://HOST:8060")]
+    /// `login` was given no URL for a new context.
+    #[error("a new context needs the URL of a node: holdline login NAME --url https://HOST:8060")]
     NoUrl,
-    /// Plain HTTP would leave this host.
-    #[error("{0}: the token would cross the network in clear; write https:// (docs/access.md)")]
+    /// The URL uses plain HTTP to another host.
+    #[error("{0}: the token would be sent over the network in plaintext; use https:// (see \
+     docs/how-to/remote-api-access.md)")]
     InClear(String),
 }
 
@@ -76,14 +76,14 @@ impl CredentialsError {
 }
 
 impl ClusterContext {
-    /// The one that a command line means.
+    /// Returns the context that the global options select, with their overrides applied.
     pub(super) fn of(target: &ClusterTarget) -> Result<Self, CredentialsError> {
         Contexts::load()?
             .choose(target.trust.context.as_deref(), &urls(target))?
             .overridden_by(target)
     }
 
-    /// With what options and environment say in the place of its own.
+    /// Applies the overrides from options and environment variables.
     pub(super) fn overridden_by(
         mut self,
         target: &ClusterTarget,
@@ -95,7 +95,7 @@ impl ClusterContext {
         if let Some(path) = &trust.ca_file {
             let pem = text_of(path)?;
             if certificates(&pem).is_empty() {
-                return Err(CredentialsError::file(path, "it holds no certificate in PEM"));
+                return Err(CredentialsError::file(path, "no PEM certificate found"));
             }
             self.ca = Some(pem);
         }
@@ -110,7 +110,7 @@ impl ClusterContext {
         Ok(self)
     }
 
-    /// Whom it trusts, and what it shows.
+    /// Returns the TLS configuration: trusted CAs and client certificate.
     pub(super) fn tls(&self) -> Result<TlsConfig, CredentialsError> {
         let roots = self.ca.as_deref().map_or(RootCerts::WebPki, |pem| certificates(pem).into());
         let shown = self.client_cert.as_deref();
@@ -119,11 +119,11 @@ impl ClusterContext {
     }
 }
 
-/// What can be shown.
+/// The tokens available to a client.
 #[derive(Clone, Debug)]
 pub(super) struct AdminCredentials {
     given: Option<TokenFile>,
-    /// The nodes whose tokens can be found.
+    /// Local nodes, whose token files are used when no token is given.
     running: Vec<RunningNode>,
 }
 
@@ -143,7 +143,7 @@ impl AdminCredentials {
         Ok(Self { given: context.token, running })
     }
 
-    /// What the node at `url` is shown.
+    /// Returns the token to send to `url`.
     pub(super) fn token(&self, url: &str) -> Option<String> {
         let found = || self.running.iter().find(|node| node.is_at(url))?.token();
         self.given.as_ref().map(|token| token.0.clone()).or_else(found)
@@ -172,12 +172,12 @@ fn certificates(pem: &str) -> Vec<Certificate<'static>> {
 
 fn client_cert(path: &Path, key_path: &Path) -> Result<ClientCert, CredentialsError> {
     let (chain, pem) = (certificates(&text_of(path)?), text_of(key_path)?);
-    let no_key = || CredentialsError::file(key_path, "it holds no key in PEM: see --client-key");
-    // The client would panic at a pair that is none.
+    let no_key = || CredentialsError::file(key_path, "no PEM private key found; pass the key with --client-key");
+    // Validate the pair here, because ureq panics if the key does not match the certificate.
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| no_key())?;
     let ders = chain.iter().map(|it| it.der().to_vec().into()).collect();
     CertifiedKey::from_der(ders, key, &rustls::crypto::ring::default_provider()).map_err(
-        |error| CredentialsError::file(path, format!("it is no certificate of that key: {error}")),
+        |error| CredentialsError::file(path, format!("the certificate does not match the private key: {error}")),
     )?;
     Ok(ClientCert::new_with_certs(
         &chain,

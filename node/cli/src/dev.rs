@@ -1,6 +1,5 @@
-//! `holdline dev`: a cluster of child processes on loopback, for trying things out. Nothing to
-//! configure; Ctrl-C ends it. It starts the same `holdline node` that a real node is, and ends only
-//! what it started.
+//! `holdline dev`: runs a cluster of child processes on loopback addresses, without any
+//! configuration, until Ctrl-C. Each child is an ordinary `holdline node`.
 
 mod children;
 mod error;
@@ -25,12 +24,14 @@ pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> 
     plan.check_ports()?;
     if plan.initial_config_path().exists() {
         output.line(&format!(
-            "This cluster ran before and keeps its configuration; for other callees: holdline config apply {}",
+            "This cluster already has a configuration and keeps it. To use other carriers, \
+             run: holdline config apply {}",
             plan.initial_config_path().display()
         ))?;
     }
     plan.write()?;
-    // One thread: the children end with the thread that started them.
+    // Use one thread, because the parent-death signal fires when the thread that spawned the child
+    // exits.
     let runtime = Builder::new_current_thread().enable_all().build().map_err(DevError::Runtime)?;
     let ended = runtime.block_on(supervise(&plan, output));
     if ended.is_ok() && temporary {
@@ -42,7 +43,7 @@ pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> 
 async fn supervise(plan: &DevPlan, output: &mut Console) -> Result<(), CliError> {
     let mut term = signal(SignalKind::terminate()).map_err(DevError::Runtime)?;
     let mut int = signal(SignalKind::interrupt()).map_err(DevError::Runtime)?;
-    // The terminal was closed.
+    // SIGHUP means that the terminal was closed.
     let mut hangup = signal(SignalKind::hangup()).map_err(DevError::Runtime)?;
     let mut children = ChildNodes::start(plan)?;
     let up = tokio::select! {
@@ -58,15 +59,15 @@ async fn supervise(plan: &DevPlan, output: &mut Console) -> Result<(), CliError>
             _ = term.recv() => {}
             _ = hangup.recv() => {}
         }
-        output.line("ending")?;
+        output.line("Stopping.")?;
     }
     children.end(END).await;
     Ok(up.map(|_| ())?)
 }
 
-/// What a newcomer needs.
+/// Prints the addresses of the nodes and some commands to try.
 fn introduce(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Result<(), CliError> {
-    output.line("Holdline is up. Ctrl-C ends it.")?;
+    output.line("Holdline is running. Press Ctrl-C to stop it.")?;
     output.line("")?;
     let row = |(node, pid): (&plan::DevNode, u32)| {
         vec![
@@ -81,16 +82,16 @@ fn introduce(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Res
     let callees: Vec<_> = plan.callees().iter().map(ToString::to_string).collect();
     output.line("")?;
     output.line(&format!(
-        "Calls go to {}; data and logs are in {}",
+        "Calls are routed to {}. Data and logs are in {}",
         callees.join(", "),
         plan.dir().display()
     ))?;
-    output.line(&format!("The admin API's token is in {}", plan.token_path().display()))?;
+    output.line(&format!("The admin API token is in {}", plan.token_path().display()))?;
     if let Some(node) = plan.nodes().first() {
         output
-            .line(&format!("The console is at http://{}/ and asks for that token", node.admin))?;
+            .line(&format!("The web console is at http://{}/ (log in with that token)", node.admin))?;
     }
-    output.line("Three commands to try, each in another terminal:")?;
+    output.line("Try these commands in another terminal:")?;
     output.line("  holdline status")?;
     for line in plan.calls_to_try() {
         output.line(&format!("  {line}"))?;
@@ -101,7 +102,7 @@ fn introduce(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Res
     Ok(())
 }
 
-/// The folder, and whether it goes when the cluster ends well.
+/// Creates the working directory. Returns its path and whether it is temporary.
 fn folder(wanted: Option<&Path>) -> Result<(PathBuf, bool), DevError> {
     match wanted {
         Some(dir) => {
@@ -118,15 +119,15 @@ fn folder(wanted: Option<&Path>) -> Result<(PathBuf, bool), DevError> {
     }
 }
 
-/// 32 random bytes in hexadecimal.
+/// Returns 32 random bytes in hex.
 fn key() -> Result<String, DevError> {
     let mut bytes = [0_u8; 32];
     getrandom::fill(&mut bytes).map_err(DevError::Random)?;
     Ok(hex::encode(bytes))
 }
 
-/// How long the cluster may take until every node is ready.
+/// Time allowed for all nodes to become ready.
 const READY: Duration = Duration::from_secs(30);
 
-/// How long the nodes may take to end before they are killed.
+/// Time allowed for a node to shut down before it is killed.
 const END: Duration = Duration::from_secs(12);

@@ -1,4 +1,4 @@
-//! Times and durations for people.
+//! Parsing and formatting of times, durations and other values for the terminal.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -6,7 +6,7 @@ use holdline_model::Millis;
 
 pub(super) use holdline_model::duration::format_approx_ms as duration;
 
-/// A time of the API, to the second: `2026-11-23 00:00:00`.
+/// Shortens an API timestamp to whole seconds: `2026-11-23 00:00:00`.
 pub(super) fn time(text: &str) -> String {
     let seconds = text.get(..19).unwrap_or(text);
     seconds.replace('T', " ")
@@ -17,9 +17,9 @@ pub(super) fn long(seconds: u64) -> String {
     holdline_model::duration::format(Duration::from_secs(seconds))
 }
 
-/// Reads `90d`, `36h`, `30m` or `10s` as seconds.
+/// Parses a duration such as `90d` or `10s` into seconds.
 pub(super) fn seconds(text: &str) -> Result<u64, String> {
-    holdline_admin::view::time::seconds(text).ok_or_else(|| "write 10s, 30m, 36h or 90d".to_owned())
+    holdline_admin::view::time::seconds(text).ok_or_else(|| "expected a duration such as 30s, 5m, 36h or 90d".to_owned())
 }
 
 /// Parses a date (midnight UTC), an RFC 3339 timestamp, or Unix time in milliseconds.
@@ -36,12 +36,12 @@ pub(super) fn now() -> Millis {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().into()
 }
 
-/// The part of a SIP URI that people look for: the user, or else the host.
+/// Returns the user part of a URI, or the host if there is none.
 pub(super) fn user(uri: &str) -> String {
     holdline_admin::view::number_of(uri).to_owned()
 }
 
-/// A text, or a dash.
+/// Formats a value, or `-` for `None`.
 pub(super) fn dash<T: ToString>(value: Option<T>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_of_uris() {
+    fn the_user_part_is_extracted_from_uris() {
         for (uri, name) in
             [("sip:+4969@h:5060", "+4969"), ("tel:+4969;x=y", "+4969"), ("sip:h", "h")]
         {

@@ -33,25 +33,25 @@ use holdline_server::node_runner::NodeRunner;
 pub use client::ClientError;
 use output::Console;
 
-/// Runs the command line of this process, and says how it ended.
+/// Parses and runs the process's command line, and returns the exit code.
 #[must_use]
 pub fn main(runner: &dyn NodeRunner) -> ExitCode {
     let line = args::command().try_get_matches();
     let (args, line) = match line.and_then(|line| Ok((Args::from_arg_matches(&line)?, line))) {
         Ok(both) => both,
         Err(error) => {
-            // Help and version come this way, too; a closed pipe is the reader's own doing.
+            // clap also reports --help and --version as errors. A closed pipe is not a failure.
             let _printed = error.print();
             return ExitCode::from(if error.use_stderr() { USAGE } else { 0 });
         }
     };
-    // Data, backups and logs are for the user who runs this; what is for others says so itself.
+    // Data, backups and logs are private by default. Code that writes public files overrides this.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let mut output = Console::standard();
     let outcome = match args.target.watch {
         None => run(args, runner, &mut output),
         Some(seconds) => repeat::watch(&line, seconds, &mut output, |output| {
-            run(Args::from_arg_matches(&line).expect("it was read before"), runner, output)
+            run(Args::from_arg_matches(&line).expect("the same arguments were parsed above"), runner, output)
         }),
     };
     match outcome {
@@ -63,171 +63,152 @@ pub fn main(runner: &dyn NodeRunner) -> ExitCode {
     }
 }
 
-/// Asks before something goes for good, unless that was said already.
+/// Asks the user to confirm a destructive action, unless `--yes` was given.
 fn confirmed(target: &ClusterTarget, output: &mut Console, question: &str) -> Result<(), CliError> {
     if target.yes || output.confirms(question)? { Ok(()) } else { Err(CliError::Declined) }
 }
 
-/// Why a command failed.
+/// A failed command.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {
-    /// A configuration was refused.
+    /// A configuration file is invalid.
     #[error("{0}")]
     Config(#[from] holdline_config::ConfigError),
-    /// The cluster did not do what was asked.
+    /// An API request failed.
     #[error("{0}")]
     Client(#[from] ClientError),
-    /// A backup was not written, not read, or not put in place.
+    /// A backup could not be saved, read or restored.
     #[error("{0}")]
     Snapshot(#[from] command::snapshot::BackupCommandError),
-    /// The node could not be run.
+    /// The node failed to start or run.
     #[error("{0}")]
     Node(#[from] node::RunError),
-    /// The development cluster could not be run.
+    /// The development cluster failed to start or run.
     #[error("{0}")]
     Dev(#[from] dev::DevError),
-    /// A file of limits cannot be used; nothing was sent.
-    #[error("{file}: {error}; nothing was changed (the format is in docs/limits.md)")]
+    /// A limits file is unreadable or invalid.
+    #[error("{file}: {error}; nothing was changed (see docs/how-to/set-limits.md)")]
     Limits {
-        /// The file.
         file: String,
-        /// What is wrong.
         error: String,
     },
-    /// A carrier's file is no rate deck.
+    /// A rate deck file is invalid.
     #[error("{}: {error}", .path.display())]
     Deck {
-        /// The file.
         path: std::path::PathBuf,
-        /// What is wrong.
         error: holdline_deck::ImportError,
     },
-    /// A simulation has nothing to go by.
-    #[error("{what}: {error} (docs/limits.md shows patterns and files)")]
+    /// The input of a simulation is unreadable or invalid.
+    #[error("{what}: {error} (see docs/how-to/set-limits.md)")]
     Simulation {
-        /// The file or option.
+        /// The file or option that supplied the input.
         what: String,
-        /// What is wrong.
         error: String,
     },
-    /// The text is not an address of record.
-    #[error("\"{found}\": {error}; write it as alice@example.com")]
+    /// An argument is not an address of record.
+    #[error("invalid user \"{found}\": {error}; expected user@domain")]
     User {
-        /// The text.
         found: String,
-        /// What is wrong.
         error: holdline_model::InvalidAor,
     },
-    /// It is no key with a value.
-    #[error("\"{0}\" is no key with a value: write it as address=192.0.2.30:5060")]
+    /// A setting lacks the `=`.
+    #[error("invalid setting \"{0}\": expected KEY=VALUE, such as address=192.0.2.30:5060")]
     Key(String),
-    /// A version of the configuration is not kept.
-    #[error("there is no version {0} of the configuration; see: holdline config history")]
+    /// The configuration version is not in the history.
+    #[error("configuration version {0} not found; see: holdline config history")]
     UnknownConfigVersion(u64),
     /// No traced call has this number or Call-ID.
     #[error(
-        "there is no trace of {wanted:?}: {kept}; give the whole number, or look at: holdline cdr list"
+        "no trace found for {wanted:?} ({kept}); use the complete number, or search with: holdline cdr list"
     )]
     NoTrace {
-        /// What was asked for.
+        /// The search term.
         wanted: String,
-        /// Since when there are traces, and which nodes do not answer.
+        /// The age of the oldest trace, and the nodes that did not respond.
         kept: String,
     },
     /// A rollback was requested before version 2 exists.
     #[error("there is no earlier version to roll back to")]
     NoEarlierVersion,
-    /// A node's file was taken for the cluster's configuration.
+    /// A node configuration file was given in place of a cluster configuration.
     #[error(
         "this is a node file, not a cluster configuration: see `holdline config example --cluster`"
     )]
     NodeFile,
-    /// The editor did not end well.
-    #[error("{0} ended with an error; nothing was changed")]
+    /// The editor exited with an error.
+    #[error("the editor ({0}) exited with an error; nothing was changed")]
     Editor(String),
-    /// Certificates could not be made.
+    /// A CA operation failed.
     #[error("{0}")]
     Certs(#[from] holdline_server::trust::authority::AuthorityError),
-    /// A context or a certificate cannot be used.
+    /// The credentials or the context are unusable.
     #[error("{0}")]
     Credentials(#[from] credentials::CredentialsError),
-    /// A copy of the audit log is not as it was written.
-    #[error("{copy}: {fault}; compare it with another node's audit log, or with an older export")]
+    /// A copy of the audit log failed verification.
+    #[error("{copy}: {fault}; compare it with another node's audit log or with an earlier export")]
     Audit {
-        /// The node or the file.
+        /// The node's URL or the file's path.
         copy: String,
-        /// What is wrong.
         fault: command::access::ChainFault,
     },
-    /// The syslog server takes no more.
-    #[error("--syslog: {error}; when that is mended, go on with --after {after}")]
+    /// Sending to the syslog server failed.
+    #[error("cannot send to the syslog server: {error}; fix the problem, then resume with --after {after}")]
     Syslog {
-        /// The last entry that was sent.
+        /// Sequence number of the last entry sent.
         after: u64,
-        /// Why.
         error: std::io::Error,
     },
     /// A password is too short.
     #[error(
-        "the password of {aor} has {length} characters; use {min} or more, or let --generate make one"
+        "the password of {aor} is too short ({length} characters); use at least {min}, or use --generate"
     )]
     Password {
-        /// Whose.
         aor: String,
-        /// How long it is.
         length: usize,
-        /// How long it must be.
         min: usize,
     },
     /// A file could not be read.
-    #[error("{} cannot be read: {error}", .path.display())]
+    #[error("cannot read {}: {error}", .path.display())]
     File {
-        /// Which.
         path: std::path::PathBuf,
-        /// Why.
         error: std::io::Error,
     },
-    /// A file with keys could not be read or written.
+    /// A key file or a support bundle could not be read or written.
     #[error("{}: {error}", .path.display())]
     KeyFile {
-        /// Which.
         path: std::path::PathBuf,
-        /// Why.
         error: std::io::Error,
     },
-    /// A line of an import is not as it should be.
+    /// A line of a user import is malformed.
     #[error(
-        "{}, line {line}: write user@domain,password or user@domain,password,tenant; \
-         nothing was written", .path.display()
+        "{}, line {line}: expected user@domain,password or user@domain,password,tenant; no users were imported", .path.display()
     )]
     Line {
-        /// The file.
         path: std::path::PathBuf,
-        /// Which line, from 1.
+        /// Line number, starting at 1.
         line: usize,
     },
-    /// An alarm that was named does not last.
-    #[error("alarm {0} has ended, or never began; see: holdline alarm list")]
+    /// No active alarm has this ID.
+    #[error("alarm {0} is not active; see: holdline alarm list")]
     NoAlarm(u64),
-    /// The monitor has nothing to draw on.
-    #[error("monitor needs a terminal; for a script: holdline stats --watch")]
+    /// `monitor` was run without a terminal.
+    #[error("monitor needs a terminal; in a script, use: holdline stats --watch")]
     NoTerminal,
-    /// `--watch` would repeat a change.
-    #[error("--watch is for commands that only look: {}", repeat::LOOKING.join(", "))]
+    /// `--watch` was used with a command that is not read-only.
+    #[error("--watch works only with read-only commands: {}", repeat::LOOKING.join(", "))]
     NotWatchable,
-    /// What `--wait` waits for has not come about.
-    #[error("after {seconds} s: {missing}; nothing is taken back, see: holdline status")]
+    /// `--wait` timed out.
+    #[error("timed out after {seconds} s: {missing}; nothing was cancelled, see: holdline status")]
     Waited {
-        /// How long it was waited for.
         seconds: u64,
-        /// How things stand.
+        /// The condition that was still unmet.
         missing: String,
     },
-    /// Whoever was asked did not want it.
-    #[error("nothing was changed")]
+    /// The user declined the confirmation.
+    #[error("cancelled; nothing was changed")]
     Declined,
-    /// The result could not be written.
-    #[error("the result cannot be written: {0}")]
+    /// The output could not be written.
+    #[error("cannot write the output: {0}")]
     Output(#[from] std::io::Error),
 }
 

@@ -1,10 +1,11 @@
-//! The one binary: hands the command line to [`holdline::main`].
+//! Entry point of the `holdline` binary.
 
 use std::process::ExitCode;
 
 use holdline_server::bootstrap::Node;
 
-/// Most of what is allocated is small, short-lived and freed by another task.
+/// Most allocations are small, short-lived and freed by another thread, which mimalloc handles
+/// well.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

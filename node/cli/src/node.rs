@@ -1,4 +1,4 @@
-//! `holdline node --config FILE`: prepares the process and runs the node until a signal.
+//! `holdline node --config FILE`: sets up the process and runs the node until it receives a signal.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -16,27 +16,26 @@ use tokio_util::task::TaskTracker;
 
 use super::CliError;
 
-/// The node could not be run.
+/// A failure to start or run a node.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The log cannot be set up.
+    /// Logging cannot be initialized.
     #[error("{0}")]
     Log(#[from] telemetry::LogSetupError),
-    /// The metrics cannot be set up.
+    /// Metrics cannot be initialized.
     #[error("{0}")]
     Metrics(#[from] telemetry::MetricsError),
-    /// It could not open its files.
+    /// The limit on open files is too low.
     #[error("{0}")]
     Files(#[from] TooFewFiles),
-    /// The runtime cannot be started, or signals cannot be heard.
-    #[error("the process cannot be set up: {0}; look at its limits (ulimit -a)")]
+    /// The async runtime or a signal handler cannot be set up.
+    #[error("cannot initialize the process: {0}; check its resource limits (ulimit -a)")]
     Runtime(#[from] std::io::Error),
-    /// The node cannot start or go on.
+    /// The node failed to start, or stopped with an error.
     #[error("node {id}: {cause}")]
     Failed {
-        /// Which node.
         id: holdline_model::NodeId,
-        /// Why, and what to do.
+        /// The error and its causes.
         cause: String,
     },
 }
@@ -72,7 +71,7 @@ fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError>
         .enable_all()
         .thread_name("holdline")
         .on_thread_start(|| {
-            // Where it fails, timers are as punctual as ever.
+            // On failure the thread keeps the default slack, which only costs more wake-ups.
             let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(TIMER_SLACK_NS));
         })
         .build()?;
@@ -94,19 +93,19 @@ fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError>
             tracing::warn!(
                 event = "node.tasks_abandoned",
                 tasks = all.len(),
-                "tasks that did not end in time are abandoned"
+                "abandoning tasks that did not stop within the shutdown timeout"
             );
         }
         ran.map_err(|error| RunError::Failed { id, cause: chain(error.as_ref()) })
     })
 }
 
-/// How late the kernel may wake the runtime's threads for a timer, so that one wake-up serves several:
-/// a third of all wake-ups are for timers, and none of ours minds 4 ms. What is safe only in time (leases) is
-/// held against the clock when it is used.
+/// How long the kernel may delay a timer in order to coalesce wake-ups. A third of all wake-ups are
+/// for timers, and none is sensitive to 4 ms. Leases stay safe, because they are checked against
+/// the clock when they are used.
 const TIMER_SLACK_NS: u64 = 4_000_000;
 
-/// Stops the node at the first signal, and the process at the second one while the node is ending.
+/// Starts a graceful shutdown on the first signal, and aborts the process on a second one.
 async fn stop_on_signal(
     [mut term, mut int]: [Signal; 2],
     stop: CancellationToken,
@@ -119,7 +118,7 @@ async fn stop_on_signal(
     }
     tracing::info!(
         event = "node.stopping",
-        "asked to stop; a second signal ends the process at once"
+        "shutting down; a second signal aborts the process"
     );
     stop.cancel();
     tokio::select! {
@@ -129,25 +128,27 @@ async fn stop_on_signal(
     }
     tracing::warn!(
         event = "node.aborted",
-        "asked to stop twice: the process ends at once; its slots move to others"
+        "second signal received, aborting; other nodes will take over this node's slots"
     );
     std::process::abort();
 }
 
-/// SIGHUP ends no node: it is what asks others to read their configuration again, and what a terminal leaves behind.
+/// Ignores SIGHUP, which would otherwise kill the node when an operator expects a reload or closes
+/// the terminal.
 async fn live_on(mut hangup: Signal, ended: CancellationToken) {
     loop {
         tokio::select! {
             _ = hangup.recv() => tracing::info!(
                 event = "node.sighup_ignored",
-                "SIGHUP changes nothing: certificates are read again by themselves, the configuration at a restart"
+                "ignoring SIGHUP: certificates are reloaded automatically, and the node \
+                 configuration file is read only at startup"
             ),
             () = ended.cancelled() => return,
         }
     }
 }
 
-/// An error with its causes, each once.
+/// Formats an error with its causes, omitting those that the text already contains.
 fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -162,5 +163,5 @@ fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// How long ending may take.
+/// Time allowed for tasks to stop at shutdown.
 const END: Duration = Duration::from_secs(10);

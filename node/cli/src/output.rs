@@ -1,15 +1,15 @@
-//! Where results are written: the one place that writes to standard output.
+//! Terminal input and output. This is the only module that writes to standard output.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Write};
 
 use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 
-/// Standard output and standard error, or a buffer in tests.
+/// Standard output and standard error, or buffers in tests.
 pub struct Console {
     out: Box<dyn Write + Send>,
     err: Box<dyn Write + Send>,
     terminal: bool,
-    /// Who can be asked something: somebody at a terminal.
+    /// The source of replies to prompts. `None` if the session is not interactive.
     answers: Option<Box<dyn BufRead + Send>>,
 }
 
@@ -20,12 +20,12 @@ impl std::fmt::Debug for Console {
 }
 
 impl Console {
-    /// Whether somebody can be asked.
+    /// Returns whether the user can be prompted.
     pub(crate) const fn asks(&self) -> bool {
         self.answers.is_some()
     }
 
-    /// The process's own.
+    /// Returns a console on the process's standard streams.
     #[must_use]
     pub fn standard() -> Self {
         let terminal = io::stdout().is_terminal();
@@ -34,23 +34,22 @@ impl Console {
         Self { out: Box::new(io::stdout()), err: Box::new(io::stderr()), terminal, answers }
     }
 
-    /// Writes to `out`, and errors to `err`, without colours.
+    /// Returns a non-interactive console that writes to `out` and `err`, without colours.
     #[must_use]
     pub fn plain(out: Box<dyn Write + Send>, err: Box<dyn Write + Send>) -> Self {
         Self { out, err, terminal: false, answers: None }
     }
 
-    /// The same, with somebody who answers.
+    /// Makes the console interactive, reading replies to prompts from `input`.
     #[must_use]
     pub fn answered(self, answers: Box<dyn BufRead + Send>) -> Self {
         Self { answers: Some(answers), ..self }
     }
 
-    /// Whether something is to be done that cannot be undone. Without a terminal nobody is asked: a
-    /// script has said what it wants.
+    /// Asks a yes/no question. Without a terminal it returns true, so that scripts are not blocked.
     ///
     /// # Errors
-    /// The answer cannot be read.
+    /// The prompt cannot be written or the reply cannot be read.
     pub fn confirms(&mut self, question: &str) -> io::Result<bool> {
         let Some(answers) = &mut self.answers else { return Ok(true) };
         write!(self.err, "{question} [y/N] ")?;
@@ -60,40 +59,41 @@ impl Console {
         Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
     }
 
-    /// One line of the result.
+    /// Writes one line to standard output.
     ///
     /// # Errors
-    /// It cannot be written. A reader that has closed the pipe is not an error.
+    /// The write fails. A closed pipe is not an error.
     pub fn line(&mut self, line: &str) -> io::Result<()> {
         pipe(writeln!(self.out, "{line}").and_then(|()| self.out.flush()))
     }
 
-    /// Bytes of the result as they are, without flushing; false if the reader has closed the pipe.
+    /// Writes bytes to standard output without flushing. Returns false if the pipe is closed.
     ///
     /// # Errors
-    /// They cannot be written.
+    /// The write fails for another reason.
     pub fn bytes(&mut self, bytes: &[u8]) -> io::Result<bool> {
         open(self.out.write_all(bytes))
     }
 
-    /// Hands on what [`Console::bytes`] wrote; false if the reader has closed the pipe.
+    /// Flushes standard output. Returns false if the pipe is closed.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The flush fails for another reason.
     pub fn flush(&mut self) -> io::Result<bool> {
         open(self.out.flush())
     }
 
-    /// Begins a further result: a terminal is cleared, others get an empty line. False if nobody reads any more.
+    /// Clears the terminal, or writes an empty line if there is no terminal. Returns false if the
+    /// pipe is closed.
     pub(crate) fn new_screen(&mut self) -> io::Result<bool> {
         let start: &[u8] = if self.terminal { b"\x1b[H\x1b[2J" } else { b"\n" };
         Ok(self.bytes(start)? && self.flush()?)
     }
 
-    /// Rows under a header; `right` names the columns of numbers.
+    /// Writes a table. `right` lists the indexes of right-aligned columns.
     ///
     /// # Errors
-    /// As [`Console::line`].
+    /// See [`Console::line`].
     pub fn table(
         &mut self,
         header: &[&str],
@@ -103,7 +103,7 @@ impl Console {
         let mut table = Table::new();
         table
             .load_preset(presets::NOTHING)
-            // Whoever copies an id, or reads lines, wants each row whole.
+            // Never wrap rows: users copy IDs from them, and scripts read them line by line.
             .set_content_arrangement(ContentArrangement::Disabled)
             .set_header(header)
             .add_rows(rows);
@@ -120,7 +120,7 @@ impl Console {
         Ok(())
     }
 
-    /// A word in the colour of a traffic light; without a terminal, the word.
+    /// Colours the word `green`, `yellow` or `red` accordingly, if the output is a terminal.
     #[must_use]
     pub fn light(&self, word: &str) -> String {
         let colour = match word {
@@ -131,12 +131,13 @@ impl Console {
         if self.terminal { format!("\u{1b}[1;{colour}m{word}\u{1b}[0m") } else { word.to_owned() }
     }
 
-    /// A remark on standard error, beside a result that is elsewhere.
+    /// Writes an informational message to standard error.
     pub fn note(&mut self, text: &str) {
         let _unwritable = writeln!(self.err, "{text}");
     }
 
-    /// A message on standard error. If that cannot be written, nobody is there to be told.
+    /// Writes an error or warning to standard error. A write failure is ignored, since there is
+    /// nowhere to report it.
     pub fn error(&mut self, text: &str) {
         let _unwritable = writeln!(self.err, "holdline: {text}");
     }
@@ -150,7 +151,7 @@ fn open(written: io::Result<()>) -> io::Result<bool> {
     }
 }
 
-/// `holdline call list | head` closes the pipe early, and that is all right.
+/// Ignores a closed pipe, as in `holdline call list | head`.
 fn pipe(written: io::Result<()>) -> io::Result<()> {
     match written {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -158,5 +159,5 @@ fn pipe(written: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Between columns.
+/// Spaces between columns.
 const PADDING: u16 = 2;

@@ -1,4 +1,4 @@
-//! Asking more than once: `--watch` shows a result again and again, `--wait` ends when a condition holds.
+//! Polling: `--watch` repeats a command, and `--wait` blocks until a condition holds.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use crate::human::seconds;
 use crate::output::Console;
 use crate::{CliError, ClientError};
 
-/// How long a command waits for its effect.
+/// The `--wait` option.
 #[derive(Clone, Copy, Debug, ClapArgs)]
 pub(crate) struct WaitArgs {
     /// Wait for completion, for 2m or the given time. Exits with code 7 on timeout
@@ -23,8 +23,9 @@ impl WaitArgs {
         self.wait.is_some()
     }
 
-    /// Asks what is still missing until nothing is; at once without `--wait`. Nodes may be away meanwhile.
-    #[expect(clippy::disallowed_methods, reason = "the command line has no other clock")]
+    /// Polls `missing` until it returns `None`, retrying after transient errors. Returns
+    /// immediately if `--wait` was not given.
+    #[expect(clippy::disallowed_methods, reason = "a CLI command has no node clock")]
     pub(crate) fn until(
         self,
         mut missing: impl FnMut() -> Result<Option<String>, ClientError>,
@@ -46,7 +47,7 @@ impl WaitArgs {
     }
 }
 
-/// Runs a command that only looks, until it is interrupted or nobody reads any more.
+/// Repeats a read-only command until it is interrupted or its output is closed.
 pub(crate) fn watch(
     line: &ArgMatches,
     seconds: u64,
@@ -68,18 +69,18 @@ pub(crate) fn watch(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether the same question may get an answer later.
+/// Returns whether retrying the request may succeed.
 pub(crate) const fn may_pass(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { .. })
         || matches!(error, ClientError::Refused(problem) if matches!(problem.status, 429 | 503 | 504))
 }
 
-#[expect(clippy::disallowed_methods, reason = "the command line has a thread for itself")]
+#[expect(clippy::disallowed_methods, reason = "CLI commands are synchronous")]
 pub(crate) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// The last words of commands that change nothing.
+/// The last words of the commands that `--watch` may repeat.
 pub(crate) const LOOKING: &[&str] = &[
     "status",
     "doctor",

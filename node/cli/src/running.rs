@@ -1,8 +1,8 @@
-//! The nodes that run on this host: where their admin APIs are, and the tokens that this user may read. So nobody has
-//! to name them on a node's own host, whatever its configuration says.
+//! Discovers the nodes running on this host, their admin API addresses and their tokens, so that
+//! the CLI needs no options there.
 //!
-//! They are found by their processes, whose command lines name their configurations. Nothing is left behind that could
-//! be out of date. Where the system does not tell (it is no Linux), the default address is asked.
+//! Nodes are found by scanning `/proc` for command lines that name a configuration file. Unlike a
+//! PID file, this cannot go stale. Without `/proc`, the client uses the default address.
 
 use std::fs::{self, DirEntry};
 use std::net::{IpAddr, SocketAddr};
@@ -13,16 +13,16 @@ use holdline_admin::token::TOKEN_FILE;
 use holdline_config::{AdminPlace, read_secret};
 use ureq::http::Uri;
 
-/// A node that runs here.
+/// A node running on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RunningNode {
     place: AdminPlace,
-    /// The user that it runs as.
+    /// UID of the node's process.
     user: u32,
 }
 
 impl RunningNode {
-    /// All of them, by address.
+    /// Returns all local nodes, sorted by admin address.
     pub(super) fn all() -> Vec<Self> {
         let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
         let mut nodes: Vec<_> = processes.filter_map(|process| Self::of(&process)).collect();
@@ -34,7 +34,8 @@ impl RunningNode {
         let folder = process.path();
         let words = fs::read(folder.join("cmdline")).ok()?;
         let config = config_in(&String::from_utf8(words).ok()?)?;
-        // Another user's folder is not told, and not needed where the path is whole.
+        // The working directory of another user's process is unreadable. It is not needed if the
+        // path is absolute.
         let started_in = fs::read_link(folder.join("cwd")).unwrap_or_default();
         let place = AdminPlace::read(&started_in.join(config))?;
         Some(Self { place, user: process.metadata().ok()?.uid() })
@@ -44,12 +45,12 @@ impl RunningNode {
         self.place.cluster.as_deref()
     }
 
-    /// Its admin API.
+    /// Returns the URL of the node's admin API.
     pub(super) fn url(&self) -> String {
         format!("http://{}", reached(self.place.listen))
     }
 
-    /// Whether a URL is that of its admin API.
+    /// Returns whether `url` refers to this node's admin API.
     pub(super) fn is_at(&self, url: &str) -> bool {
         let Ok(uri) = url.parse::<Uri>() else { return false };
         let host = uri.host().unwrap_or_default().replace("localhost", "127.0.0.1");
@@ -58,8 +59,9 @@ impl RunningNode {
         asked == Some(reached(self.place.listen)) || asked == Some(self.place.listen)
     }
 
-    /// Its token, if this user may read it. It has to be that of the user whose process names it: else anybody could
-    /// have the tokens of others shown to an address of his.
+    /// Returns the node's token, if the current user can read it. The file must belong to the owner
+    /// of the process. Otherwise any user could start a fake node that names another node's data
+    /// directory, and receive that node's token.
     pub(super) fn token(&self) -> Option<String> {
         let path = self.place.data_dir.join(TOKEN_FILE);
         let is_its_own = fs::metadata(&path).ok()?.uid() == self.user;
@@ -67,7 +69,7 @@ impl RunningNode {
     }
 }
 
-/// The configuration that a command line runs a node with; its words end with a NUL each.
+/// Extracts the `--config` path from the NUL-separated command line of `holdline node`.
 fn config_in(words: &str) -> Option<PathBuf> {
     let mut words = words.split('\0').skip(1).skip_while(|word| *word != "node").skip(1);
     let named = words.find(|word| word.starts_with("--config"))?;
@@ -75,7 +77,7 @@ fn config_in(words: &str) -> Option<PathBuf> {
     (!path.is_empty()).then(|| Path::new(path).to_owned())
 }
 
-/// How an address is reached on this host that may be all of its addresses.
+/// Maps a wildcard listen address to loopback.
 fn reached(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::from([127, 0, 0, 1]),
@@ -90,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_nodes_configuration_is_in_its_command_line() {
+    fn the_configuration_path_is_read_from_the_command_line() {
         for (words, config) in [
             (
                 "/usr/local/bin/holdline node --config /etc/holdline/node.toml ",
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_shown_to_the_node_alone_whose_it_is() {
+    fn a_token_is_sent_only_to_the_node_that_owns_it() {
         let folder = tempfile::TempDir::new().unwrap();
         let path = folder.path().join(TOKEN_FILE);
         holdline_config::files::replace(&path, "0123456789abcdef\n", 0o600).unwrap();

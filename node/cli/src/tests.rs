@@ -1,4 +1,5 @@
-//! Whole commands against a served cluster of maps: what is printed, and the exit code.
+//! Runs whole commands against an admin API served by a fake cluster, and checks their output and
+//! exit codes.
 
 mod audit;
 mod console;
@@ -29,7 +30,7 @@ use tokio_util::task::TaskTracker;
 use super::*;
 use crate::args::{CliCommand, NodeCommand};
 
-/// A served cluster; ends with the test's runtime.
+/// A running admin API. It stops when this is dropped.
 struct Served {
     url: String,
     _runtime: tokio::runtime::Runtime,
@@ -37,7 +38,7 @@ struct Served {
 
 const TOKEN: &str = "0123456789abcdef";
 
-/// A file with the token, made once.
+/// Returns the path of a file that contains [`TOKEN`].
 fn token_file() -> &'static str {
     static MADE: LazyLock<tempfile::NamedTempFile> = LazyLock::new(|| {
         let mut file = tempfile::NamedTempFile::new().unwrap();
@@ -99,11 +100,11 @@ impl NodeRunner for NoNode {
         &self,
         _context: NodeContext,
     ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        panic!("no test runs a node")
+        panic!("these tests never run a node")
     }
 }
 
-/// What was printed, and how it ended.
+/// The standard output and result of a command.
 struct Ran {
     out: String,
     result: Result<ExitCode, CliError>,
@@ -144,31 +145,31 @@ fn listeners_and_certificates_are_listed() {
     assert_eq!(
         shown(&served, &["listener", "list"]),
         "\
-ADDRESS         TRANSPORT  HOME  HOLDER  OPEN HERE  CONNECTIONS
-127.0.0.1:5060  udp           1       1  yes                  -
-127.0.0.1:5060  tcp           1       1  yes                 12
-127.0.0.1:5060  udp           2       3  no                   -
+ADDRESS         TRANSPORT  PREFERRED  OWNER  BOUND HERE  CONNECTIONS
+127.0.0.1:5060  udp                1      1  yes                   -
+127.0.0.1:5060  tcp                1      1  yes                  12
+127.0.0.1:5060  udp                2      3  no                    -
 "
     );
     let text = shown(&served, &["certificate", "list"]);
     for part in
-        ["all  CN=sip.example.com  CN=Example CA  sip:example.com ", "2027-03-03 ", " 100\n"]
+        ["(all)  CN=sip.example.com  CN=Example CA  sip:example.com ", "2027-03-03 ", " 100\n"]
     {
         assert!(text.contains(part), "{text}");
     }
 }
 
 #[test]
-fn calls_are_listed_and_the_next_page_is_named() {
+fn call_list_prints_the_cursor_of_the_next_page() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["call", "list", "--limit", "2"]);
     assert_eq!(
         text,
         "\
-ID                    PHASE      NODE  FROM   TO     TRUNKS            STARTED
+ID                    STATE      NODE  FROM   TO     TRUNKS            STARTED
 000000c0ffee00000000  inviting      1  alice  49690  office>carrier-a  2026-11-23 00:00:00
 000100c0ffee00000001  confirmed     2  alice  49691  office>carrier-b  2026-11-23 00:00:01
-more: --cursor 000100c0ffee00000001
+next page: --cursor 000100c0ffee00000001
 "
     );
     let rest = ["call", "list", "--state", "any", "--cursor", "000100c0ffee00000001"];
@@ -176,13 +177,13 @@ more: --cursor 000100c0ffee00000001
 }
 
 #[test]
-fn a_call_is_shown_with_legs_owners_and_deadline() {
+fn call_show_prints_legs_owners_and_deadline() {
     let text = shown(&serve(Fake::populated()), &["call", "show", "000100c0ffee00000001"]);
     assert_eq!(
         text,
         "\
 call       000100c0ffee00000001
-phase      confirmed, step 3
+state      confirmed, step 3
 tenant     default
 from       sip:alice@office.example
 to         sip:49691@127.0.0.11
@@ -199,11 +200,11 @@ deadline   2026-11-23 01:00:03
 }
 
 #[test]
-fn a_call_that_has_ended_is_shown_by_the_same_id_for_ever() {
+fn an_ended_call_is_still_found_by_its_id() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["call", "show", "0001000000000000abc1"]);
     for part in [
-        "phase      finished\n",
+        "state      finished\n",
         "caller     office at -, Call-ID call-1@office\n",
         "ended      2026-11-23 00:02:00 by callee: 486 Busy Here\n",
         "cdr        4701.0\n",
@@ -211,16 +212,16 @@ fn a_call_that_has_ended_is_shown_by_the_same_id_for_ever() {
         assert!(text.contains(part), "{text}");
     }
     let text = shown(&served, &["call", "hangup", "0001000000000000abc1"]);
-    assert!(text.contains("was over already"), "{text}");
+    assert!(text.contains("had already ended"), "{text}");
 }
 
 #[test]
-fn calls_are_hung_up() {
+fn call_hangup_reports_whether_the_call_was_active() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["call", "hangup", "000100c0ffee00000001"]);
-    assert_eq!(text, "call 000100c0ffee00000001 is being hung up on both sides\n");
+    assert_eq!(text, "hanging up both legs of call 000100c0ffee00000001\n");
     let text = shown(&served, &["call", "hangup", "000500c0ffee00000005"]);
-    assert_eq!(text, "call 000500c0ffee00000005 was over already\n");
+    assert_eq!(text, "call 000500c0ffee00000005 had already ended\n");
 }
 
 #[test]
@@ -238,20 +239,20 @@ ID      ENDED                TENANT   FROM   TO     DISPOSITION  DURATION  OWNER
 }
 
 #[test]
-fn nodes_are_drained() {
+fn a_node_is_drained_and_undrained() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["node", "drain", "2"]);
     assert_eq!(
         text,
-        "node 2 is being drained: 2 slots with 2 calls move; see: holdline status --watch\n"
+        "draining node 2: moving 2 slots with 2 calls; follow with: holdline status --watch\n"
     );
     assert!(shown(&served, &["status"]).contains("   2  fra  draining "));
     let text = shown(&served, &["node", "undrain", "2"]);
-    assert_eq!(text, "node 2 may own slots again: its 2 home slots come back to it\n");
+    assert_eq!(text, "node 2 is returning to service; its 2 preferred slots will fail back to it\n");
 }
 
 #[test]
-fn json_is_the_api_s_own() {
+fn json_output_is_the_unchanged_api_response() {
     let served = serve(Fake::populated());
     for (arguments, path) in [
         (vec!["status"], "/v1/cluster/health"),
@@ -267,7 +268,7 @@ fn json_is_the_api_s_own() {
 }
 
 #[test]
-fn failures_name_cause_and_next_step_and_have_their_exit_codes() {
+fn errors_state_the_cause_and_the_fix_and_set_the_exit_code() {
     let served = serve(Fake::populated());
     let url = ["--url", &served.url];
     let (code, text) =
@@ -288,22 +289,22 @@ fn failures_name_cause_and_next_step_and_have_their_exit_codes() {
     );
     let (code, text) = holdline(&["status", "--url", "http://127.0.0.1:9"]).error();
     assert_eq!(code, UNREACHABLE);
-    assert!(text.starts_with("no node can be reached: http://127.0.0.1:9: "), "{text}");
-    assert!(text.ends_with("(--url or HOLDLINE_URL)?"), "{text}");
+    assert!(text.starts_with("no node is reachable: http://127.0.0.1:9: "), "{text}");
+    assert!(text.ends_with("(--url or HOLDLINE_URL)"), "{text}");
     let (code, text) = holdline(&["config", "validate", "/nonexistent/node.toml"]).error();
     assert_eq!(code, USAGE);
     assert!(text.contains("cannot be read"), "{text}");
 }
 
 #[test]
-fn a_node_that_is_down_is_passed_over() {
+fn an_unreachable_node_is_skipped() {
     let served = serve(Fake::populated());
     let urls = format!("http://127.0.0.1:9,{}", served.url);
     assert!(holdline(&["status", "--url", &urls]).out.starts_with("cluster test is green"));
 }
 
 #[test]
-fn cdrs_are_exported_from_the_nodes_that_answer() {
+fn cdr_export_fails_over_and_applies_its_filters() {
     let served = serve(Fake::populated());
     let urls = format!("http://127.0.0.1:1,{}", served.url);
     let export = |arguments: &[&str]| {
@@ -328,7 +329,7 @@ fn cdrs_are_exported_from_the_nodes_that_answer() {
 }
 
 #[test]
-fn what_one_node_knows_is_shown_when_there_is_no_majority() {
+fn stale_reads_work_without_a_quorum() {
     let served = serve(Fake { no_quorum: true, ..Fake::populated() });
     for [noun, verb] in [["call", "list"], ["cdr", "export"]] {
         let (code, text) = holdline(&[noun, verb, "--url", &served.url]).error();
@@ -340,12 +341,12 @@ fn what_one_node_knows_is_shown_when_there_is_no_majority() {
 }
 
 #[test]
-fn what_goes_for_good_is_asked_about_at_a_terminal() {
+fn destructive_actions_need_confirmation_on_a_terminal() {
     let fake = Fake::populated().shared();
     let served = serve_shared(&fake);
     let purge = ["cdr", "purge", "--before", "2126-01-01T00:00:00Z", "--force"];
     let would = shown(&served, &[&purge[..], &["--dry-run"]].concat());
-    assert_eq!(would, "3 call detail records would be purged\n");
+    assert_eq!(would, "3 CDRs would be purged\n");
     let answered = |arguments: &[&str], answer: &'static str| {
         let arguments = [arguments, &["--url", &served.url]].concat();
         run_with(&arguments, |output| output.answered(Box::new(answer.as_bytes())))
@@ -359,33 +360,33 @@ fn what_goes_for_good_is_asked_about_at_a_terminal() {
     ] {
         for no in ["n\n", "\n", ""] {
             let (code, text) = answered(command, no).error();
-            assert_eq!((code, text.as_str()), (FAILED, "nothing was changed"), "{command:?}");
+            assert_eq!((code, text.as_str()), (FAILED, "cancelled; nothing was changed"), "{command:?}");
         }
     }
     assert_eq!(fake.purges.load(Ordering::Relaxed), 0);
     answered(&purge, "y\n").result.unwrap();
     answered(&[&purge[..], &["--yes"]].concat(), "").result.unwrap();
     shown(&served, &purge);
-    assert_eq!(fake.purges.load(Ordering::Relaxed), 3, "a script is not asked");
+    assert_eq!(fake.purges.load(Ordering::Relaxed), 3, "a script is not prompted");
 }
 
 #[test]
-fn retention_purges_and_sinks_are_told_in_words() {
+fn retention_purge_and_sink_commands_print_their_results() {
     let served = serve(Fake::populated());
     let text = shown(&served, &["cdr", "retention", "show"]);
-    assert!(text.starts_with("kept       for 90d after the call's end\n"), "{text}");
-    assert!(text.contains("held by    billing\n"), "{text}");
+    assert!(text.starts_with("retention  90d after the end of the call\n"), "{text}");
+    assert!(text.contains("blocked by billing\n"), "{text}");
     let text = shown(&served, &["cdr", "retention", "set", "36h", "--if-version", "1", "--force"]);
     assert!(text.contains("[retention]: cdrs (not set) → 36h\nversion 2 "), "{text}");
     let text = shown(&served, &["cdr", "retention", "show"]);
-    assert!(text.starts_with("kept       for 1d12h after"), "{text}");
+    assert!(text.starts_with("retention  1d12h after"), "{text}");
     let purge = ["cdr", "purge", "--before", "2026-11-24T00:00:00Z", "--force"];
-    assert_eq!(shown(&served, &purge), "3 call detail records are purged\n");
+    assert_eq!(shown(&served, &purge), "3 CDRs purged\n");
     let text = shown(&served, &["cdr", "sink", "commit", "audit", "4701.0"]);
-    assert!(text.starts_with("sink audit has come to 4701.0, as of 2026-"), "{text}");
+    assert!(text.starts_with("sink audit is at CDR 4701.0, committed 2026-"), "{text}");
     let export = ["cdr", "export", "--sink", "billing", "--format", "csv", "-o", "json"];
     assert_eq!(shown(&served, &export).lines().count(), 2, "after 4700.0");
-    assert!(shown(&served, &["cdr", "sink", "show", "billing"]).contains("come to 4702.0"));
+    assert!(shown(&served, &["cdr", "sink", "show", "billing"]).contains("is at CDR 4702.0"));
     shown(&served, &["cdr", "sink", "remove", "billing"]);
     let (code, _) = holdline(&["cdr", "sink", "show", "billing", "--url", &served.url]).error();
     assert_eq!(code, NOT_FOUND);
@@ -397,7 +398,7 @@ fn retention_purges_and_sinks_are_told_in_words() {
 }
 
 #[test]
-fn the_token_is_sent_and_taken_from_no_command_line() {
+fn the_token_is_sent_but_never_accepted_as_an_argument() {
     let served = serve(Fake::populated());
     let mut wrong = tempfile::NamedTempFile::new().unwrap();
     wrong.write_all(b"another-token-0123").unwrap();
@@ -411,7 +412,7 @@ fn the_token_is_sent_and_taken_from_no_command_line() {
 }
 
 #[test]
-fn node_both_runs_and_drains() {
+fn the_node_command_takes_a_configuration_or_a_subcommand() {
     use clap::CommandFactory;
     Args::command().debug_assert();
     let parse = |arguments: &[&str]| {
@@ -421,11 +422,11 @@ fn node_both_runs_and_drains() {
     assert_eq!(node.config.as_deref(), Some(std::path::Path::new("n.toml")));
     let CliCommand::Node(node) = parse(&["drain", "2"]).unwrap() else { panic!() };
     assert!(matches!(node.command, Some(NodeCommand::Drain { id: 2, .. })));
-    assert!(parse(&[]).is_err(), "a configuration is needed");
+    assert!(parse(&[]).is_err(), "--config is required");
 }
 
 #[test]
-fn a_configuration_is_checked_and_the_example_is_printed() {
+fn the_example_configuration_validates() {
     let example = holdline(&["config", "example", "-o", "json"]).out;
     assert_eq!(example.trim_end(), holdline_config::EXAMPLE.trim_end());
     let dir = tempfile::tempdir().unwrap();
@@ -436,7 +437,7 @@ fn a_configuration_is_checked_and_the_example_is_printed() {
     let path = file.to_str().unwrap();
     let ran = holdline(&["config", "validate", path, "-o", "json"]);
     let expected =
-        format!("{path}: good: node 1 of 3 in cluster \"example\"\n");
+        format!("{path}: valid configuration for node 1 of 3 in cluster \"example\"\n");
     assert_eq!(ran.out, expected);
 }
 
@@ -446,9 +447,9 @@ fn trunks_are_listed_shown_disabled_and_enabled() {
     assert_eq!(
         shown(&served, &["trunk", "list"]),
         "\
-NAME       ADDRESS         STATE  STANDING    PROBER  LATENCY  CALLS
-carrier-a  127.0.0.1:5070  open   active           2    23 ms      4
-carrier-b  127.0.0.1:5071  shut   greylisted       2        -      0
+NAME       ADDRESS         STATE  PROBE        PROBED BY  LATENCY  CALLS
+carrier-a  127.0.0.1:5070  up     reachable            2    23 ms      4
+carrier-b  127.0.0.1:5071  down   unreachable          2        -      0
 "
     );
     assert_eq!(
@@ -457,17 +458,17 @@ carrier-b  127.0.0.1:5071  shut   greylisted       2        -      0
 trunk      carrier-b
 address    127.0.0.1:5071
 tenant     default
-state      shut, on trial from 2026-11-23 00:00:10
-probes     greylisted, asked by node 2
+state      down until 2026-11-23 00:00:10, then recovering
+probe      unreachable, probed by node 2
 latency    -
 calls      0
 "
     );
     let disabled = shown(&served, &["trunk", "disable", "carrier-a"]);
-    assert_eq!(disabled, "no call is sent to trunk carrier-a from now on; its 4 calls stay up\n");
+    assert_eq!(disabled, "trunk carrier-a disabled: no new calls are routed to it; active calls (4) are not affected\n");
     let enabled = shown(&served, &["trunk", "enable", "carrier-a"]);
-    assert_eq!(enabled, "calls are sent to trunk carrier-a again\n");
-    let (code, error) = holdline(&["trunk", "show", "nobody", "--url", &served.url]).error();
+    assert_eq!(enabled, "trunk carrier-a enabled\n");
+    let (code, error) = holdline(&["trunk", "show", "missing", "--url", &served.url]).error();
     assert_eq!(code, NOT_FOUND, "{error}");
 }
 
@@ -493,7 +494,7 @@ fn concurrent_call_limits_are_added_listed_and_removed() {
 fn leased_tokens_are_shown() {
     let text = shown(&serve(Fake::populated()), &["protection"]);
     let end = "\
-  tokens leased since the start, for what rides on no admission:
+  rate limit tokens leased since startup, for requests other than new calls:
 CLASS   LEASED  SPENT  RETURNED  MISSED  HELD
 phones      20     11         3       1     6
 ";
@@ -501,7 +502,7 @@ phones      20     11         3       1     6
 }
 
 #[test]
-fn limits_are_tried_offline() {
+fn limits_are_simulated_against_a_pattern() {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
@@ -514,16 +515,16 @@ fn limits_are_tried_offline() {
     let text = holdline(&["limit", "simulate", &limits, "--pattern", line]).out;
     let lines: Vec<&str> = text.lines().collect();
     assert!(lines[0].starts_with("1800 requests in 1m: 6"), "{text}");
-    assert_eq!(lines[2], "CLASS  OFFERED  ADMITTED  REFUSED  DELAYED  LONGEST  MARKED");
+    assert_eq!(lines[2], "CLASS  OFFERED  ADMITTED  REJECTED  DELAYED  MAX DELAY  MARKED");
     assert!(lines[3].starts_with("all       1800       6"), "{text}");
     let chart: Vec<&&str> = lines.iter().filter(|line| line.contains('\u{2502}')).collect();
     assert_eq!(chart.len(), 8);
     assert!(chart[0].starts_with("       40 \u{2502}"), "{text}");
     let cells = |line: &str, what: char| line.chars().filter(|c| *c == what).count();
-    assert_eq!(cells(chart[0], '\u{2591}'), 30, "the later half asks for more than there is");
-    assert_eq!(cells(chart[7], '\u{2588}'), 60, "something is admitted all the time");
-    assert!(text.contains("the first to be refused: invite after "), "{text}");
-    assert!(text.contains("  of tenant acme\n  503 by all, short of tokens"), "{text}");
+    assert_eq!(cells(chart[0], '\u{2591}'), 30, "the second half exceeds the limit");
+    assert_eq!(cells(chart[7], '\u{2588}'), 60, "requests are admitted throughout");
+    assert!(text.contains("first rejection: invite after "), "{text}");
+    assert!(text.contains("  from tenant acme\n  rejected with 503 by all (out of tokens)"), "{text}");
     let last = lines.last().unwrap();
     assert!(last.starts_with("acme    -          600"), "{text}");
     let file = write(
@@ -533,11 +534,11 @@ fn limits_are_tried_offline() {
     );
     assert_eq!(holdline(&["limit", "simulate", &limits, "--pattern-file", &file]).out, text);
     let calm = holdline(&["limit", "simulate", &limits, "--pattern", "rate=5/s for=1min"]).out;
-    assert!(calm.ends_with("nobody would have been refused\n"), "{calm}");
+    assert!(calm.ends_with("no request would be rejected\n"), "{calm}");
 }
 
 #[test]
-fn limits_are_tried_on_exported_records() {
+fn limits_are_simulated_against_exported_cdrs() {
     let served = serve(Fake::populated());
     let dir = tempfile::tempdir().unwrap();
     let limits = dir.path().join("limits.json");
@@ -550,20 +551,20 @@ fn limits_are_tried_on_exported_records() {
         std::fs::write(&file, records).unwrap();
         let file = file.to_str().unwrap();
         let text = holdline(&["limit", "simulate", limits, "--cdrs", file]).out;
-        assert!(text.starts_with("3 requests in 2m: 1 admitted, 2 refused (66.6%)\n"), "{text}");
-        assert!(text.contains("note: the first call began at 2026-11-23 00:00:00"), "{text}");
-        assert!(text.contains("note: \"per-source\" looks at source or pop"), "{text}");
+        assert!(text.starts_with("3 requests in 2m: 1 admitted, 2 rejected (66.6%)\n"), "{text}");
+        assert!(text.contains("note: the first call started at 2026-11-23 00:00:00"), "{text}");
+        assert!(text.contains("note: \"per-source\" depends on the source address or PoP"), "{text}");
         let json = holdline(&["limit", "simulate", limits, "--cdrs", file, "-o", "json"]).out;
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();
         assert_eq!(
-            (&json["refused"], &json["first_refused"]["tenant"]),
+            (&json["rejected"], &json["first_rejected"]["tenant"]),
             (&2.into(), &"default".into())
         );
     }
 }
 
 #[test]
-fn faults_of_a_simulation_are_named() {
+fn invalid_simulation_input_is_a_usage_error() {
     use clap::CommandFactory;
     Args::command().debug_assert();
     let dir = tempfile::tempdir().unwrap();
@@ -573,8 +574,8 @@ fn faults_of_a_simulation_are_named() {
     let parse = |arguments: &[&str]| {
         Args::try_parse_from([&["holdline", "limit", "simulate", limits], arguments].concat())
     };
-    assert!(parse(&[]).is_err(), "something to try them on is needed");
-    assert!(parse(&["--pattern", "x", "--cdrs", "y"]).is_err(), "and not two");
+    assert!(parse(&[]).is_err(), "a traffic source is required");
+    assert!(parse(&["--pattern", "x", "--cdrs", "y"]).is_err(), "only one traffic source is allowed");
     for (arguments, part) in [
         (["--pattern", "rate=1/s"], "--pattern: flow 1: missing field `for`"),
         (["--cdrs", "/nonexistent"], "/nonexistent: "),
@@ -587,7 +588,7 @@ fn faults_of_a_simulation_are_named() {
 }
 
 #[test]
-fn an_export_that_a_purge_overtakes_says_what_is_gone() {
+fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
     use holdline_admin::fake::cdr;
     let cdrs = (0..500).map(cdr).map(|it| (it.id, it)).collect();
     let served = serve(Fake { cdrs, overtaken_to: Some(cdr(300).id), ..Fake::populated() });

@@ -109,10 +109,10 @@ impl std::fmt::Debug for KeyArgs {
 pub(crate) enum RetentionCommand {
     /// Show the retention period, and which sink delays purging
     Show,
-    /// Set the CDR retention in the cluster configuration; shortening it requires --force
+    /// Set the retention period of CDRs. Shortening it requires --force
     Set {
-        /// How long CDRs are kept: 90d, 36h, 30m, or forever
-        keep: String,
+        /// Retention period, such as 90d or 36h, or `forever`
+        period: String,
         #[command(flatten)]
         how: super::ApplyArgs,
     },

@@ -59,7 +59,7 @@ pub(crate) enum ConfigCommand {
     },
     /// Restore an earlier version by applying it as a new version
     Rollback {
-        /// Which; without it the one before
+        /// Version to restore. Defaults to the previous version
         version: Option<u64>,
         #[command(flatten)]
         how: ApplyArgs,

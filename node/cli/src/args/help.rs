@@ -7,13 +7,14 @@ use super::examples::EXAMPLES;
 use crate::EXIT_CODES;
 
 /// Commands that manage a kind of resource, and the name of that resource.
-const RESOURCES: [(&str, &str); 6] = [
+const RESOURCES: [(&str, &str); 7] = [
     ("trunk", "trunk"),
     ("group", "trunk group"),
     ("route", "route"),
     ("tenant", "tenant"),
     ("barring", "barring rule"),
     ("domain", "domain"),
+    ("limit concurrent", "concurrent call limit"),
 ];
 
 /// Returns the command tree with its complete help text.

@@ -1,4 +1,4 @@
-//! `holdline alarm list`, `ack`, `silence` and `unsilence`.
+//! `holdline alarm list`, `history`, `ack`, `silence` and `unsilence`.
 
 use std::process::ExitCode;
 
@@ -20,7 +20,7 @@ pub(crate) fn run(
     let (json, lines) = match command {
         AlarmArgs::History(page) => {
             let query = page.query();
-            let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "BEGAN", "ENDED", "CAUSE"];
+            let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "STARTED", "ENDED", "CAUSE"];
             paged::print(target, ("/v1/alarms/history", &query), (&header, &[0]), ended, output)?;
             return Ok(ExitCode::SUCCESS);
         }
@@ -28,12 +28,12 @@ pub(crate) fn run(
         AlarmArgs::Ack { id, comment } => {
             let query = query_string(&[("comment", comment.clone())]);
             client.post(&format!("/v1/alarms/{id}/ack{query}"))?;
-            (None, vec![format!("alarm {id} is acknowledged; it ends when its cause is gone")])
+            (None, vec![format!("alarm {id} acknowledged; it stays active until its cause is resolved")])
         }
         AlarmArgs::Silence(args) => silence(&client, args)?,
         AlarmArgs::Unsilence { id } => {
             client.delete(&format!("/v1/silences/{id}"))?;
-            (None, vec![format!("silence {id} has ended")])
+            (None, vec![format!("silence {id} removed")])
         }
     };
     let lines = if target.output == OutputFormat::Json { Vec::from_iter(json) } else { lines };
@@ -41,24 +41,24 @@ pub(crate) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// A result for programs, and for people.
+/// A result as JSON, if it has such a form, and as lines of text.
 type JsonAndLines = (Option<String>, Vec<String>);
 
 fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
     let mut answer = client.get(ALARMS, &[])?;
     if answer.read::<AlarmsView>()?.warning.is_some() {
-        // That node may be the only one that is cut off.
+        // The responding node may be the only one without a quorum, so prefer another node's list.
         let mut all = client.ask_all(ALARMS).0.into_iter();
         let current = all.find(|it| it.read::<AlarmsView>().is_ok_and(|it| it.warning.is_none()));
         answer = current.unwrap_or(answer);
     }
     let view: AlarmsView = answer.read()?;
     let mut lines = Vec::from_iter(view.warning.map(|warning| format!("{warning}\n")));
-    lines.extend(view.items.is_empty().then(|| "no alarms".to_owned()));
+    lines.extend(view.items.is_empty().then(|| "no active alarms".to_owned()));
     lines.extend(view.items.iter().flat_map(active));
     lines.extend(view.silences.iter().map(silenced));
     if view.receivers.is_empty() {
-        lines.push("nobody is notified: the configuration has no [[alarms.receiver]]".to_owned());
+        lines.push("no notifications are sent: the configuration has no [[alarms.receiver]]".to_owned());
     }
     for it in view.receivers.iter().filter(|it| it.pending + it.dropped > 0) {
         lines.push(format!("receiver {}: {} pending, {} dropped", it.name, it.pending, it.dropped));
@@ -81,7 +81,8 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
         let all = client.get(ALARMS, &[])?.read::<AlarmsView>()?.items;
         if all.iter().all(|alarm| alarm.subject != *subject) {
             lines.push(
-                "no alarm has that subject now; it must be exact, and a node's is like node-2"
+                "no active alarm has this subject; subjects must match exactly, and a node's \
+                 subject has the form node-2"
                     .to_owned(),
             );
         }
@@ -96,7 +97,7 @@ fn active(alarm: &AlarmView) -> Vec<String> {
     let mut lines = vec![
         format!("{id:<4} {severity} {kind} {subject}{}", since.unwrap_or_default()),
         format!("     {cause}"),
-        format!("     next: {next_step}"),
+        format!("     action: {next_step}"),
     ];
     if let Some(it) = &alarm.acknowledged {
         lines.push(format!(
@@ -119,7 +120,7 @@ fn ended(alarm: &AlarmView) -> Vec<Vec<String>> {
 
 fn silenced(silence: &SilenceView) -> String {
     let kind = silence.kind.as_deref().unwrap_or("all alarms");
-    let subject = silence.subject.as_ref().map(|it| format!(" of {it}")).unwrap_or_default();
+    let subject = silence.subject.as_ref().map(|it| format!(" for {it}")).unwrap_or_default();
     let (until, by) = (human::time(&silence.until), by(&silence.by, &silence.comment));
     format!("silence {}: {kind}{subject} until {until} UTC, {by}", silence.id)
 }

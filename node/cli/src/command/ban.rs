@@ -1,4 +1,4 @@
-//! `holdline ban add BLOCK`, `holdline ban list`, `holdline ban remove BLOCK`.
+//! `holdline ban add`, `list` and `remove`.
 
 use std::process::ExitCode;
 
@@ -26,17 +26,17 @@ pub(crate) fn run(
             } else {
                 let ban: BanView = answer.read()?;
                 output.line(&format!(
-                    "{} is banned until {}; calls that are up {}",
+                    "{} is banned until {} UTC; active calls {}",
                     ban.cidr,
                     human::time(&ban.until),
-                    if *all { "are cut off, too" } else { "go on" }
+                    if *all { "are blocked too" } else { "are not affected" }
                 ))?;
             }
         }
         BanCommand::Remove { cidr } => {
             client.delete(&format!("/v1/bans/{}", encoded(cidr)))?;
             if target.output == OutputFormat::Table {
-                output.line(&format!("{cidr} is not banned any more"))?;
+                output.line(&format!("ban of {cidr} lifted"))?;
             }
         }
     }
@@ -63,7 +63,7 @@ fn list(
             ban.node.to_string(),
         ]
     };
-    let header = ["BLOCK", "UNTIL", "REASON", "SCOPE", "BY NODE"];
+    let header = ["ADDRESS", "UNTIL", "REASON", "SCOPE", "NODE"];
     output.table(&header, &[4], page.items.iter().map(row).collect())?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `holdline ca init`, `issue` and `list`: the cluster's own authority. Asks no node.
+//! `holdline ca init`, `issue` and `list`: the cluster's certificate authority. Works offline.
 
 use std::process::ExitCode;
 
@@ -22,7 +22,8 @@ pub(crate) fn run(
         CaCommand::Init { cluster, dir } => {
             CertificateAuthority::init(dir, cluster, cluster_id(cluster), now())?;
             output.line(&format!(
-                "{} holds the authority of cluster {cluster}: keep ca.key safe and off the nodes; next: holdline ca issue 1",
+                "created the CA of cluster {cluster} in {}\n\
+                 Keep ca.key safe, and do not copy it to the nodes. Next: holdline ca issue 1",
                 dir.display()
             ))?;
         }
@@ -30,7 +31,9 @@ pub(crate) fn run(
             let authority = CertificateAuthority::open(dir, cluster_id)?;
             let issued = authority.issue(NodeId(*id), host, *days, now())?;
             output.line(&format!(
-                "{dir}/node-{id}.pem and {dir}/node-{id}.key are node {id}'s of cluster {} until {}: copy them and ca.pem to it, and name them in [cluster.tls]",
+                "issued {dir}/node-{id}.pem and {dir}/node-{id}.key for node {id} of cluster {}, \
+                 valid until {}\n\
+                 Copy both files and ca.pem to the node, and set their paths in [cluster.tls].",
                 authority.cluster(),
                 issued.not_after,
                 dir = dir.display(),
@@ -53,7 +56,7 @@ pub(crate) fn run(
                         it.fingerprint[..16].to_owned(),
                     ]
                 });
-                output.table(&["NODE", "UNTIL", "SERIAL", "SHA-256"], &[0], rows.collect())?;
+                output.table(&["NODE", "EXPIRES", "SERIAL", "SHA-256"], &[0], rows.collect())?;
             }
         }
     }

@@ -1,4 +1,4 @@
-//! `holdline call list`, `show` and `hangup`; `trace` has a file of its own.
+//! `holdline call list`, `show` and `hangup`.
 
 use std::process::ExitCode;
 
@@ -32,7 +32,7 @@ fn list(target: &ClusterTarget, args: &CallListArgs, output: &mut Console) -> Re
         ("number", args.number.clone()),
     ];
     let query = [&filters[..], &args.page.query()].concat();
-    let header = ["ID", "PHASE", "NODE", "FROM", "TO", "TRUNKS", "STARTED"];
+    let header = ["ID", "STATE", "NODE", "FROM", "TO", "TRUNKS", "STARTED"];
     paged::print(target, ("/v1/calls", &query), (&header, &[2]), |call| vec![row(call)], output)
 }
 
@@ -68,7 +68,7 @@ fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     let mut facts = vec![
         ("call", call.id.clone()),
         (
-            "phase",
+            "state",
             detail.step.map_or(call.state.clone(), |step| format!("{}, step {step}", call.state)),
         ),
         ("tenant", call.tenant.clone()),
@@ -95,10 +95,10 @@ fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         }
         None if call.answered_at.is_none() => {
             let limit = human::dash(detail.answer_deadline.as_deref().map(human::time));
-            facts.push(("deadline", format!("{limit} if not answered")));
+            facts.push(("deadline", format!("{limit} unless answered")));
         }
         None => {
-            let limit = detail.end_deadline.as_deref().map_or("no limit".to_owned(), human::time);
+            let limit = detail.end_deadline.as_deref().map_or("none".to_owned(), human::time);
             facts.push(("deadline", limit));
         }
     }
@@ -116,9 +116,9 @@ fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(),
     }
     let done = answer.status.as_u16() == 204;
     output.line(&if done {
-        format!("call {id} was over already")
+        format!("call {id} had already ended")
     } else {
-        format!("call {id} is being hung up on both sides")
+        format!("hanging up both legs of call {id}")
     })?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `holdline call trace`: finds a call, and draws its ladder.
+//! `holdline call trace`: finds a call and draws its ladder diagram.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -35,14 +35,15 @@ pub(super) fn run(
         if !(lines.is_empty() || output.bytes(text.as_bytes())? && output.flush()?) {
             break None;
         }
-        // The last responses come after the end.
+        // The final responses are traced after the call has ended, so stop only when a poll finds
+        // nothing new.
         if !args.follow || (trace.verdict.is_some() && lines.is_empty()) {
             break Some(trace.verdict.map_or_else(|| NOT_OVER.to_owned(), |verdict| verdict.text));
         }
         pause(POLL);
         match client.get(&path, &[]) {
             Ok(newer) => (answer, misses) = (newer, 0),
-            // Its owner has died, and the next one has nothing yet.
+            // The owner has failed, and its successor has not traced anything yet.
             Err(error) if misses < MAX_MISSES && (may_pass(&error) || error.is_not_found()) => {
                 misses += 1
             }
@@ -75,7 +76,7 @@ fn list(answer: &HttpAnswer, is_json: bool, output: &mut Console) -> Result<(), 
     }
     let found: TracesView = answer.read()?;
     found.gaps.iter().for_each(|gap| output.note(gap));
-    let header = ["ID", "STARTED", "SOURCE", "FROM", "TO", "STATUS"];
+    let header = ["ID", "STARTED", "TRUNK", "FROM", "TO", "STATUS"];
     Ok(output.table(&header, &[], found.items.iter().map(cells).collect())?)
 }
 
@@ -91,7 +92,7 @@ fn cells(call: &TracedCallView) -> Vec<String> {
     ]
 }
 
-/// The id of the call that is meant.
+/// Resolves a call ID, phone number or Call-ID to the ID of the newest matching call.
 fn find(
     client: &AdminClient,
     args: &TraceArgs,
@@ -104,7 +105,7 @@ fn find(
         return Ok(items.first().map_or(wanted, |call| &call.id).to_owned());
     }
     if args.follow && items.first().is_none_or(|call| call.status.is_some() && is_number(call)) {
-        output.note("waiting for its next call");
+        output.note("waiting for the next matching call");
         loop {
             pause(POLL);
             let newest = search(client, args)?.read::<TracesView>()?.items.into_iter().next();
@@ -115,27 +116,28 @@ fn find(
     }
     let Some((newest, earlier)) = items.split_first() else {
         let since = since.map_or_else(
-            || "no node has any".to_owned(),
-            |at| format!("there are traces since {at}"),
+            || "no node has any traces".to_owned(),
+            |at| format!("the oldest trace is from {at}"),
         );
         let kept = [vec![since], gaps].concat().join(", ");
         return Err(CliError::NoTrace { wanted: wanted.to_owned(), kept });
     };
-    earlier.iter().for_each(|call| output.note(&format!("earlier: {}", cells(call).join("  "))));
+    earlier.iter().for_each(|call| output.note(&format!("earlier call: {}", cells(call).join("  "))));
     Ok(newest.id.clone())
 }
 
-/// A ladder as lines, and what was drawn of it.
+/// Renders a ladder diagram incrementally.
 #[derive(Default)]
 struct LadderDrawing {
     has_messages: bool,
     columns: Vec<Participant>,
-    /// How many rows of each time and text. Rows come and go with the nodes that have them.
+    /// How often each row, keyed by time and text, has been drawn. A position would not do: rows
+    /// appear and disappear as the nodes that hold them fail and return.
     drawn: HashMap<String, usize>,
 }
 
 impl LadderDrawing {
-    /// The lines that were not drawn before.
+    /// Returns the lines for the rows of `trace` that have not been drawn yet.
     fn news(&mut self, trace: &TraceView) -> Vec<String> {
         let mut lines = Vec::new();
         if self.columns.is_empty() {
@@ -194,7 +196,7 @@ impl LadderDrawing {
 
 fn arrow(row: &TraceRowView, to: usize) -> String {
     let length = (row.from.abs_diff(to) * WIDTH).saturating_sub(2);
-    let again = if row.retransmission { " again" } else { "" };
+    let again = if row.retransmission { " (resent)" } else { "" };
     let label = format!(" {:.1$}{again} ", row.text, length.saturating_sub(2 + again.len()));
     if row.from < to {
         format!("{label:─^length$}►")
@@ -203,8 +205,8 @@ fn arrow(row: &TraceRowView, to: usize) -> String {
     }
 }
 
-/// From one column to the next: room for `503 Service Unavailable`.
+/// Distance between columns, wide enough for `503 Service Unavailable`.
 const WIDTH: usize = 27;
 const POLL: Duration = Duration::from_millis(500);
 const MAX_MISSES: u32 = 120;
-const NOT_OVER: &str = "No end is traced yet: --follow waits for it.";
+const NOT_OVER: &str = "The trace does not show the end of the call yet. Use --follow to wait for it.";

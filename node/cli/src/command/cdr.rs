@@ -1,4 +1,4 @@
-//! `holdline cdr`: `list`, and what [`super::cdr_export`] does.
+//! `holdline cdr list`, and dispatch of the other `cdr` commands.
 
 use std::process::ExitCode;
 

@@ -1,7 +1,7 @@
-//! `holdline cdr export`: all call detail records as lines on standard output.
+//! `holdline cdr export`: streams CDRs to standard output, one per line.
 //!
-//! It asks for lots of bounded size and goes on after the last line that it has written, at the next
-//! node if one breaks off: so a node may be killed meanwhile, and every record is still written once.
+//! Records are fetched in batches. Each batch resumes after the last line written, on another node
+//! if necessary, so every record is written exactly once even if a node is killed.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -44,20 +44,21 @@ pub(crate) fn run(
 
 struct CdrDownload<'a> {
     args: &'a CdrExportArgs,
-    /// The last record that was written.
+    /// ID of the last record written.
     after: Option<String>,
-    /// Its reader has had all that there was at some time: a restore since then may have lost what it knows.
+    /// Whether the consumer has been up to date at some point. If so, a later restore may have lost
+    /// records that it has already seen.
     resumes: bool,
-    /// The generation of the last restore that it was told of.
+    /// Generation of the last restore that was reported.
     restored: Option<String>,
-    /// Lots that broke off before their first record, one after the other.
+    /// Consecutive batches that were interrupted. Reset when a batch delivers records.
     failures: u32,
 }
 
-/// What came of a lot.
+/// The result of fetching one batch.
 enum LotOutcome {
     Some,
-    /// There is nothing more, for now.
+    /// No more records are available at the moment.
     None,
     ReaderGone,
 }
@@ -70,7 +71,7 @@ impl CdrDownload<'_> {
             ("limit", Some(LOT.to_string())),
         ];
         let query = [lot.as_slice(), &self.args.filter.query()].concat();
-        // Another node next time if this one breaks off.
+        // Each failure moves on to the next node.
         let mut stream = client.stream("/v1/cdrs/export", &query, self.failures)?;
         self.tell_of_restore(&stream, output);
         let mut records = 0_u64;
@@ -78,7 +79,7 @@ impl CdrDownload<'_> {
             let mut line = Vec::new();
             match stream.read_until(b'\n', &mut line) {
                 Ok(0) => break true,
-                // Half a line is none: it comes again.
+                // Discard a partial line. The next batch starts with the same record.
                 Ok(_) if line.last() != Some(&b'\n') => break false,
                 Ok(_) => {}
                 Err(_) => break false,
@@ -94,7 +95,8 @@ impl CdrDownload<'_> {
         if !output.flush()? {
             return Ok(LotOutcome::ReaderGone);
         }
-        // Only what the reader's pipe or file has: a line that comes twice is known by its id.
+        // Commit only after the flush. A crash in between repeats lines, which the consumer can
+        // recognize by their IDs, but never skips any.
         if let (Some(sink), Some(after), true) = (&self.args.sink, &self.after, records > 0) {
             super::cdr_keeping::commit(client, sink, after)?;
         }
@@ -113,21 +115,23 @@ impl CdrDownload<'_> {
         }
     }
 
-    /// Whoever goes on into a new generation may have billed some of its first calls already.
+    /// Warns when the export crosses a restore, because the consumer may already have billed some
+    /// of the calls that the restore ended.
     fn tell_of_restore(&mut self, stream: &StreamedAnswer, output: &mut Console) {
         let generation = stream.headers.get(RESTORED_HEADER).and_then(|it| it.to_str().ok());
         if let (Some(generation), Some(after), true) = (generation, &self.after, self.resumes)
             && self.restored.as_deref() != Some(generation)
         {
             output.note(&format!(
-                "the cluster was restored since {after}: records that were not in the backup are lost, and calls with \
-                 the cause \"restored from a backup\" may have come before. What follows is to be billed"
+                "the cluster was restored from a backup after record {after}: newer records \
+                 that were not in the backup are lost, and calls that the restore ended may \
+                 have been exported before. The following records are valid for billing"
             ));
             self.restored = Some(generation.to_owned());
         }
     }
 
-    /// The record's id; none for the header.
+    /// Returns the ID of the record on a line, or `None` for the CSV header.
     fn id(&self, line: &[u8], stream: &StreamedAnswer) -> Result<Option<String>, ClientError> {
         #[derive(Deserialize)]
         struct ExportedRecord {
@@ -141,7 +145,7 @@ impl CdrDownload<'_> {
             }
             ExportFormat::Csv => {
                 let text = str::from_utf8(line).map_err(|error| foreign(&error.to_string()))?;
-                let (id, _) = text.split_once(',').ok_or_else(|| foreign("no comma in a line"))?;
+                let (id, _) = text.split_once(',').ok_or_else(|| foreign("a CSV line has no comma"))?;
                 id.to_owned()
             }
         };
@@ -149,14 +153,14 @@ impl CdrDownload<'_> {
     }
 }
 
-/// Records asked for at a time.
+/// Records per request.
 const LOT: u64 = 20_000;
 
-/// How often a follower looks for new records.
+/// Polling interval of `--follow`.
 const FOLLOW: Duration = Duration::from_secs(1);
 
-/// After a lot that broke off at once.
+/// Delay before retrying a batch that was interrupted before its first record.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// So many of those are borne.
+/// The export fails after this many consecutive interrupted batches.
 const FAILURES: u32 = 10;

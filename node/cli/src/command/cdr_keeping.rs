@@ -1,4 +1,4 @@
-//! `holdline cdr retention`, `purge` and `sink`: how long call detail records are kept, and for whom.
+//! `holdline cdr retention`, `purge` and `sink`.
 
 use std::process::ExitCode;
 
@@ -17,8 +17,8 @@ pub(crate) fn retention(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
-    if let RetentionCommand::Set { keep, how } = command {
-        let body = serde_json::json!({ "cdrs": keep }).to_string();
+    if let RetentionCommand::Set { period, how } = command {
+        let body = serde_json::json!({ "cdrs": period }).to_string();
         let response = client.put(&format!("/v1/cdrs/retention?{}", config::query(how)), &body)?;
         config::told(target, &response, how.dry_run, output)?;
         return Ok(ExitCode::SUCCESS);
@@ -30,18 +30,18 @@ pub(crate) fn retention(
     }
     let keeping: CdrRetentionView = answer.read()?;
     let kept = match keeping.retention_s {
-        0 => "for ever".to_owned(),
-        seconds => format!("for {} after the call's end", human::long(seconds)),
+        0 => "forever".to_owned(),
+        seconds => format!("{} after the end of the call", human::long(seconds)),
     };
     for (fact, value) in [
-        ("kept", kept),
-        ("purged", format!("{}, all before {}", keeping.purged, keeping.purged_before)),
-        ("held by", human::dash(keeping.held_by)),
+        ("retention", kept),
+        ("purged", format!("{} CDRs, all before {}", keeping.purged, keeping.purged_before)),
+        ("blocked by", human::dash(keeping.held_by)),
     ] {
         output.line(&format!("{fact:<10} {value}"))?;
     }
     if !keeping.sinks.is_empty() {
-        output.table(&["SINK", "CURSOR", "AT"], &[], keeping.sinks.iter().map(row).collect())?;
+        output.table(&["SINK", "CURSOR", "COMMITTED"], &[], keeping.sinks.iter().map(row).collect())?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -56,17 +56,17 @@ pub(crate) fn purge(
     let client = AdminClient::new(target)?;
     let before = holdline_admin::view::time::format(before);
     let path = format!("/v1/cdrs/purge?before={}&force={force}", encoded(&before));
-    // Counting all of them takes long: only for somebody who wants to know.
+    // Counting is slow, so do it only if the count will be shown.
     if dry_run || (!target.yes && output.asks()) {
         let would = client.post(&format!("{path}&dry_run=true"))?;
         let PurgedView { purged } = would.read()?;
         if dry_run {
-            let text = format!("{purged} call detail records would be purged");
+            let text = format!("{purged} CDRs would be purged");
             output.line(if target.output == OutputFormat::Json { &would.body } else { &text })?;
             return Ok(ExitCode::SUCCESS);
         }
-        let what = format!("{purged} call detail records, of calls that ended before {before}");
-        confirmed(target, output, &format!("Purge {what}, for good?"))?;
+        let what = format!("{purged} CDRs of calls that ended before {before}");
+        confirmed(target, output, &format!("Permanently delete {what}?"))?;
     }
     let answer = client.post(&path)?;
     if target.output == OutputFormat::Json {
@@ -74,7 +74,7 @@ pub(crate) fn purge(
         return Ok(ExitCode::SUCCESS);
     }
     let PurgedView { purged } = answer.read()?;
-    output.line(&format!("{purged} call detail records are purged"))?;
+    output.line(&format!("{purged} CDRs purged"))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -88,10 +88,10 @@ pub(crate) fn sink(
         SinkCommand::Show { name } => client.get(&path(name), &[])?,
         SinkCommand::Commit { name, id } => client.put(&cursor_path(name, id), "")?,
         SinkCommand::Remove { name } => {
-            let question = format!("Forget how far sink {name} has come, and keep nothing for it?");
+            let question = format!("Remove sink {name}? CDRs that it has not consumed can then be purged.");
             confirmed(target, output, &question)?;
             client.delete(&path(name))?;
-            output.line(&format!("nothing is kept for sink {name} any more"))?;
+            output.line(&format!("sink {name} removed"))?;
             return Ok(ExitCode::SUCCESS);
         }
     };
@@ -101,11 +101,11 @@ pub(crate) fn sink(
     }
     let sink: CdrSinkView = answer.read()?;
     let at = human::time(&sink.at);
-    output.line(&format!("sink {} has come to {}, as of {at}", sink.name, sink.cursor))?;
+    output.line(&format!("sink {} is at CDR {}, committed {at} UTC", sink.name, sink.cursor))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// How far a sink has come; `None` for one that is not known yet.
+/// Returns a sink's cursor, or `None` if the sink does not exist yet.
 pub(crate) fn cursor(client: &AdminClient, sink: &str) -> Result<Option<String>, ClientError> {
     match client.get(&path(sink), &[]) {
         Ok(answer) => Ok(Some(answer.read::<CdrSinkView>()?.cursor)),
@@ -114,7 +114,7 @@ pub(crate) fn cursor(client: &AdminClient, sink: &str) -> Result<Option<String>,
     }
 }
 
-/// Says that a sink has dealt with a record and all before it.
+/// Moves a sink's cursor to the record `id`.
 pub(crate) fn commit(client: &AdminClient, sink: &str, id: &str) -> Result<(), ClientError> {
     client.put(&cursor_path(sink, id), "").map(|_| ())
 }

@@ -1,4 +1,4 @@
-//! `holdline certificate list`: a node's certificates, and how long they are good.
+//! `holdline certificate list`: a node's SIP TLS certificates and their expiry.
 
 use std::process::ExitCode;
 
@@ -20,7 +20,7 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
         let domains = certificate.sip_domains.iter().map(|domain| format!("sip:{domain}"));
         let names: Vec<String> = domains.chain(certificate.names.iter().cloned()).collect();
         vec![
-            certificate.trunk.clone().unwrap_or_else(|| "all".to_owned()),
+            certificate.trunk.clone().unwrap_or_else(|| "(all)".to_owned()),
             certificate.subject.clone(),
             certificate.issuer.clone(),
             names.join(" "),
@@ -28,7 +28,7 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
             certificate.days_left.to_string(),
         ]
     };
-    let header = ["FOR", "SUBJECT", "ISSUER", "NAMES", "NOT AFTER", "DAYS LEFT"];
+    let header = ["TRUNK", "SUBJECT", "ISSUER", "NAMES", "EXPIRES", "DAYS LEFT"];
     output.table(&header, &[5], page.items.iter().map(row).collect())?;
     Ok(ExitCode::SUCCESS)
 }

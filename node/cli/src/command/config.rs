@@ -1,4 +1,4 @@
-//! `holdline config`: a node's file, and the configuration that all nodes share.
+//! `holdline config`: validates configuration files and manages the cluster configuration.
 
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -49,7 +49,7 @@ pub(crate) fn run(
             if target.output == OutputFormat::Json {
                 output.line(&answer.body)?;
             } else {
-                output.line(&format!("version {version} stays"))?;
+                output.line(&format!("version {version} confirmed"))?;
             }
         }
     }
@@ -63,7 +63,7 @@ fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
             output.error(&format!("{name}: warning: {warning}"));
         }
     };
-    // What cannot be read is said below.
+    // A read error is reported by `Config::load` below.
     let text = std::fs::read_to_string(file).unwrap_or_default();
     if !text.is_empty() && !is_node_file(&text) {
         let (shared, warnings) =
@@ -72,8 +72,8 @@ fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
         let SharedConfig { trunks, routes, .. } = &shared;
         let (trunks, routes) = (trunks.len(), routes.len());
         output.line(&format!(
-            "{name}: good: a configuration of the whole cluster, {trunks} trunks, {routes} routes; put it in force \
-             with: holdline config apply {name}"
+            "{name}: valid cluster configuration with {trunks} trunks and {routes} routes; \
+             apply it with: holdline config apply {name}"
         ))?;
         return Ok(());
     }
@@ -89,7 +89,7 @@ fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
     }
     let (node, cluster) = (config.node.id, &config.cluster);
     output.line(&format!(
-        "{name}: good: node {node} of {} in cluster \"{}\"",
+        "{name}: valid configuration for node {node} of {} in cluster \"{}\"",
         cluster.members.len(),
         cluster.name,
     ))?;
@@ -144,7 +144,7 @@ fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError>
         let at = human::dash(at.as_deref().map(human::time));
         output.line(&format!("version {version}, {at}{by}{why}"))?;
         if let Some(until) = confirm_by {
-            output.line(&format!("  taken back at {} unless confirmed", human::time(&until)))?;
+            output.line(&format!("  rolls back at {} UTC unless confirmed", human::time(&until)))?;
         }
         for change in changes {
             output.line(&format!("  {change}"))?;
@@ -192,7 +192,7 @@ fn send(
     told(target, &answer, how.dry_run, output)
 }
 
-/// How a change is made, as a query string.
+/// Returns the options of a change as a query string.
 pub(super) fn query(how: &ApplyArgs) -> String {
     let ApplyArgs { if_version, comment, confirm, dry_run, force } = how;
     let version = if_version.map(|it| format!("&version={it}")).unwrap_or_default();
@@ -200,7 +200,7 @@ pub(super) fn query(how: &ApplyArgs) -> String {
     format!("dry_run={dry_run}&force={force}&comment={}{version}{confirm}", encoded(comment))
 }
 
-/// Says what a change has changed, or would.
+/// Prints the plan and the outcome of a configuration change.
 pub(super) fn told(
     target: &ClusterTarget,
     answer: &HttpAnswer,
@@ -220,7 +220,7 @@ pub(super) fn told(
     if let Some(hour) = changed.rerouted.filter(|_| !changed.changes.is_empty()) {
         let sampled = if hour.sampled { " sampled" } else { "" };
         output.line(&format!(
-            "{} of {}{sampled} calls of the last hour would have gone elsewhere",
+            "{} of {}{sampled} calls in the last hour would have been routed differently",
             hour.changed, hour.calls
         ))?;
         for moved in hour.moves {
@@ -229,25 +229,26 @@ pub(super) fn told(
     }
     let version = changed.version;
     output.line(&match (is_trial, changed.changes.is_empty()) {
-        (true, true) => format!("nothing would change in version {version}"),
-        (true, false) => format!("nothing was changed: version {version} is in force"),
-        (false, _) => format!("version {version} is in force"),
+        (true, true) => format!("no changes; version {version} is active"),
+        (true, false) => format!("no changes; version {version} is active"),
+        (false, _) => format!("version {version} is active"),
     })?;
     for node in changed.nodes_behind {
         output.error(&format!(
-            "warning: node {node} has not said that it acts by it; it will when it has caught up"
+            "warning: node {node} has not confirmed the new version; it will apply it when it has caught up"
         ));
     }
     if let Some(until) = changed.confirm_by {
         output.line(&format!(
-            "it is taken back at {} unless you run: holdline config confirm",
+            "it will be rolled back at {} UTC unless you run: holdline config confirm",
             human::time(&until)
         ))?;
     }
     Ok(())
 }
 
-/// The text is edited in a file that nobody else can read, and sent for the version that was shown.
+/// Opens the configuration in an editor, in a private temporary directory. The result is applied
+/// only if the active version has not changed in the meantime.
 fn edit(target: &ClusterTarget, how: &ApplyArgs, output: &mut Console) -> Result<(), CliError> {
     let ConfigView { version, text, .. } = current(target)?;
     let folder = std::env::temp_dir().join(format!("holdline-config-{}", std::process::id()));
@@ -257,15 +258,15 @@ fn edit(target: &ClusterTarget, how: &ApplyArgs, output: &mut Console) -> Result
     let done = match edit_file(&path, &text) {
         Ok(edited) if edited != text => {
             if let Err(error) = apply(target, &path, &how, output) {
-                output.error(&format!("your text is kept in {}", path.display()));
+                output.error(&format!("your edits are saved in {}", path.display()));
                 return Err(error);
             }
             Ok(())
         }
-        Ok(_) => Ok(output.line(&format!("nothing was changed: version {version} is in force"))?),
+        Ok(_) => Ok(output.line(&format!("no changes; version {version} is active"))?),
         Err(error) => Err(error),
     };
-    // What cannot be removed now goes with the system's temporary files.
+    // If this fails, the system's cleanup of temporary files removes the directory.
     let _removed = std::fs::remove_dir_all(&folder);
     done
 }
@@ -274,7 +275,7 @@ fn edit_file(path: &Path, text: &str) -> Result<String, CliError> {
     std::fs::write(path, text).map_err(|error| file(path, error))?;
     let editor = ["VISUAL", "EDITOR"].iter().find_map(|name| std::env::var(name).ok());
     let editor = editor.unwrap_or_else(|| "vi".to_owned());
-    // As git does it: an editor may be named with options.
+    // Like git, run the editor through the shell, so that the variable may include options.
     let status = Command::new("sh")
         .args(["-c", &format!("{editor} \"$1\""), "sh"])
         .arg(path)

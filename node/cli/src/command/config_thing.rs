@@ -1,4 +1,5 @@
-//! `add`, `set`, `remove`, `show` and `list` of the things in the cluster's configuration.
+//! `add`, `set`, `remove`, `show` and `list` for trunks, routes and the other resources in the
+//! cluster configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -82,12 +83,12 @@ fn body(section: ConfigSection, keys: &[String]) -> Result<String, CliError> {
     json_text(&all)
 }
 
-/// As in the document.
+/// Prints settings in TOML syntax.
 pub(super) fn show(keys: &toml::Table, output: &mut Console) -> std::io::Result<()> {
     keys.iter().try_for_each(|(key, value)| output.line(&format!("{key} = {value}")))
 }
 
-/// A column for each key that any of them has.
+/// Prints a table with a column for each key that any resource sets.
 fn list(things: &[ResourceView], output: &mut Console) -> std::io::Result<()> {
     let keys = things.iter().flat_map(|thing| thing.config.keys());
     let keys: BTreeSet<&String> = keys.filter(|key| *key != "name").collect();

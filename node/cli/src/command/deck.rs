@@ -1,4 +1,4 @@
-//! `holdline deck`: carriers' rate decks.
+//! `holdline deck`: carrier rate decks.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -61,7 +61,7 @@ pub(super) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Without `how` it is a plan.
+/// Uploads a deck. Without `options`, only shows the plan.
 fn upload(
     target: &ClusterTarget,
     deck: &DeckFileArgs,
@@ -76,7 +76,7 @@ fn upload(
     let file = read(&deck.file)?;
     if file.len() > LARGE_BYTES {
         output.note(&format!(
-            "sending {} MiB; nothing changes until all of it is there",
+            "uploading {} MiB; the rates change only when the upload is complete",
             file.len() >> 20
         ));
     }
@@ -111,18 +111,18 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
 
 fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> {
     for (column, headings) in &file.columns {
-        let how = if file.explicit_columns.contains(column) { "named:  " } else { "guessed:" };
+        let how = if file.explicit_columns.contains(column) { "explicit:" } else { "detected:" };
         output.line(&format!("{how} {column} is in column \"{}\"", headings.join("\" + \"")))?;
     }
     for guess in &file.guesses {
-        output.line(&format!("guessed: {guess}"))?;
+        output.line(&format!("detected: {guess}"))?;
     }
     for warning in &file.warnings {
         output.error(&format!("warning: {warning}"));
     }
     let DeckFileView { rows, prefixes, blocked, future: later, .. } = file;
     Ok(output.line(&format!(
-        "rows: {rows}, prefixes: {prefixes}, blocked: {blocked}, rates that begin later: {later}"
+        "rows: {rows}, prefixes: {prefixes}, blocked: {blocked}, future rates: {later}"
     ))?)
 }
 
@@ -151,10 +151,10 @@ fn show_rates(rates: Vec<DeckRateView>, output: &mut Console) -> Result<(), CliE
         "DECK",
         "PREFIX",
         "DESTINATION",
-        "SINCE",
+        "EFFECTIVE",
         "PER MINUTE",
-        "PER CALL",
-        "STEPS",
+        "CONNECT FEE",
+        "INCREMENT",
         "BILLED",
         "PRICE",
     ];
@@ -185,7 +185,7 @@ fn row(deck: &DeckView) -> Vec<String> {
     ]
 }
 
-/// What a layout says, as the API's parameters.
+/// Returns the options that a layout sets, as API query parameters.
 fn keys(layout: &DeckLayout) -> Vec<(String, String)> {
     let Value::Object(keys) = json!(layout) else { return Vec::new() };
     let said = keys.into_iter().filter(|(_, value)| !value.is_null());
@@ -208,7 +208,7 @@ fn read(path: &Path) -> Result<Vec<u8>, CliError> {
     };
     let error = match read {
         Ok(length) if length <= MAX_FILE_BYTES => return Ok(bytes),
-        Ok(_) => std::io::Error::other(format!("it has more than {} MiB", MAX_FILE_BYTES >> 20)),
+        Ok(_) => std::io::Error::other(format!("the file is larger than {} MiB", MAX_FILE_BYTES >> 20)),
         Err(error) => error,
     };
     Err(CliError::File { path: path.to_owned(), error })
@@ -221,5 +221,5 @@ fn path(name: &str) -> String {
 const HEADER: [&str; 7] =
     ["DECK", "TRUNKS", "PREFIXES", "MEMORY", "CURRENCY", "EXCHANGE RATE", "RATES"];
 
-/// A file above this takes seconds.
+/// Uploading a larger file takes several seconds, so a notice is printed first.
 const LARGE_BYTES: usize = 4 << 20;

@@ -1,4 +1,4 @@
-//! `holdline doctor`: what each node finds wrong with its host and the cluster, and how to mend it.
+//! `holdline doctor`: prints the problems that the nodes find, and how to fix them.
 
 use std::process::ExitCode;
 
@@ -17,14 +17,18 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     } else {
         for found in &items {
             let nodes: Vec<_> = found.nodes.iter().map(u64::to_string).collect();
-            output.line(&format!("{}, seen at node {}", found.check, nodes.join(", ")))?;
+            output.line(&format!("{} (reported by node {})", found.check, nodes.join(", ")))?;
             output.line(&format!("  {}\n  → {}\n", found.detail, found.next_step))?;
         }
-        let count = if items.is_empty() { "nothing".to_owned() } else { items.len().to_string() };
+        let summary = match items.len() {
+            0 => "no problems".to_owned(),
+            1 => "1 problem".to_owned(),
+            count => format!("{count} problems"),
+        };
         output
-            .line(&format!("{responded} of {members} nodes have checked {CHECKED}: {count} to mend"))?;
+            .line(&format!("{responded} of {members} nodes checked {CHECKED}: {summary} found"))?;
     }
     Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(RED) })
 }
 
-const CHECKED: &str = "clock, disk, ports, DNS, MTU, certificates, floating addresses and sites";
+const CHECKED: &str = "clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";

@@ -24,7 +24,7 @@ pub(crate) fn run(
     wait.until(|| {
         let members = super::status::health(&client)?.members;
         let Some(now) = members.into_iter().find(|node| node.id == id) else {
-            return Ok(Some(format!("node {id} is no member")));
+            return Ok(Some(format!("node {id} is not a member")));
         };
         node = now;
         let owned = node.slots_owned;
@@ -38,15 +38,15 @@ pub(crate) fn run(
     let line = if wait.is_asked() {
         format!(
             "node {id} {}",
-            if draining { "owns nothing: it can be stopped" } else { "has its slots again" }
+            if draining { "is drained and can be stopped" } else { "is back in service" }
         )
     } else if draining {
         let (slots, calls) = (node.slots_owned, node.calls);
         format!(
-            "node {id} is being drained: {slots} slots with {calls} calls move; see: holdline status --watch"
+            "draining node {id}: moving {slots} slots with {calls} calls; follow with: holdline status --watch"
         )
     } else {
-        format!("node {id} may own slots again: its {} home slots come back to it", node.slots_preferred)
+        format!("node {id} is returning to service; its {} preferred slots will fail back to it", node.slots_preferred)
     };
     output.line(&line)?;
     Ok(ExitCode::SUCCESS)

@@ -1,8 +1,8 @@
-//! `holdline key generate`, `rotate` and `prune`: files with the keys of a sealed data folder. Asks no node but for
-//! `rotate --cluster`, which exchanges the key that nodes know each other by.
+//! `holdline key generate`, `rotate` and `prune`: storage encryption keys. These commands work
+//! offline, except for `rotate --cluster`, which rotates the cluster key.
 //!
-//! A file has a key a line. The first one writes, all of them read. What is taken out by `prune` is
-//! kept beside the file, so that nothing is lost by a mistake.
+//! A key file has one key per line. The first key encrypts, and all keys decrypt. `prune` moves old
+//! keys to a second file instead of deleting them, so that a mistake can be undone.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub(crate) fn run(
         KeyCommand::Generate { file } => {
             let key = fresh()?;
             write(file, std::slice::from_ref(&key), true)?;
-            format!("{} holds key {}: name it in [storage.encryption]", file.display(), id(&key)?)
+            format!("wrote key {} to {}; set this file in [storage.encryption]", id(&key)?, file.display())
         }
         KeyCommand::Rotate { file: None, .. } => {
             return exchange(&AdminClient::new(target)?, output);
@@ -39,7 +39,8 @@ pub(crate) fn run(
             keys.insert(0, fresh()?);
             write(file, &keys, false)?;
             format!(
-                "{} begins with key {} now, before {} older: restart the node; when its log says that nothing is sealed with older keys any more: holdline key prune {0}",
+                "{}: the active key is now {} (older keys: {})\nRestart the node. When its \
+                 log reports that no data uses an older key, run: holdline key prune {0}",
                 file.display(),
                 id(&keys[0])?,
                 keys.len() - 1
@@ -49,7 +50,7 @@ pub(crate) fn run(
             let mut keys = read(file)?;
             let older = keys.split_off(1);
             if older.is_empty() {
-                format!("{} holds no older key", file.display())
+                format!("{} has no older keys", file.display())
             } else {
                 let aside = aside(file);
                 let mut kept = if aside.exists() { read(&aside)? } else { Vec::new() };
@@ -57,7 +58,7 @@ pub(crate) fn run(
                 write(&aside, &kept, false)?;
                 write(file, &keys, false)?;
                 format!(
-                    "{} older keys went to {}: remove it when the node has started without them",
+                    "moved {} older keys to {}; delete that file once the node has started without them",
                     older.len(),
                     aside.display()
                 )
@@ -68,7 +69,7 @@ pub(crate) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Exchanges the cluster's key, and waits until the old one is good no more.
+/// Rotates the cluster key, and waits until the old key is no longer accepted.
 fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliError> {
     client.post("/v1/key/rotate")?;
     let (mut last, mut same) = (Vec::new(), 0);
@@ -76,18 +77,22 @@ fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliE
         let now: KeyView = client.get("/v1/key", &[])?.read()?;
         if now.accepted.len() == 1 && now.pending_nodes.is_empty() {
             output.line(&format!(
-                "the cluster's key is {} now, and the old one is good for nothing: copy cluster.key from a node's data folder to where cluster.key_file is, on every node",
+                "cluster key rotated to {}; the old key is no longer accepted\nOn every \
+                 node, copy cluster.key from the data directory to the path in \
+                 cluster.key_file.",
                 now.active
             ))?;
             return Ok(ExitCode::SUCCESS);
         }
         same = if now.pending_nodes == last { same + 1 } else { 0 };
         last = now.pending_nodes;
-        // All that are up take it within a second.
+        // A running node adopts the key within a second, so the nodes that remain must be down.
         if same == 2 && !last.is_empty() {
             let nodes: Vec<_> = last.iter().map(ToString::to_string).collect();
             output.error(&format!(
-                "waiting until these nodes take the new key: {}; start them, or remove them. Until then both keys are good; it goes on without this command, too",
+                "waiting for these nodes to adopt the new key: {}. Start them or remove them \
+                 from the cluster. Both keys are accepted until then, and the rotation \
+                 continues if you interrupt this command",
                 nodes.join(", ")
             ));
         }
@@ -95,7 +100,7 @@ fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliE
     }
 }
 
-/// Where keys go that are taken out.
+/// Returns the path of the file that receives pruned keys.
 fn aside(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(".old");
@@ -113,7 +118,7 @@ fn id(key: &str) -> Result<String, CliError> {
     Ok(key.map_err(|error| CliError::Output(io::Error::other(error)))?.id().to_string())
 }
 
-/// The keys of a file, each of which is one.
+/// Reads and validates the keys in a file.
 fn read(file: &Path) -> Result<Vec<String>, CliError> {
     let failed =
         |error: String| CliError::KeyFile { path: file.to_owned(), error: io::Error::other(error) };
@@ -125,7 +130,7 @@ fn read(file: &Path) -> Result<Vec<String>, CliError> {
     Ok(keys)
 }
 
-/// Writes a file so that it is there whole or as it was; a `new` one must not be there.
+/// Writes a key file atomically. With `new`, fails if the file exists.
 fn write(file: &Path, keys: &[String], new: bool) -> Result<(), CliError> {
     let failed = |error| CliError::KeyFile { path: file.to_owned(), error };
     if new && file.exists() {
@@ -144,7 +149,7 @@ mod tests {
     use crate::args::Args;
 
     #[test]
-    fn a_rotated_file_begins_with_a_new_key_and_a_pruned_one_loses_none() {
+    fn rotation_prepends_a_key_and_pruning_loses_none() {
         let folder = tempfile::TempDir::new().unwrap();
         let file = folder.path().join("storage.key");
         let run = |command| {
@@ -155,7 +160,7 @@ mod tests {
         let rotate = || KeyCommand::Rotate { file: Some(file.clone()), cluster: false };
         run(KeyCommand::Generate { file: file.clone() }).unwrap();
         let first = read(&file).unwrap();
-        assert!(run(KeyCommand::Generate { file: file.clone() }).is_err(), "none is overwritten");
+        assert!(run(KeyCommand::Generate { file: file.clone() }).is_err(), "an existing file is not overwritten");
         run(rotate()).unwrap();
         run(rotate()).unwrap();
         let three = read(&file).unwrap();
@@ -166,6 +171,6 @@ mod tests {
         assert_eq!(read(&aside(&file)).unwrap(), three[1..]);
         std::fs::write(&file, "no key\n").unwrap();
         assert!(run(rotate()).is_err());
-        assert_eq!(std::fs::read_to_string(&file).unwrap(), "no key\n", "left as it was");
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "no key\n", "the file is unchanged");
     }
 }

@@ -1,4 +1,4 @@
-//! `holdline limit list`, `show`, `set` and `reset`; `simulate` has a file of its own.
+//! `holdline limit list`, `show`, `set` and `reset`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -35,21 +35,22 @@ pub(crate) fn run(
             let query = class.as_ref().map(|class| format!("?class={}", encoded(class)));
             let path = format!("{PATH}/reset{}", query.unwrap_or_default());
             let answer = AdminClient::new(target)?.post(&path)?;
-            let what = class.as_deref().unwrap_or("every class");
-            told(target, &answer, &format!("the buckets of {what} are full"), output)?;
+            let what = class.as_deref().unwrap_or("all limits");
+            told(target, &answer, &format!("refilled the token buckets of {what}"), output)?;
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Sends the keys as the file has them, so that no defaults are written into the configuration.
+/// Sends only the keys that the file sets, so that no defaults are written into the configuration.
 fn set(
     target: &ClusterTarget,
     file: &Path,
     how: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    // Errors found here name the line in the file; the server's would name a line of the whole configuration.
+    // Validate locally, so that errors point to a line of this file rather than of the whole
+    // cluster configuration.
     read(file)?;
     let body = parse::<serde_json::Value>(file)?.to_string();
     let response = AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(how)), &body)?;
@@ -93,7 +94,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     let limits: LimitsView = answer.read()?;
     output.line(&format!("{} active calls", limits.active_calls))?;
     let header =
-        ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "CALLS", "MARKED", "REJECTED"];
+        ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "ADMITTED", "MARKED", "REJECTED"];
     let rows = limits.classes.iter().map(|class| {
         vec![
             class.name.clone(),
@@ -115,7 +116,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             vec![name, by, rate, each.size.clone(), each.count.to_string(), worst]
         });
         output.table(
-            &["PER-KEY LIMIT", "BY", "RATE", "BURST", "NOT FULL", "BUSIEST KEY"],
+            &["PER-KEY LIMIT", "BY", "RATE", "BURST", "KEYS IN USE", "BUSIEST KEY"],
             &[4],
             rows.collect(),
         )?;
@@ -133,7 +134,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The whole part of an amount.
+/// Returns the integer part of a decimal number.
 fn whole(tokens: &str) -> &str {
     tokens.split_once('.').map_or(tokens, |(whole, _)| whole)
 }

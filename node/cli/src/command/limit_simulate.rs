@@ -1,5 +1,4 @@
-//! `holdline limit simulate`: a configuration against a pattern of requests or a file of call detail
-//! records, without a cluster.
+//! `holdline limit simulate`: runs limits against a traffic pattern or exported CDRs, offline.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -44,7 +43,7 @@ pub(super) fn run(
             let calls = calls(file)?;
             let mut notes = unknown_to_cdrs(&config);
             let began = time::format(holdline_model::Millis(calls.began_ms));
-            notes.insert(0, format!("the first call began at {}", human::time(&began)));
+            notes.insert(0, format!("the first call started at {}", human::time(&began)));
             let offers = calls.offers.into_iter();
             (simulate(&config, calls.span_ms, offers).map_err(refused)?, notes)
         }
@@ -64,7 +63,8 @@ fn calls(file: &Path) -> Result<cdrs::RecordedCalls, CliError> {
     cdrs::read(BufReader::new(open)).map_err(|error| fault(error.to_string()))
 }
 
-/// What a configuration looks at that no call detail record tells.
+/// Returns a note for each limit that depends on the source address or PoP, which the simulation
+/// does not read from CDRs.
 fn unknown_to_cdrs(config: &LimitConfig) -> Vec<String> {
     let looks = |matches: &Match| !matches.source.is_empty() || !matches.pop.is_empty();
     let by = |by: Dimension| matches!(by, Dimension::Source | Dimension::Pop);
@@ -73,7 +73,7 @@ fn unknown_to_cdrs(config: &LimitConfig) -> Vec<String> {
     let caps = config.concurrent.iter().filter(|cap| looks(&cap.matches) || cap.by.is_some_and(by));
     let names: Vec<&Name> =
         classes.chain(each.map(|e| &e.name)).chain(caps.map(|c| &c.name)).collect();
-    let tell = |name: &&Name| format!("\"{name}\" looks at source or pop, which no record tells");
+    let tell = |name: &&Name| format!("\"{name}\" depends on the source address or PoP, which are not replayed from CDRs");
     names.iter().map(tell).collect()
 }
 
@@ -84,7 +84,7 @@ fn show(
 ) -> Result<(), CliError> {
     let SimulationOutcome { offered, admitted, refused, span_ms, .. } = outcome;
     output.line(&format!(
-        "{offered} requests in {}: {admitted} admitted, {refused} refused ({})",
+        "{offered} requests in {}: {admitted} admitted, {refused} rejected ({})",
         human::duration(*span_ms),
         percent(*refused, *offered),
     ))?;
@@ -92,19 +92,19 @@ fn show(
         output.line(&format!("note: {note}"))?;
     }
     output.line("")?;
-    let header = ["CLASS", "OFFERED", "ADMITTED", "REFUSED", "DELAYED", "LONGEST", "MARKED"];
+    let header = ["CLASS", "OFFERED", "ADMITTED", "REJECTED", "DELAYED", "MAX DELAY", "MARKED"];
     let rows = outcome.classes.iter().map(|class| row(class, depth(class, outcome)));
     output.table(&header, &[1, 2, 3, 4, 5, 6], rows.collect())?;
     output.line("")?;
     chart(outcome, output)?;
     let Some(first) = &outcome.first_refused else {
-        return Ok(output.line("nobody would have been refused")?);
+        return Ok(output.line("no request would be rejected")?);
     };
-    output.line(&format!("the first to be refused: {}", victim(first)))?;
+    output.line(&format!("first rejection: {}", victim(first)))?;
     for (by, count) in &outcome.refused_by {
-        output.line(&format!("refused by {by}: {count}"))?;
+        output.line(&format!("rejected by {by}: {count}"))?;
     }
-    let header = ["TENANT", "TRUNK", "OFFERED", "REFUSED", "PART"];
+    let header = ["TENANT", "TRUNK", "OFFERED", "REJECTED", "PERCENT"];
     let rows = outcome.most_refused.iter().map(|share| {
         let part = percent(share.refused, share.offered);
         let (offered, refused) = (share.offered.to_string(), share.refused.to_string());
@@ -145,15 +145,15 @@ fn victim(first: &SimulatedRefusal) -> String {
         .filter(|(_, value)| !value.is_empty())
         .map(|(key, value)| format!("{key} {value}"))
         .collect();
-    let who = if who.is_empty() { "nobody in particular".to_owned() } else { who.join(", ") };
+    let who = if who.is_empty() { "an unspecified caller".to_owned() } else { who.join(", ") };
     format!(
-        "{operation} after {}\n  of {who}\n  {status} by {by}, short of {shortage}, to come again after {}",
+        "{operation} after {}\n  from {who}\n  rejected with {status} by {by} (out of {shortage}), retry after {}",
         human::duration(first.at_ms),
         human::duration(first.retry_after_ms),
     )
 }
 
-/// Admitted requests as blocks, refused ones on top of them as shade.
+/// Draws the request rate over time: admitted requests solid, rejected ones shaded on top.
 fn chart(outcome: &SimulationOutcome, output: &mut Console) -> Result<(), CliError> {
     let most = outcome.bins.iter().map(|bin| bin.offered).max().unwrap_or(0);
     if most == 0 {
@@ -161,9 +161,9 @@ fn chart(outcome: &SimulationOutcome, output: &mut Console) -> Result<(), CliErr
     }
     let bins = u64::try_from(outcome.bins.len()).unwrap_or(1).max(1);
     let per_second = |count: u64| count * 1_000 * bins / outcome.span_ms.max(1);
-    output.line("requests per second: \u{2588} admitted, \u{2591} refused")?;
+    output.line("requests per second: \u{2588} admitted, \u{2591} rejected")?;
     for line in (0..HEIGHT).rev() {
-        // A cell is filled when more than half of it is.
+        // A cell is drawn if the bar covers more than half of it.
         let reaches = |count: u64| count * 2 * HEIGHT > most * (2 * line + 1);
         let cells: String = outcome
             .bins
@@ -188,7 +188,7 @@ fn chart(outcome: &SimulationOutcome, output: &mut Console) -> Result<(), CliErr
     Ok(output.line("")?)
 }
 
-/// A part of a whole, to a tenth of a percent.
+/// Formats a ratio as a percentage with one decimal.
 fn percent(part: u64, whole: u64) -> String {
     let thousandths = u128::from(part) * 1_000 / u128::from(whole.max(1));
     format!("{}.{}%", thousandths / 10, thousandths % 10)
@@ -198,5 +198,5 @@ fn dash(name: &Name) -> String {
     if name.is_empty() { "-".to_owned() } else { name.to_string() }
 }
 
-/// Lines of the chart.
+/// Height of the chart, in lines.
 const HEIGHT: u64 = 8;

@@ -1,4 +1,4 @@
-//! `holdline listener list`: what listens for calls, and which node has it.
+//! `holdline listener list`: the SIP listeners and their owners.
 
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
     }
     let page: PageView<ListenerView> = answer.read()?;
     let row = |listener: &ListenerView| {
-        let advertised = listener.advertised.map(|address| format!(" as {address}"));
+        let advertised = listener.advertised.map(|address| format!(" (advertised as {address})"));
         vec![
             format!("{}{}", listener.address, advertised.unwrap_or_default()),
             listener.transport.clone(),
@@ -27,7 +27,7 @@ pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitC
             human::dash(listener.connections),
         ]
     };
-    let header = ["ADDRESS", "TRANSPORT", "HOME", "HOLDER", "OPEN HERE", "CONNECTIONS"];
+    let header = ["ADDRESS", "TRANSPORT", "PREFERRED", "OWNER", "BOUND HERE", "CONNECTIONS"];
     output.table(&header, &[2, 3, 5], page.items.iter().map(row).collect())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -1,4 +1,4 @@
-//! `holdline completion` and `holdline man`: shell completion and man pages, made from the command line's grammar.
+//! `holdline completion` and `holdline man`, both generated from the command tree.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -16,12 +16,12 @@ pub(crate) fn completion(shell: Shell, output: &mut Console) -> Result<ExitCode,
 }
 
 pub(crate) fn man(folder: &Path, output: &mut Console) -> Result<ExitCode, CliError> {
-    // These are for everybody, unlike all else that this program writes.
+    // Unlike the other files that this binary writes, man pages must be world-readable.
     let before = rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o022));
     let written = std::fs::create_dir_all(folder)
         .and_then(|()| clap_mangen::generate_to(args::command(), folder));
     rustix::process::umask(before);
     written.map_err(|error| std::io::Error::other(format!("{}: {error}", folder.display())))?;
-    output.line(&format!("written; read: man -l {}", folder.join("holdline.1").display()))?;
+    output.line(&format!("man pages written; read them with: man -l {}", folder.join("holdline.1").display()))?;
     Ok(ExitCode::SUCCESS)
 }

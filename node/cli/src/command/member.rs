@@ -1,4 +1,4 @@
-//! `holdline member list`, `add`, `promote`, `demote`, `remove`, `replace`, and `holdline leader transfer`.
+//! `holdline member` and `holdline leader transfer`.
 
 use std::process::ExitCode;
 
@@ -23,34 +23,34 @@ pub(crate) fn run(
             let path = format!("/v1/members?rpc={rpc}&pop={}&role={role}", encoded(pop));
             say(target, &client.post(&path)?, output, |done| {
                 format!(
-                    "a node at that address will be node {}: start it with: holdline node --config FILE --join SEED",
+                    "reserved node ID {}; start the new node with: holdline node --config FILE --join ADDRESS",
                     done.node
                 )
             })?;
         }
         MemberCommand::Promote { id } => {
             let answer = client.post(&format!("/v1/members/{id}/promote"))?;
-            say(target, &answer, output, |_| format!("node {id} votes"))?;
+            say(target, &answer, output, |_| format!("node {id} promoted to voter"))?;
         }
         MemberCommand::Demote { id } => {
             let answer = client.post(&format!("/v1/members/{id}/demote"))?;
             say(target, &answer, output, |_| {
-                format!("node {id} votes no more, and owns nothing; it stays a learner")
+                format!("node {id} demoted to learner; it owns no slots")
             })?;
         }
         MemberCommand::Remove { id, successor } => {
-            confirmed(target, output, &format!("Remove node {id} for good?"))?;
+            confirmed(target, output, &format!("Permanently remove node {id} from the cluster?"))?;
             let heir = successor.map(|heir| format!("?successor={heir}")).unwrap_or_default();
             let answer = client.delete(&format!("/v1/members/{id}{heir}"))?;
-            say(target, &answer, output, |_| format!("node {id} is removed for good"))?;
+            say(target, &answer, output, |_| format!("node {id} removed"))?;
         }
         MemberCommand::Replace { old, new } => {
             let question =
-                format!("Put node {new} in the place of node {old}, which goes for good?");
+                format!("Replace node {old} with node {new}, and permanently remove node {old}?");
             confirmed(target, output, &question)?;
             let answer = client.post(&format!("/v1/members/{old}/replace?with={new}"))?;
             say(target, &answer, output, |_| {
-                format!("node {new} is in the place of node {old}, which is removed for good")
+                format!("node {old} removed and replaced by node {new}")
             })?;
         }
     }
@@ -69,7 +69,7 @@ pub(crate) fn leader(
         output.line(&answer.body)?;
     } else {
         let done: MembershipChangeView = answer.read()?;
-        output.line(&format!("node {} leads", done.node))?;
+        output.line(&format!("node {} is the leader", done.node))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -86,7 +86,7 @@ fn say(
     let done: MembershipChangeView = answer.read()?;
     output.line(&line(&done))?;
     output.line(&format!("before: {}", votes(&done.before)))?;
-    Ok(output.line(&format!("now:    {}", votes(&done.after)))?)
+    Ok(output.line(&format!("after:  {}", votes(&done.after)))?)
 }
 
 fn votes(votes: &ToleranceView) -> String {
@@ -110,7 +110,7 @@ fn list(
     }
     output.line("")?;
     let header =
-        ["NODE", "STANDING", "ROLE", "POP", "STATE", "SAFE", "LAG", "SLOTS", "CALLS", "RTT", "RPC"];
+        ["NODE", "MEMBERSHIP", "ROLE", "POP", "STATE", "FAILOVER READY", "LAG", "SLOTS", "CALLS", "RTT", "RPC"];
     output.table(&header, &[0, 6, 7, 8, 9], view.members.iter().map(row).collect())?;
     if !view.changes.is_empty() {
         output.line("")?;
@@ -118,7 +118,7 @@ fn list(
         let row = |it: &MemberChangeView| {
             vec![human::time(&it.requested_at), it.change.clone(), it.outcome.clone()]
         };
-        output.table(&["ASKED HERE", "CHANGE", "OUTCOME"], &[], changes.map(row).collect())?;
+        output.table(&["REQUESTED", "CHANGE", "OUTCOME"], &[], changes.map(row).collect())?;
     }
     Ok(())
 }
@@ -131,7 +131,7 @@ fn row(member: &MemberView) -> Vec<String> {
         (false, _) => "down",
     };
     let standing =
-        if member.manual_promotion && member.state == "learner" { "held" } else { &member.state };
+        if member.manual_promotion && member.state == "learner" { "learner (manual)" } else { &member.state };
     vec![
         member.id.to_string(),
         standing.to_owned(),

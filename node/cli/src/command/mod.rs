@@ -1,4 +1,4 @@
-//! The commands that ask a cluster or look at a file, one a file, and which one a command line means.
+//! The implementations of the commands, and their dispatch.
 
 pub(super) mod access;
 mod alarm;

@@ -1,4 +1,4 @@
-//! Lists that are answered page by page.
+//! Printing of paginated lists.
 
 use holdline_admin::view::PageView;
 use serde::de::DeserializeOwned;
@@ -8,7 +8,8 @@ use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
 
-/// Prints a page of a list as it was answered, or as a table and how to go on. `right`: which columns are numbers.
+/// Fetches one page and prints it as JSON, or as a table followed by the cursor of the next page.
+/// `right` lists the right-aligned columns.
 pub(super) fn print<T: DeserializeOwned>(
     target: &ClusterTarget,
     (path, query): (&str, &[(&str, Option<String>)]),
@@ -23,7 +24,7 @@ pub(super) fn print<T: DeserializeOwned>(
     let page: PageView<T> = answer.read()?;
     output.table(header, right, page.items.iter().flat_map(rows).collect())?;
     if let Some(next) = page.next {
-        output.line(&format!("more: --cursor {next}"))?;
+        output.line(&format!("next page: --cursor {next}"))?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `holdline pop list`: the sites, and how far they are from each other.
+//! `holdline pop list`: the PoPs and the round-trip times between them.
 
 use std::process::ExitCode;
 
@@ -24,18 +24,18 @@ pub(crate) fn run(
     for warnings in &view.warnings {
         output.line(warnings)?;
     }
-    let header = ["POP", "NODES", "ALIVE", "VOTERS", "WITNESSES", "LEADS", "ROUND TRIPS"];
+    let header = ["POP", "NODES", "UP", "VOTERS", "WITNESSES", "LEADER", "RTT"];
     output.table(&header, &[2, 3, 4], view.pops.iter().map(row).collect())?;
     output.line("")?;
     let trips = view
         .round_trips
         .iter()
         .map(|it| vec![it.from.to_string(), it.to.to_string(), millis(it.round_trip_us)]);
-    output.table(&["FROM", "TO", "ROUND TRIP"], &[0, 1, 2], trips.collect())?;
+    output.table(&["FROM", "TO", "RTT"], &[0, 1, 2], trips.collect())?;
     output.line("")?;
     let fit = view.max_round_trip_ms;
     output.line(&format!(
-        "This node's times of elections and leases fit round trips of up to {fit} ms."
+        "This node's election and lease timeouts allow round-trip times of up to {fit} ms."
     ))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -55,7 +55,7 @@ fn row(pop: &PopView) -> Vec<String> {
     ]
 }
 
-/// In milliseconds, to a hundredth.
+/// Formats microseconds as milliseconds with two decimals.
 pub(super) fn millis(micros: u64) -> String {
     format!("{}.{:02} ms", micros / 1_000, micros % 1_000 / 10)
 }

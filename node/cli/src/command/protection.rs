@@ -1,4 +1,5 @@
-//! `holdline protection`: overload control, shield and bans of the node that answers.
+//! `holdline protection`: overload control, per-source rate limiter and bans of the responding
+//! node.
 
 use std::process::ExitCode;
 
@@ -18,30 +19,30 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
     let view: ProtectionView = answer.read()?;
     let overload = &view.overload;
     let state = match overload.cps_limit {
-        None => "lets all new calls in".to_owned(),
-        Some(rate) => format!("is overloaded: it lets {rate} new calls per second in"),
+        None => "is not overloaded".to_owned(),
+        Some(rate) => format!("is overloaded: new calls are limited to {rate} CPS"),
     };
     output.line(&format!("node {} {state}", view.node))?;
     output.line(&format!(
-        "  least delays lately: messages {}, timers {}, commits {}",
+        "  recent minimum delays: message queue {}, timers {}, commits {}",
         millis(overload.queue_us),
         millis(overload.lag_us),
         millis(overload.commit_us)
     ))?;
     output.line(&format!(
-        "  new calls since the start: {} let in, {} refused; {} emergency calls",
+        "  new calls since startup: {} admitted, {} rejected; {} emergency calls",
         view.calls_admitted, view.calls_rejected, view.emergency_calls
     ))?;
     let shield = match view.max_sources {
-        0 => "the shield is off".to_owned(),
-        most => format!("the shield remembers {} of {most} sources", view.sources),
+        0 => "per-source rate limiter: off".to_owned(),
+        most => format!("per-source rate limiter: tracking {} of at most {most} sources", view.sources),
     };
-    output.line(&format!("  {shield}; {} bans are in force", view.bans))?;
+    output.line(&format!("  {shield}\n  active bans: {}", view.bans))?;
     if !view.leases.is_empty() {
-        output.line("  tokens leased since the start, for what rides on no admission:")?;
+        output.line("  rate limit tokens leased since startup, for requests other than new calls:")?;
         let rows = view.leases.iter().map(|lease| {
             let held =
-                if lease.valid { lease.held.clone() } else { format!("{} (over)", lease.held) };
+                if lease.valid { lease.held.clone() } else { format!("{} (expired)", lease.held) };
             let TokenLeaseView { class, leased, spent, returned, missed, .. } = lease.clone();
             vec![class, leased, spent, returned, missed, held]
         });

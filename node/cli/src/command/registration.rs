@@ -32,7 +32,7 @@ fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result
     let rows = |known: &RegistrationView| {
         known.bindings.iter().map(|binding| row(known, binding)).collect()
     };
-    let header = ["USER", "CONTACT", "FROM", "ENDS"];
+    let header = ["USER", "CONTACT", "SOURCE", "EXPIRES"];
     paged::print(target, ("/v1/registrations", &query), (&header, &[]), rows, output)
 }
 
@@ -48,17 +48,17 @@ fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), C
     }
     let known: RegistrationView = answer.read()?;
     if known.bindings.is_empty() {
-        output.line(&format!("user {} is registered nowhere", known.aor))?;
+        output.line(&format!("user {} is not registered", known.aor))?;
     }
     for binding in &known.bindings {
         for (name, value) in [
             ("contact", binding.contact.clone()),
             ("key", binding.key.clone()),
-            ("from", format!("{} {} to {}", binding.transport, binding.peer, binding.local)),
+            ("source", format!("{} {} to {}", binding.transport, binding.peer, binding.local)),
             ("path", human::dash(Some(binding.path.join(", ")).filter(|path| !path.is_empty()))),
             ("registered", human::time(&binding.registered_at)),
             (
-                "ends",
+                "expires",
                 format!("{} ({} s granted)", human::time(&binding.expires_at), binding.granted_s),
             ),
         ] {
@@ -77,7 +77,7 @@ fn remove(
     let key = key.map_or(String::new(), |key| format!("?key={}", encoded(key)));
     AdminClient::new(target)?.delete(&format!("{}{key}", path(aor)))?;
     if target.output == OutputFormat::Table {
-        output.line(&format!("bindings of {aor} are ended; its devices may register again"))?;
+        output.line(&format!("removed registrations of {aor}; its devices can register again"))?;
     }
     Ok(())
 }

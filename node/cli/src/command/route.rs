@@ -45,14 +45,14 @@ pub(crate) fn run(
     let RouteTestView { config_version, steps, targets, limits, status } = answer.read()?;
     output.line(&match config_version {
         0 => "the cluster has no configuration yet".to_owned(),
-        version => format!("by version {version} of the configuration"),
+        version => format!("configuration version {version}"),
     })?;
     for step in steps {
         output.line(&step)?;
     }
     if status.is_none() {
         let limits = if limits.is_empty() { "none".to_owned() } else { limits.join(", ") };
-        output.line(&format!("limits that would be asked: {limits}"))?;
+        output.line(&format!("limits that apply: {limits}"))?;
     }
     for (number, target) in (1..).zip(targets) {
         output.line(&format!(

@@ -1,4 +1,5 @@
-//! `holdline selftest`: a real call through every node, and from every node through every trunk group.
+//! `holdline selftest`: places a loopback call on every node and, if asked to, a real call from
+//! every node through every trunk group.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -35,7 +36,7 @@ pub(crate) fn run(
     let (nodes, idle): (Vec<_>, Vec<_>) =
         health.members.iter().partition(|node| !node.alive || node.slots_owned > 0);
     if let count @ 1.. = (calls.len() - 1) * nodes.len() {
-        confirmed(target, output, &format!("Place {count} calls that carriers may charge for?"))?;
+        confirmed(target, output, &format!("Place {count} calls, which carriers may charge for?"))?;
     }
     let (mut items, mut failed) = (Vec::new(), Vec::new());
     for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
@@ -53,12 +54,13 @@ pub(crate) fn run(
         }
     })?;
     for node in idle {
-        output.note(&format!("not tested: node {}, which takes no calls now", node.id));
+        output.note(&format!("not tested: node {}, which owns no slots", node.id));
     }
     if args.callee.is_empty() {
-        output.note("not tested: trunks; name a number that may ring, with --callee NUMBER");
+        output.note("not tested: trunks; add --callee NUMBER to place real calls");
     } else {
-        output.note("a group passes by any one of its trunks; those in no group are tested only where a number is routed");
+        output.note("a group passes if any of its trunks passes; trunks outside groups are tested only \
+         if the number is routed to them");
         for group in
             groups.iter().filter(|it| calls.iter().all(|call| call.group.as_ref() != Some(it)))
         {
@@ -69,7 +71,7 @@ pub(crate) fn run(
 }
 
 impl SelftestArgs {
-    /// What each node calls; first itself.
+    /// Returns the calls that each node places, starting with the loopback call.
     fn calls(&self, groups: &BTreeSet<String>) -> Vec<TestCallBody> {
         let call = |group: Option<&str>, to: &str| TestCallBody {
             to: Some(to.to_owned()),
@@ -94,7 +96,8 @@ fn routed_groups(config: &str) -> BTreeSet<String> {
     routes.filter_map(|route| Some(route.get("group")?.as_str()?.to_owned())).collect()
 }
 
-/// A node that does not answer has failed. A request that is refused ends the test.
+/// Places one test call and waits for its result. An unreachable node counts as a failed call, but
+/// a rejected request aborts the test.
 fn place(client: &AdminClient, node: u64, call: &TestCallBody) -> Result<TestCallView, CliError> {
     let name = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()))?;
     let path = format!("/v1/nodes/{node}/test-calls/{name:016x}");
@@ -129,6 +132,6 @@ fn line(node: u64, call: &TestCallBody, result: &TestCallView) -> String {
     match (result.passed, result.call_id.as_str()) {
         (Some(true), _) => format!("ok      {line}"),
         (_, "") => format!("FAILED  {line}"),
-        (_, call_id) => format!("FAILED  {line}\n        why: holdline call trace {call_id}"),
+        (_, call_id) => format!("FAILED  {line}\n        details: holdline call trace {call_id}"),
     }
 }

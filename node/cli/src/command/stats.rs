@@ -1,4 +1,4 @@
-//! `holdline stats [compare]`: figures of calls, and which have broken away.
+//! `holdline stats` and `holdline stats compare`: call statistics and anomalies.
 
 use std::process::ExitCode;
 
@@ -73,7 +73,7 @@ pub(crate) fn run(
     let usual = if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
     let mut by = args.by.as_deref().or(args.step.is_none().then_some(usual));
     let answer = match args.ask(&client, by) {
-        // A tenant's token sees no trunks.
+        // A tenant's token may not see trunks, so fall back to destinations.
         Err(ClientError::Refused(problem)) if problem.status == 403 && args.by.is_none() => {
             by = Some("destination");
             args.ask(&client, by)?
@@ -108,10 +108,10 @@ impl StatsArgs {
 
     fn show(&self, stats: &StatsView, by: &str, output: &mut Console) -> Result<(), CliError> {
         let (from, to) = (human::time(&stats.from), human::time(&stats.to));
-        output.line(&format!("calls that began from {from} to {to} UTC"))?;
+        output.line(&format!("calls started between {from} and {to} UTC"))?;
         let by = by.to_uppercase();
         let mut header = vec![by.as_str()];
-        header.extend(COLUMNS.iter().chain(&["MINUTES", "NOW", "PEAK"]));
+        header.extend(COLUMNS.iter().chain(&["MINUTES", "ACTIVE", "PEAK"]));
         header.extend(
             ["SEER", "ISA", "SDC", "PDD P99", "CPS", "CPS PEAK"].iter().filter(|_| self.wide),
         );
@@ -127,12 +127,12 @@ impl StatsArgs {
         }
         output.table(&header, &right, rows)?;
         if stats.total.stats.attempts == 0 {
-            output.note("no call fits: look at the period, and at the spelling of names");
+            output.note("no calls match; check the period and the spelling of the filters");
         }
         output
-            .line("not counted: calls refused by a limit, by overload, or with all trunks down")?;
+            .line("not included: calls rejected by a limit, by overload control, or because all trunks were down")?;
         if stats.omitted > 0 {
-            output.line(&format!("{} more with a higher --limit", stats.omitted))?;
+            output.line(&format!("{} more rows; raise --limit to show them", stats.omitted))?;
         }
         if let Some(why) = &stats.incomplete {
             output.line(&format!("incomplete: {why}"))?;
@@ -169,7 +169,7 @@ fn in_words(found: &StatsComparisonView) -> Vec<String> {
             .filter_map(|(key, value)| Some(format!(" --{key} '{}'", value.as_ref()?)));
         lines.push(it.summary.clone());
         lines.push(format!(
-            "  {} attempts before, {} since; see: holdline stats --step minute{}",
+            "  {} attempts before the change, {} after; see: holdline stats --step minute{}",
             it.before.attempts,
             it.after.attempts,
             filters.collect::<String>()
@@ -177,16 +177,16 @@ fn in_words(found: &StatsComparisonView) -> Vec<String> {
     }
     let from = human::time(&found.from);
     lines.extend(found.anomalies.is_empty().then(|| match found.evaluated {
-        0 => format!("too few calls since {from} UTC to tell; look further back with --since"),
+        0 => format!("too few calls since {from} UTC to compare; use a longer --since"),
         judged => format!(
-            "nothing has broken away since {from} UTC ({judged} trunks and destinations judged)"
+            "no anomalies since {from} UTC ({evaluated} trunks and destinations evaluated)"
         ),
     }));
     lines.extend(found.incomplete.iter().map(|why| format!("incomplete: {why}")));
     lines
 }
 
-/// The main figures, as in [`COLUMNS`].
+/// Returns the cells for [`COLUMNS`].
 pub(crate) fn cells(figures: &CallStatsView) -> [String; 6] {
     let time = |ms: Option<u64>| human::dash(ms.map(human::duration));
     [
@@ -199,7 +199,7 @@ pub(crate) fn cells(figures: &CallStatsView) -> [String; 6] {
     ]
 }
 
-/// The most frequent: `12×486 3×503`.
+/// Formats the most frequent failure codes, such as `12×486 3×503`.
 pub(crate) fn failures(figures: &CallStatsView, most: usize) -> String {
     let failures = figures.statuses.iter().filter(|it| it.status >= 300).take(most);
     failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")

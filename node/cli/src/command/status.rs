@@ -1,5 +1,7 @@
-//! `holdline status`: how the cluster is, why, and each node. All nodes are asked, and where one sees something else than
-//! the leader it is said.
+//! `holdline status`: cluster health, the reasons for it, and the state of each node.
+//!
+//! All nodes are queried. The leader's view is shown, along with any differences that other nodes
+//! report.
 
 use std::process::ExitCode;
 
@@ -18,7 +20,8 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     wait.until(|| {
-        // Anew each time: a node that has just started is found, and has another token.
+        // Create a new client for each attempt, to discover local nodes that have just started and
+        // to read their new tokens.
         let health = health(&AdminClient::new(target)?)?;
         let reason = health.reasons.into_iter().find(|it| it.status != HealthStatus::Green);
         Ok(reason.map(|reason| reason.detail))
@@ -26,13 +29,13 @@ pub(crate) fn run(
     let client = AdminClient::new(target)?;
     let (answers, silent) = client.ask_all("/v1/cluster/health");
     if answers.is_empty() {
-        // The first that is asked says what is wrong.
+        // Repeat the request to get a typed error, such as a rejected token.
         health(&client)?;
         return Err(ClientError::Unreachable { tried: silent }.into());
     }
     let views =
         answers.iter().map(HttpAnswer::read).collect::<Result<Vec<ClusterHealthView>, _>>()?;
-    // The leader knows best who is alive.
+    // The leader has the best information on which nodes are up.
     let leads = |view: &ClusterHealthView| view.leader == Some(view.served_by);
     let first = views.iter().position(leads).unwrap_or(0);
     let (Some(answer), Some(health)) = (answers.get(first), views.get(first)) else {
@@ -47,12 +50,12 @@ pub(crate) fn run(
     Ok(if health.status == HealthStatus::Red { ExitCode::from(RED) } else { ExitCode::SUCCESS })
 }
 
-/// How the cluster is, by the first node that answers.
+/// Returns the cluster health as reported by the first node that responds.
 pub(crate) fn health(client: &AdminClient) -> Result<ClusterHealthView, ClientError> {
     client.get("/v1/cluster/health", &[])?.read()
 }
 
-/// What another node sees otherwise, as reasons.
+/// Returns the problems that `other` reports and `health` does not, including a different leader.
 fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Reason> {
     let node = other.served_by;
     let is_known = |reason: &&Reason| {
@@ -64,7 +67,7 @@ fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Rea
     let unknown = other.reasons.iter().filter(|reason| !is_known(reason));
     let mut differences: Vec<Reason> = unknown
         .map(|reason| Reason {
-            detail: format!("node {node} says: {}", reason.detail),
+            detail: format!("node {node} reports: {}", reason.detail),
             ..reason.clone()
         })
         .collect();
@@ -75,13 +78,13 @@ fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Rea
             code: "leader".to_owned(),
             node: Some(node),
             detail: format!(
-                "node {node} of cluster {} follows node {} in term {}",
+                "node {node} of cluster {} follows leader {} in term {}",
                 other.cluster,
                 human::dash(other.leader),
                 other.term
             ),
             next_step:
-                "ask again in some seconds; if it stays so, look at the network between them"
+                "retry in a few seconds; if this persists, check the network between the nodes"
                     .to_owned(),
         });
     }
@@ -94,18 +97,17 @@ fn show(
     silent: &[String],
     output: &mut Console,
 ) -> Result<(), CliError> {
-    // What one node alone finds bad is worth a look.
+    // A problem that only one node reports still makes the cluster yellow.
     let status =
         if others.is_empty() { health.status } else { health.status.max(HealthStatus::Yellow) };
     let light = output.light(word(status));
     output.line(&format!("cluster {} is {light}", health.cluster))?;
     let leader = human::dash(health.leader);
     output.line(&format!(
-        "leader {leader}, term {}, {} calls, {} more {} may fail",
+        "leader {leader}, term {}, {} active calls, failure tolerance {}",
         health.term,
         health.calls,
         health.failure_tolerance,
-        if health.failure_tolerance == 1 { "node" } else { "nodes" }
     ))?;
     if let Some(line) = format_line(health) {
         output.line(&line)?;
@@ -116,15 +118,15 @@ fn show(
         output.line(&format!("    {}", reason.next_step))?;
     }
     for node in silent {
-        output.line(&format!("  not asked: {node}"))?;
+        output.line(&format!("  no response from {node}"))?;
     }
     output.line("")?;
-    let header = ["NODE", "POP", "STATE", "SLOTS", "HOME", "CALLS", "LAG", "VERSION", "SIP"];
+    let header = ["NODE", "POP", "STATE", "SLOTS", "PREFERRED", "CALLS", "LAG", "VERSION", "SIP"];
     output.table(&header, &[0, 3, 4, 5, 6], health.members.iter().map(row).collect())?;
     Ok(())
 }
 
-/// Which nodes keep the cluster from going on in a newer format, if any do.
+/// Returns a line that names the nodes blocking a format upgrade, if there are any.
 fn format_line(health: &ClusterHealthView) -> Option<String> {
     let newest = health.members.iter().filter_map(|node| node.max_format).max()?;
     let behind =
@@ -132,13 +134,11 @@ fn format_line(health: &ClusterHealthView) -> Option<String> {
     let behind: Vec<_> = behind.map(|node| node.id.to_string()).collect();
     (newest > health.format && !behind.is_empty()).then(|| {
         format!(
-            "format {}; it is raised to {newest} when {} {} it, too (a newer program, without format_at_most)",
+            "format {}; the upgrade to format {newest} is waiting for {} {} \
+             (install a newer binary, or remove cluster.max_format)",
             health.format,
             if behind.len() == 1 { "node" } else { "nodes" },
-            match behind.as_slice() {
-                [one] => format!("{one} reads"),
-                several => format!("{} read", several.join(", ")),
-            }
+            behind.join(", "),
         )
     })
 }
@@ -166,7 +166,8 @@ fn row(node: &NodeView) -> Vec<String> {
     ]
 }
 
-/// What each node finds out by itself: of several that say so, each is shown.
+/// Reasons that each node determines for itself. They are shown once per distinct detail, not once
+/// per code.
 const OF_EACH_NODE: [&str; 3] = ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
 
 pub(crate) const fn word(status: HealthStatus) -> &'static str {

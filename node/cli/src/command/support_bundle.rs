@@ -1,7 +1,8 @@
-//! `holdline support-bundle`: one file of JSON with what somebody needs who is to help.
+//! `holdline support-bundle`: writes one JSON file of diagnostics to attach to a support request.
 //!
-//! Invariant: it holds no numbers, users, calls, records, secrets or addresses of peers. Of documents that could, a
-//! text is kept only if its key is listed here: a key that is added elsewhere is left out.
+//! The file must contain no phone numbers, users, calls, CDRs, secrets or peer addresses. In
+//! documents that could contain them, strings are redacted unless their key is on an allowlist, so
+//! a newly added key is redacted by default.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -19,7 +20,7 @@ pub(crate) fn run(
     file: &Path,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    // It is needed most when there is no majority.
+    // The bundle is needed most when the cluster has no quorum.
     let mut target = target.clone();
     target.stale = true;
     let client = AdminClient::new(&target)?;
@@ -52,12 +53,13 @@ pub(crate) fn run(
     bundle["missing"] = json!(missing);
     let unwritten = |error| CliError::KeyFile { path: file.to_owned(), error };
     std::fs::write(file, format!("{bundle:#}\n")).map_err(unwritten)?;
-    missing.iter().for_each(|part| output.note(&format!("left out: {part}")));
-    output.line(&format!("{} is written. {CONTENTS}", file.display()))?;
+    missing.iter().for_each(|part| output.note(&format!("omitted: {part}")));
+    output.line(&format!("Wrote {}. {CONTENTS}", file.display()))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// `path`: the keys that lead to the value, with dots between.
+/// Redacts the strings in `value` that are not on the allowlist. `path` is the dotted key path of
+/// `value`.
 fn redact(path: &str, value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -69,7 +71,8 @@ fn redact(path: &str, value: &mut Value) {
     }
 }
 
-/// Names of trunks, groups and tenants; times; words of ours.
+/// Key path suffixes whose values are kept: names of trunks, groups and tenants, timestamps, and
+/// enumerated values.
 const KEPT: [&str; 19] = [
     ".trunk.name",
     ".trunk_group.name",
@@ -94,5 +97,5 @@ const KEPT: [&str; 19] = [
 
 const LEFT_OUT: &str = "…";
 
-const CONTENTS: &str = "It names the nodes' addresses, and your trunks, tenants and limits.\n\
-    It holds no phone numbers, users, calls, secrets or addresses of peers.";
+const CONTENTS: &str = "It contains the addresses of the nodes and the names of your trunks, tenants and \
+ limits.\nIt contains no phone numbers, users, calls, secrets or peer addresses.";

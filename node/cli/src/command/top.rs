@@ -1,4 +1,4 @@
-//! `holdline top [DIMENSION]`: who comes most often.
+//! `holdline top`: the busiest sources, tenants, callers or destinations.
 
 use std::process::ExitCode;
 
@@ -26,7 +26,7 @@ pub(crate) fn run(
     let what = if top.dimension == "sources" { "datagrams" } else { "new calls" };
     let nodes = if top.nodes == 1 { "node" } else { "nodes" };
     output.line(&format!(
-        "{} {what} in the last {} at {} {nodes}; a count may be {} too high",
+        "{} {what} in the last {} on {} {nodes}; each count may be up to {} too high",
         top.total,
         human::duration(top.window_ms),
         top.nodes,
@@ -42,7 +42,7 @@ pub(crate) fn run(
         ]
     };
     output.table(
-        &["KEY", "COUNT", "PER S", "SHARE"],
+        &["KEY", "COUNT", "PER SECOND", "SHARE"],
         &[1, 2, 3],
         top.items.iter().map(row).collect(),
     )?;

@@ -38,7 +38,7 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         return Ok(output.line(&answer.body)?);
     }
     let page: PageView<TrunkView> = answer.read()?;
-    let header = ["NAME", "ADDRESS", "STATE", "STANDING", "PROBER", "LATENCY", "CALLS"];
+    let header = ["NAME", "ADDRESS", "STATE", "PROBE", "PROBED BY", "LATENCY", "CALLS"];
     output.table(&header, &[4, 5, 6], page.items.iter().map(row).collect())?;
     Ok(())
 }
@@ -62,11 +62,11 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     }
     let TrunkDetailView { trunk, config } = answer.read()?;
     let until =
-        trunk.down_until.as_deref().map(|at| format!(", on trial from {}", human::time(at)));
+        trunk.down_until.as_deref().map(|at| format!(" until {}, then recovering", human::time(at)));
     let since = trunk.disabled_since.as_deref().map(|at| format!(" since {}", human::time(at)));
     let probes = match (trunk.probed, trunk.prober) {
-        (true, Some(node)) => format!("{}, asked by node {node}", trunk.reachability),
-        (true, None) => format!("{}, asked by no node at the moment", trunk.reachability),
+        (true, Some(node)) => format!("{}, probed by node {node}", trunk.reachability),
+        (true, None) => format!("{}, currently not probed by any node", trunk.reachability),
         (false, _) => "not probed".to_owned(),
     };
     let state = [trunk.state, until.unwrap_or_default(), since.unwrap_or_default()].concat();
@@ -75,7 +75,7 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         ("address", trunk.address),
         ("tenant", trunk.tenant),
         ("state", state),
-        ("probes", probes),
+        ("probe", probes),
         ("latency", human::dash(trunk.latency_ms.map(|ms| format!("{ms} ms")))),
         ("calls", trunk.calls.to_string()),
     ] {
@@ -85,11 +85,11 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
         let addresses = addresses.join(", ");
         output.line(&format!(
-            "leads to   {transport} {addresses} ({server}, rank {priority}, weight {weight})"
+            "server     {transport} {addresses} ({server}, priority {priority}, weight {weight})"
         ))?;
     }
     if let Some(why) = trunk.lookup_error {
-        output.line(&format!("leads to   nowhere: {why}"))?;
+        output.line(&format!("server     DNS lookup failed: {why}"))?;
     }
     if !config.is_empty() {
         output.line("")?;
@@ -111,9 +111,9 @@ fn set(
     }
     let trunk: TrunkView = answer.read()?;
     let line = if enabled {
-        format!("calls are sent to trunk {name} again")
+        format!("trunk {name} enabled")
     } else {
-        format!("no call is sent to trunk {name} from now on; its {} calls stay up", trunk.calls)
+        format!("trunk {name} disabled: no new calls are routed to it; active calls ({}) are not affected", trunk.calls)
     };
     output.line(&line)?;
     Ok(())

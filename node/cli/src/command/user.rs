@@ -1,7 +1,8 @@
 //! `holdline user add`, `list`, `show`, `remove` and `import`.
 //!
-//! A password is read from standard input or a file, or made here; what is sent is what the cluster
-//! keeps of it (HA1). It is never an argument, which every user of the machine could see.
+//! A password is read from standard input or a file, or generated locally. It is never an argument,
+//! which other users could see in the process list. Only its digest hashes (HA1) are sent to the
+//! cluster.
 
 use std::io::Read;
 use std::path::Path;
@@ -28,10 +29,10 @@ pub(crate) fn run(
         UserCommand::List(page) => list(target, page, output)?,
         UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
-            confirmed(target, output, &format!("Remove user {aor}, with its registrations?"))?;
+            confirmed(target, output, &format!("Remove user {aor} and its registrations?"))?;
             AdminClient::new(target)?.delete(&path(aor))?;
             if target.output == OutputFormat::Table {
-                output.line(&format!("user {aor} is removed, with its bindings"))?;
+                output.line(&format!("user {aor} and its registrations removed"))?;
             }
         }
         UserCommand::Import { file, replace } => import(target, file, *replace, output)?,
@@ -62,7 +63,7 @@ fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Resu
     }
     match made {
         Some(made) => output.line(&made)?,
-        None => output.line(&format!("user {aor} is written"))?,
+        None => output.line(&format!("user {aor} saved"))?,
     }
     Ok(())
 }
@@ -124,7 +125,7 @@ fn read_file(path: &Path) -> Result<String, CliError> {
     Ok(text)
 }
 
-/// 24 characters of 32: 120 bits.
+/// Generates a password of 24 characters from an alphabet of 32, which gives 120 bits.
 fn generate() -> Result<String, CliError> {
     let mut bytes = [0_u8; 24];
     getrandom::fill(&mut bytes).map_err(|error| CliError::Output(error.into()))?;
@@ -138,7 +139,7 @@ fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result
         let changed = human::time(&user.changed_at);
         vec![vec![user.aor.clone(), user.tenant.clone(), human::dash(user.max_bindings), changed]]
     };
-    let header = ["USER", "TENANT", "BINDINGS", "CHANGED"];
+    let header = ["USER", "TENANT", "MAX BINDINGS", "UPDATED"];
     paged::print(target, ("/v1/users", &query), (&header, &[2]), row, output)
 }
 
@@ -151,16 +152,16 @@ fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), C
     for (name, value) in [
         ("user", user.aor),
         ("tenant", user.tenant),
-        ("bindings", user.max_bindings.map_or("as configured".to_owned(), |max| max.to_string())),
-        ("changed", human::time(&user.changed_at)),
+        ("bindings", user.max_bindings.map_or("default".to_owned(), |max| max.to_string())),
+        ("updated", human::time(&user.changed_at)),
     ] {
         output.line(&format!("{name:<10} {value}"))?;
     }
     Ok(())
 }
 
-/// Lines of `user@domain,password` or `user@domain,password,tenant`. All lines are read before the
-/// first user is written; what was written before a failure stays, and may be written again.
+/// Imports lines of the form `user@domain,password[,tenant]`. All lines are validated first. The
+/// import is not atomic: users that were saved before a failure remain.
 fn import(
     target: &ClusterTarget,
     file: &Path,
@@ -192,11 +193,11 @@ fn import(
         let user = UserAnswer { password, tenant: *tenant, max_bindings: None, replace };
         user.send(&client, aor)?;
     }
-    output.line(&format!("{} users are written", users.len()))?;
+    output.line(&format!("{} users imported", users.len()))?;
     Ok(())
 }
 
 use holdline_admin::MIN_PASSWORD;
 
-/// No password and no import is larger.
+/// Maximum number of bytes read from a password or import file.
 const MAX_FILE: u64 = 64 << 20;

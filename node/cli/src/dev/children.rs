@@ -1,4 +1,4 @@
-//! The processes of a development cluster.
+//! The child processes of a development cluster.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::DevError;
 use super::plan::DevPlan;
 
-/// The processes, one a node. Killed when dropped.
+/// One child process per node. The processes are killed when this is dropped.
 #[derive(Debug)]
 pub(super) struct ChildNodes {
     running: Vec<ChildNode>,
@@ -30,7 +30,7 @@ struct ChildNode {
 }
 
 impl ChildNodes {
-    /// Starts a node for each of the plan's, with this very program.
+    /// Starts each node of the plan by running the current binary.
     pub(super) fn start(plan: &DevPlan) -> Result<Self, DevError> {
         let program = std::env::current_exe().map_err(DevError::Runtime)?;
         let mut running = Vec::new();
@@ -45,7 +45,8 @@ impl ChildNodes {
                 .stdin(Stdio::null())
                 .stdout(out)
                 .stderr(err)
-                // A Ctrl-C at the terminal is for this process, which then ends them one and all.
+                // A separate process group keeps Ctrl-C from reaching the children. The parent
+                // stops them.
                 .process_group(0)
                 .kill_on_drop(true)
                 .spawn()
@@ -60,9 +61,9 @@ impl ChildNodes {
         self.running.iter().map(|running| running.pid)
     }
 
-    /// Waits until every node says that it is ready.
+    /// Waits until `/readyz` succeeds on every node.
     pub(super) async fn ready(&mut self, limit: Duration) -> Result<(), DevError> {
-        let mut why = "it does not answer".to_owned();
+        let mut why = "no response".to_owned();
         let mut tries = limit.as_millis() / POLL.as_millis();
         for running in &mut self.running {
             loop {
@@ -87,27 +88,27 @@ impl ChildNodes {
         Ok(())
     }
 
-    /// Ends all nodes: asks first, kills what has not ended in time.
+    /// Sends SIGTERM to all nodes, and kills those that do not exit within `limit`.
     pub(super) async fn end(mut self, limit: Duration) {
         for running in &self.running {
             let running_id = running.child.id().and_then(|id| i32::try_from(id).ok());
             if let Some(pid) = running_id.and_then(Pid::from_raw)
                 && let Err(error) = kill_process(pid, Signal::TERM)
             {
-                tracing::debug!(%error, node = running.node, "cannot be asked to end");
+                tracing::debug!(%error, node = running.node, "failed to send SIGTERM");
             }
         }
         for running in &mut self.running {
             if timeout(limit, running.child.wait()).await.is_err()
                 && let Err(error) = running.child.kill().await
             {
-                tracing::debug!(%error, node = running.node, "cannot be killed");
+                tracing::debug!(%error, node = running.node, "failed to kill the process");
             }
         }
     }
 }
 
-/// Asks a node whether it is ready; the whole answer.
+/// Requests `/readyz` and returns the raw HTTP response.
 async fn ask(admin: std::net::SocketAddr) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(admin).await?;
     let request = format!("GET /readyz HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n");

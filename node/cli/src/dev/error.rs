@@ -1,71 +1,58 @@
-//! Why a development cluster could not be run.
+//! Errors of `holdline dev`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// A development cluster could not be run.
+/// A failure to run a development cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum DevError {
-    /// An address is in use.
+    /// An address cannot be bound.
     #[error(
-        "{address} ({what} of node {node}) cannot be used: {source}; is another cluster up? See: \
-         ss -lnptu | grep {address}"
+        "cannot bind {address} ({what} of node {node}): {source}; another cluster may be \
+         running, check with: ss -lnptu | grep {address}"
     )]
     Address {
-        /// Which address.
         address: SocketAddr,
-        /// What it is for.
+        /// The service and transport that use the address.
         what: &'static str,
-        /// Whose it is.
         node: u8,
-        /// What the operating system says.
         source: std::io::Error,
     },
-    /// A file or folder cannot be made.
-    #[error("{path}: {source}; give another folder with --dir", path = .path.display())]
+    /// A file or directory cannot be created.
+    #[error("{path}: {source}; choose another directory with --dir", path = .path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// What the operating system says.
         source: std::io::Error,
     },
-    /// A node could not be started.
-    #[error("node {node} cannot be started: {source}")]
+    /// A node's process cannot be spawned.
+    #[error("cannot start node {node}: {source}")]
     Start {
-        /// Which.
         node: u8,
-        /// What the operating system says.
         source: std::io::Error,
     },
-    /// A node ended by itself.
-    #[error("node {node} ended ({status}); its log {log} ends with:\n{tail}", log = .log.display())]
+    /// A node exited during startup.
+    #[error("node {node} exited ({status}); the last lines of {log} are:\n{tail}", log = .log.display())]
     Ended {
-        /// Which.
         node: u8,
-        /// How.
         status: std::process::ExitStatus,
-        /// Its log.
         log: PathBuf,
-        /// The log's last lines.
+        /// The last lines of the log.
         tail: String,
     },
-    /// A node did not become ready.
+    /// A node did not become ready in time.
     #[error("node {node} is not ready after {seconds} s ({why}); see its log {log}", log = .log.display())]
     NotReady {
-        /// Which.
         node: u8,
-        /// How long was waited.
         seconds: u64,
-        /// What it says.
+        /// The last readiness response or connection error.
         why: String,
-        /// Its log.
         log: PathBuf,
     },
-    /// No random numbers.
-    #[error("the operating system gives no random numbers: {0}")]
+    /// The operating system's RNG failed.
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(getrandom::Error),
-    /// The runtime cannot be started, or signals cannot be heard.
-    #[error("the process cannot be set up: {0}; look at its limits (ulimit -a)")]
+    /// The async runtime or a signal handler cannot be set up.
+    #[error("cannot initialize the process: {0}; check its resource limits (ulimit -a)")]
     Runtime(std::io::Error),
 }
 

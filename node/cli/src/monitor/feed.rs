@@ -1,4 +1,5 @@
-//! The monitor's feed: asks one node for as long as that answers and knows a leader, then the next one.
+//! Polls the cluster for the monitor. It stays with one node while that node responds and has a
+//! quorum, then moves to the next.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,38 +14,39 @@ use crate::client::AdminClient;
 use crate::command::status::health;
 use crate::contexts::ClusterContext;
 
-/// What is shown: the last that was heard.
+/// The most recent data received.
 #[derive(Clone, Debug)]
 pub(crate) struct MonitorState {
     pub(super) health: ClusterHealthView,
     pub(super) trunks: Vec<TrunkView>,
     pub(super) stats: Result<StatsView, String>,
     pub(super) anomalies: Vec<String>,
-    /// Tenths of calls per second at each poll, the newest first; `None` where nobody answered.
+    /// CPS at each poll in tenths, newest first. `None` marks a failed poll.
     pub(super) rates: VecDeque<Option<u64>>,
-    /// Why no node answered the last poll.
+    /// The error of the last poll, if no node responded.
     pub(super) fault: Option<String>,
 }
 
 pub(crate) struct MonitorFeed {
     target: ClusterTarget,
     context: ClusterContext,
-    /// Those that were named and those of the members; the first is asked.
+    /// The given URLs and those learned from the member list. The first one is polled.
     urls: VecDeque<String>,
-    /// Its client, and how often it has answered.
+    /// The client for the first URL, and the number of polls that it has served.
     asked: Option<(AdminClient, u64)>,
     state: MonitorState,
 }
 
 impl MonitorFeed {
-    /// Fails as any command does, before the screen is taken.
+    /// Connects to the cluster. This runs before the terminal is taken over, so errors are printed
+    /// normally.
     pub(crate) fn connect(target: &ClusterTarget) -> Result<Self, ClientError> {
-        // Without a majority there is all the more to see.
+        // The monitor is needed most when the cluster has no quorum.
         let mut target = target.clone();
         target.stale = true;
         let context = ClusterContext::of(&target)?;
         let client = AdminClient::of(&target, context.clone())?.within(PATIENCE);
-        let stats = Err("not asked yet".to_owned());
+        let stats = Err("not fetched yet".to_owned());
         let (trunks, anomalies, rates, fault) = Default::default();
         let state =
             MonitorState { health: health(&client)?, trunks, stats, anomalies, rates, fault };
@@ -57,7 +59,7 @@ impl MonitorFeed {
         })
     }
 
-    /// Asks each node once at most.
+    /// Polls once, trying each node at most once.
     pub(crate) fn poll(&mut self) -> MonitorState {
         for _ in 0..self.urls.len() {
             self.state.fault = self.ask().err().map(|error| error.to_string());
@@ -79,7 +81,7 @@ impl MonitorFeed {
         let url = self.urls.front().cloned().unwrap_or_default();
         let (client, polls) = match self.asked.take() {
             Some(asked) => asked,
-            // Anew: a node of this host that has started again has another token.
+            // Create a new client, because a local node has a new token after a restart.
             None => {
                 let mut context = self.context.clone();
                 context.urls = vec![url.clone()];
@@ -87,7 +89,8 @@ impl MonitorFeed {
             }
         };
         let figures = self.ask_figures(&client, polls);
-        // For its health a node looks at every call. That alone says whether it is there.
+        // Computing health scans every call, so it is polled less often under load. After an error
+        // it is polled at once, to find out whether the node is down.
         if figures.is_err() || polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
             self.state.health = health(&client)?;
             self.learn_members(&url);
@@ -108,7 +111,9 @@ impl MonitorFeed {
         client.get("/v1/stats?by=trunk&since=5m&limit=1000", &[])?.read()
     }
 
-    /// Through a tunnel in clear the members' addresses are somebody else's, who must not get the token.
+    /// Adds the members' admin URLs. Over plain HTTP this is done only if the polled URL is one of
+    /// them. Otherwise the connection may be a tunnel, the addresses may belong to unrelated hosts,
+    /// and the token must not be sent to them.
     fn learn_members(&mut self, asked: &str) {
         let scheme = asked.split_once("://").map_or("https", |(scheme, _)| scheme);
         let members = self.state.health.members.iter().filter_map(|node| {
@@ -127,10 +132,10 @@ impl MonitorFeed {
     }
 }
 
-/// A node that takes longer is passed over.
+/// Time after which the next node is tried.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// In polls.
+/// Number of polls between requests for anomalies.
 const COMPARE_EVERY: u64 = 15;
 
 const MAX_RATES: usize = 500;

@@ -1,5 +1,5 @@
-//! `holdline monitor`: the cluster on one screen, live. One thread asks ([`feed`]) and one draws ([`screen`]), so keys
-//! work while a node hangs.
+//! `holdline monitor`: a live dashboard. One thread polls ([`feed`]) and another draws
+//! ([`screen`]), so the keyboard stays responsive while a node hangs.
 
 pub(crate) mod feed;
 pub(crate) mod screen;

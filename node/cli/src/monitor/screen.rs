@@ -1,4 +1,5 @@
-//! The monitor's screen: what is wrong first, then nodes, calls per second and trunks. Colour only repeats a word.
+//! Draws the monitor: problems first, then nodes, CPS and trunks. Colour is never the only
+//! indicator of a state.
 
 use holdline_admin::health::HealthStatus;
 use holdline_admin::view::{CallStatsView, StatsRowView};
@@ -13,7 +14,8 @@ use super::feed::MonitorState;
 use crate::command::{stats, status};
 use crate::human;
 
-/// `scroll`: trunks that are passed over; it is kept to what there is.
+/// Draws one frame. `scroll` is the number of trunk rows to skip, and is clamped to the rows
+/// available.
 pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usize) {
     let (area, lines) = (frame.area(), headlines(state));
     let height =
@@ -28,7 +30,7 @@ pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usi
     frame.render_widget(nodes(state), left);
     rate(frame, state, right);
     frame.render_widget(trunks(state, bottom, scroll), bottom);
-    let help = format!("q quit   ↑↓ scroll   answered by node {}", state.health.served_by);
+    let help = format!("q quit   ↑↓ scroll   data from node {}", state.health.served_by);
     frame.render_widget(Line::from(help).dim(), keys);
     if state.fault.is_some() {
         frame.buffer_mut().set_style(middle.union(bottom), Style::new().dim());
@@ -39,24 +41,24 @@ fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     let health = &state.health;
     if let Some(fault) = &state.fault {
         let old = format!(
-            "cluster {}: NO NODE ANSWERS; what is below is old. Still trying.",
+            "cluster {}: NO NODE IS RESPONDING. The data below is stale. Retrying.",
             health.cluster
         );
         return vec![line(&old).red().bold(), line(fault)];
     }
     let (word, leader) = (status::word(health.status), human::dash(health.leader));
     let first = format!(
-        "cluster {} is {word}: leader {leader}, {} calls, {} more may fail",
+        "cluster {} is {word}: leader {leader}, {} active calls, failure tolerance {}",
         health.cluster, health.calls, health.failure_tolerance
     );
     let mut lines = vec![line(&first).fg(colour(health.status)).bold()];
     lines.extend(health.reasons.iter().map(|it| line(&it.detail).fg(colour(it.status))));
     lines.extend(state.anomalies.iter().map(|it| line(it).red()));
     lines
-        .extend(state.stats.as_ref().err().map(|why| line(&format!("no figures: {why}")).yellow()));
+        .extend(state.stats.as_ref().err().map(|why| line(&format!("statistics unavailable: {why}")).yellow()));
     let incomplete = state.stats.iter().flat_map(|it| &it.incomplete);
     lines.extend(incomplete.map(|why| line(&format!("incomplete: {why}")).yellow()));
-    lines.extend(health.reasons.first().map(|it| line(&format!("next: {}", it.next_step))));
+    lines.extend(health.reasons.first().map(|it| line(&format!("action: {}", it.next_step))));
     lines
 }
 
@@ -79,12 +81,12 @@ fn rate(frame: &mut Frame<'_>, state: &MonitorState, area: Rect) {
     let chart = Sparkline::default().data(state.rates.iter().copied().take(area.width.into()));
     let chart = chart.direction(RenderDirection::RightToLeft).cyan();
     frame
-        .render_widget(chart.block(titled(&format!("Calls per second: {now}, peak {peak}"))), area);
+        .render_widget(chart.block(titled(&format!("CPS: {now}, peak {peak}"))), area);
 }
 
-/// All calls; then trunks that are not open, then the busiest.
+/// Builds the trunk table: the total first, then trunks that are not up, then the busiest.
 fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static> {
-    // A narrow screen does without the last figure.
+    // A narrow screen omits the last statistic.
     let shown = stats::COLUMNS.len() - usize::from(area.width < 100);
     let row = |name: &str, of: Option<&StatsRowView>| {
         let gate =
@@ -102,17 +104,18 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
     let mut rows: Vec<_> = used.iter().map(|it| row(&it.subject.name, Some(it))).collect();
     rows.extend(idle.map(|it| row(&it.name, None)));
     rows.sort_by_key(|(_, is_bad)| !is_bad);
-    let title = format!("Trunks ({}): admitted calls of the last 5 minutes", rows.len());
+    let title = format!("Trunks ({}): calls admitted in the last 5 minutes", rows.len());
     *scroll = (*scroll).min(rows.len().saturating_sub(area.height.saturating_sub(3).into()));
     rows.splice(
         ..*scroll,
         state.stats.iter().map(|it| row(&it.total.subject.name, Some(&it.total))),
     );
-    let header = [&["TRUNK", "STATE", "NOW"], &stats::COLUMNS[..shown], &["FAILURES"]].concat();
+    let header = [&["TRUNK", "STATE", "ACTIVE"], &stats::COLUMNS[..shown], &["FAILURES"]].concat();
     table(&header, 2..header.len() - 1, rows).block(titled(&title))
 }
 
-/// Each column as wide as it needs, the last as what is left. Each row with whether it is bad.
+/// Builds a table whose last column takes the remaining width. Rows flagged `true` are drawn in
+/// red.
 fn table(
     header: &[&str],
     numbers: std::ops::Range<usize>,
@@ -138,7 +141,7 @@ fn titled(title: &str) -> Block<'static> {
     Block::new().borders(Borders::TOP).title(format!("{title} "))
 }
 
-/// Whatever a node says is text, never a command to the terminal.
+/// Replaces control characters, so that text from a node cannot inject terminal escape sequences.
 fn line(text: &str) -> Line<'static> {
     Line::from(text.replace(char::is_control, "�"))
 }

@@ -1,6 +1,5 @@
-//! Calls as call detail records tell of them: the files that `holdline cdr export` writes, CSV or a JSON
-//! object a line. They know only calls that were admitted then; where those came from, and at which
-//! site, no record says.
+//! Reads calls from the output of `holdline cdr export`, in CSV or JSON Lines. CDRs cover only
+//! calls that were admitted, and the source address and PoP are not replayed.
 
 use std::collections::HashSet;
 use std::io::BufRead;
@@ -14,34 +13,34 @@ use serde::Deserialize;
 
 use super::OfferedRequest;
 
-/// The calls of a file, in the order in which they began.
+/// The calls in a file, ordered by start time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecordedCalls {
-    /// When the first began, in milliseconds since 1970.
+    /// Start of the first call, in Unix milliseconds.
     pub(crate) began_ms: u64,
-    /// Until the last began, in milliseconds.
+    /// Time from the start of the first call to the start of the last, in milliseconds.
     pub(crate) span_ms: u64,
     pub(crate) offers: Vec<OfferedRequest>,
 }
 
-/// What is wrong with a file.
+/// An invalid CDR file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CdrsError {
     #[error("line {line}: {why}")]
     Line {
-        /// From 1.
+        /// Line number, starting at 1.
         line: usize,
         why: String,
     },
-    #[error("it has no call detail record: write one with holdline cdr export")]
+    #[error("the file has no CDRs; create it with holdline cdr export")]
     Empty,
-    #[error("it has more than {max} records: give a part of it (holdline cdr export --from --to)")]
+    #[error("the file has more than {max} CDRs; export a shorter period with --from and --to")]
     TooMany { max: usize },
-    #[error("it cannot be read: {0}")]
+    #[error("cannot read the file: {0}")]
     Read(#[from] std::io::Error),
 }
 
-/// What is needed of a record.
+/// The CDR fields that the simulation uses.
 #[derive(Debug, Deserialize)]
 struct CdrRow {
     tenant: String,
@@ -53,7 +52,7 @@ struct CdrRow {
     ended_at: String,
 }
 
-/// Reads a file.
+/// Parses a CDR export.
 pub(crate) fn read(lines: impl BufRead) -> Result<RecordedCalls, CdrsError> {
     let mut names = NameTable::default();
     let mut columns: Option<CdrColumns> = None;
@@ -67,7 +66,7 @@ pub(crate) fn read(lines: impl BufRead) -> Result<RecordedCalls, CdrsError> {
         let row = if line.starts_with('{') {
             serde_json::from_str(&line).map_err(|error| fault(error.to_string()))?
         } else {
-            let cells = cells(&line).ok_or_else(|| fault("a quote is not closed".to_owned()))?;
+            let cells = cells(&line).ok_or_else(|| fault("unterminated quote".to_owned()))?;
             if cells.first().is_some_and(|first| first == "id") {
                 columns = Some(CdrColumns::new(&cells).map_err(fault)?);
                 continue;
@@ -94,7 +93,7 @@ pub(crate) fn read(lines: impl BufRead) -> Result<RecordedCalls, CdrsError> {
 fn offer(row: &CdrRow, names: &mut NameTable) -> Result<OfferedRequest, String> {
     let at = |key: &str, text: &str| {
         let at = time::parse(text).map(|at| at.0);
-        at.ok_or_else(|| format!("{key} is \"{text}\", which is no time (RFC 3339)"))
+        at.ok_or_else(|| format!("{key} is \"{text}\", which is not an RFC 3339 time"))
     };
     let at_ms = at("started_at", &row.started_at)?;
     Ok(OfferedRequest {
@@ -111,7 +110,7 @@ fn offer(row: &CdrRow, names: &mut NameTable) -> Result<OfferedRequest, String> 
     })
 }
 
-/// Names, each once.
+/// Interns names, to save memory on large files.
 #[derive(Default)]
 struct NameTable(HashSet<Name>);
 
@@ -126,7 +125,7 @@ impl NameTable {
     }
 }
 
-/// Where the columns are.
+/// The column names of a CSV file, in order.
 struct CdrColumns(Vec<String>);
 
 impl CdrColumns {
@@ -151,7 +150,8 @@ impl CdrColumns {
         let cell = |name: &str| {
             let at = self.0.iter().position(|column| column == name);
             let text = at.and_then(|at| cells.get(at)).map(String::as_str).unwrap_or_default();
-            // What would run in a spreadsheet was tamed.
+            // The export prefixes an apostrophe to cells that a spreadsheet would treat as
+            // formulas.
             let tamed = text.strip_prefix('\'').filter(|rest| rest.starts_with(TAMED));
             tamed.unwrap_or(text).to_owned()
         };
@@ -167,7 +167,7 @@ impl CdrColumns {
     }
 }
 
-/// The cells of a line of CSV (RFC 4180); `None` if a quote is not closed.
+/// Splits a CSV line into cells (RFC 4180). Returns `None` if a quote is unterminated.
 fn cells(line: &str) -> Option<Vec<String>> {
     let mut cells = Vec::new();
     let mut rest = line.trim_end_matches('\r');
@@ -202,5 +202,5 @@ fn cells(line: &str) -> Option<Vec<String>> {
 
 const TAMED: [char; 5] = ['=', '+', '-', '@', '\t'];
 
-/// Records of a simulation at most: about 1.5 GiB.
+/// Maximum number of CDRs in a simulation. They take about 1.5 GiB of memory.
 const MAX_RECORDS: usize = 5_000_000;

@@ -1,13 +1,11 @@
-//! Limits tried offline: what a configuration would have said to requests that come as a pattern says, or
-//! that came as call detail records tell. It asks the very code that admits calls, on virtual time.
+//! Offline simulation of limits. It feeds a traffic pattern or recorded calls to the same code that
+//! admits calls in a cluster, on virtual time.
 //!
-//! | file | what |
-//! |---|---|
-//! | `pattern` | requests at given rates |
-//! | `cdrs` | calls of a file of call detail records |
-//! | `tally` | what became of them: by class, over time, and who was refused |
+//! - `pattern` generates requests at given rates.
+//! - `cdrs` reads calls from a CDR export.
+//! - `tally` counts the results by class, by tenant and over time.
 //!
-//! PURE, but for the reader of files: no clock, no network.
+//! This module uses no clock and no network.
 
 pub(crate) mod cdrs;
 pub(crate) mod pattern;
@@ -28,22 +26,22 @@ use holdline_model::{
 use tally::Tally;
 pub(crate) use tally::{ClassTally, SimulatedRefusal, SimulationOutcome};
 
-/// A request that somebody makes.
+/// A simulated request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OfferedRequest {
-    /// When, in milliseconds from the beginning.
+    /// Arrival time, in milliseconds from the start of the simulation.
     pub(crate) at_ms: u64,
     pub(crate) operation: Operation,
     pub(crate) pop: Name,
     pub(crate) tenant: Name,
-    /// The trunk that it comes from.
+    /// The inbound trunk.
     pub(crate) trunk: Name,
-    /// The trunk that a call goes to.
+    /// The outbound trunk of a call.
     pub(crate) trunk_out: Option<Name>,
     pub(crate) source: IpAddr,
     pub(crate) caller: Name,
     pub(crate) called: Name,
-    /// How long a call is up; 0: it counts in no cap.
+    /// Duration of a call. With 0, it does not count towards concurrent call limits.
     pub(crate) hold_ms: u64,
 }
 
@@ -60,7 +58,7 @@ impl OfferedRequest {
         }
     }
 
-    /// The admission of a call, as far as the limits look at it; `number` tells it from others.
+    /// Builds an admission with the fields that limits use. `number` makes it unique.
     fn admit(&self, number: u64) -> Admit {
         let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
         let hop = Hop::udp(nowhere, SocketAddr::new(self.source, 0));
@@ -82,21 +80,21 @@ impl OfferedRequest {
     }
 }
 
-/// Limits on virtual time.
+/// The limit table on virtual time.
 struct SimulatedLimits {
     table: LimitTable,
     now_ms: u64,
-    /// When the leader lets time pass next.
+    /// Time of the leader's next tick.
     tick_ms: u64,
-    /// Calls that are up, by their end.
+    /// Active calls, ordered by end time.
     up: BinaryHeap<Reverse<(u64, CallId)>>,
     calls: u64,
 }
 
-/// Puts requests, in the order of time and over `span_ms` in all, to a configuration.
+/// Runs `offers`, which must be ordered by time and span `span_ms`, against a configuration.
 ///
 /// # Errors
-/// The configuration is faulty.
+/// The configuration is invalid.
 pub(crate) fn simulate(
     config: &LimitConfig,
     span_ms: u64,
@@ -117,7 +115,7 @@ pub(crate) fn simulate(
 }
 
 impl SimulatedLimits {
-    /// Time passes: calls end, and the leader ticks as it does in a cluster.
+    /// Advances to `to_ms`, ending calls and applying the leader's ticks on the way.
     fn pass(&mut self, to_ms: u64) {
         while let Some(next) = self.next_event().filter(|next| *next <= to_ms) {
             self.now_ms = self.now_ms.max(next);
@@ -129,12 +127,12 @@ impl SimulatedLimits {
                 continue;
             }
             if !self.table.needs_tick() {
-                // All buckets are full: nothing happens until somebody comes.
+                // All buckets are full, so ticks have no effect until the next request.
                 self.tick_ms = to_ms.max(next) + TICK_MS;
                 continue;
             }
             self.table.tick(NODE, stamp(self.now_ms));
-            // Nobody writes them.
+            // There is no storage to write the changes to.
             drop(self.table.take_changes());
             self.tick_ms = next + TICK_MS;
         }

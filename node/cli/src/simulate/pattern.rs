@@ -1,5 +1,5 @@
-//! Requests at given rates: `tenant=acme rate=100/s for=60s, tenant=trial rate=5/s from=10s for=50s`, or the
-//! same as a TOML file with a `[[flow]]` each.
+//! Traffic patterns, such as `tenant=acme rate=100/s for=60s, tenant=trial rate=5/s from=10s
+//! for=50s`. The TOML form has one `[[flow]]` table per flow.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -11,41 +11,41 @@ use serde::Deserialize;
 
 use super::OfferedRequest;
 
-/// Several flows of requests at the same time.
+/// A set of concurrent flows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LoadPattern {
     flows: Vec<Flow>,
 }
 
-/// Requests that come evenly.
+/// Requests that arrive at a constant rate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Flow {
     like: OfferedRequest,
-    /// Over how many addresses they are spread, from the first on.
+    /// Number of consecutive source addresses that the requests rotate through.
     sources: u32,
-    /// Billionths per millisecond.
+    /// Billionths of a request per millisecond.
     rate: u64,
     for_ms: u64,
 }
 
-/// What is wrong with a pattern.
+/// An invalid traffic pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PatternError {
     #[error("flow {flow}: {why}")]
     Flow {
-        /// From 1.
+        /// Position of the flow, starting at 1.
         flow: usize,
         why: String,
     },
-    #[error("it has no flow: write, for example, 'tenant=acme rate=100/s for=60s'")]
+    #[error("the pattern has no flows; an example is 'tenant=acme rate=100/s for=60s'")]
     Empty,
-    #[error("it has {count} requests; at most {max} can be simulated: lower rate or for")]
+    #[error("the pattern has {count} requests, but at most {max} can be simulated; lower the rate or the duration")]
     TooMany { count: u128, max: u128 },
     #[error("{0}")]
     Toml(String),
 }
 
-/// A flow as it is written.
+/// A flow as the user writes it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct WrittenFlow {
@@ -83,14 +83,14 @@ struct File {
 }
 
 impl LoadPattern {
-    /// Reads flows from one line, separated by commas.
+    /// Parses comma-separated flows.
     pub(crate) fn from_line(line: &str) -> Result<Self, PatternError> {
         let flows = line.split(',').map(str::trim).filter(|flow| !flow.is_empty());
         let tables = flows.enumerate().map(|(at, flow)| {
             let pair = |item: &str| {
                 let (key, value) = item.split_once('=').ok_or_else(|| PatternError::Flow {
                     flow: at + 1,
-                    why: format!("\"{item}\" is no key=value"),
+                    why: format!("\"{item}\" is not of the form key=value"),
                 })?;
                 let number = value.parse().ok().filter(|_| key == "sources");
                 let value = number.map_or_else(|| value.into(), toml::Value::Integer);
@@ -101,7 +101,7 @@ impl LoadPattern {
         Self::new(tables.collect::<Result<_, _>>()?)
     }
 
-    /// Reads a TOML file's text.
+    /// Parses the TOML form.
     pub(crate) fn from_toml(text: &str) -> Result<Self, PatternError> {
         let file: File =
             toml::from_str(text).map_err(|error| PatternError::Toml(error.to_string()))?;
@@ -124,12 +124,12 @@ impl LoadPattern {
         Ok(Self { flows })
     }
 
-    /// Until the last flow has ended, in milliseconds.
+    /// Returns the end time of the last flow, in milliseconds.
     pub(crate) fn span_ms(&self) -> u64 {
         self.flows.iter().map(|flow| flow.like.at_ms + flow.for_ms).max().unwrap_or(0)
     }
 
-    /// All requests, in the order of time; at the same time in the order of the flows.
+    /// Returns all requests ordered by time, and by flow for equal times.
     pub(crate) fn offers(&self) -> impl Iterator<Item = OfferedRequest> + '_ {
         let mut next: BinaryHeap<Reverse<(u64, usize, u64)>> = (0..self.flows.len())
             .filter_map(|flow| Some(Reverse((self.flows.get(flow)?.at_ms(0)?, flow, 0))))
@@ -151,7 +151,8 @@ impl Flow {
         u128::from(self.rate) * u128::from(self.for_ms) / BILLION
     }
 
-    /// When its request with this number, from 0, comes.
+    /// Returns the arrival time of request `number` (from 0), or `None` if the flow has ended by
+    /// then.
     fn at_ms(&self, number: u64) -> Option<u64> {
         let after = u128::from(number) * BILLION / u128::from(self.rate);
         let after = u64::try_from(after).ok().filter(|after| *after < self.for_ms)?;
@@ -163,20 +164,20 @@ fn read(table: toml::Table) -> Result<Flow, String> {
     let written: WrittenFlow =
         table.try_into().map_err(|error: toml::de::Error| error.message().replace('\n', " "))?;
     let Rate::Absolute(rate) = written.rate else {
-        return Err(format!("the rate {} is a share; write requests per second", written.rate));
+        return Err(format!("the rate {} is a percentage; use an absolute rate such as 100/s", written.rate));
     };
     let span = |key: &str, text: Option<&str>| match text {
         None => Ok(0),
         Some(text) => span_ms(text)
-            .ok_or_else(|| format!("{key} is \"{text}\": write a time such as 90s, 5min or 250ms")),
+            .ok_or_else(|| format!("{key} is \"{text}\"; expected a duration such as 90s, 5min or 250ms")),
     };
     let for_ms = span("for", Some(&written.lasts))?;
     if rate == 0 || for_ms == 0 {
-        return Err("its rate or its for is 0: it has no request".to_owned());
+        return Err("the flow has no requests because rate or for is 0".to_owned());
     }
     let sources = written.sources.unwrap_or(1);
     if sources == 0 {
-        return Err("sources is 0: write at least 1".to_owned());
+        return Err("sources is 0; it must be at least 1".to_owned());
     }
     let like = OfferedRequest {
         at_ms: span("from", written.from.as_deref())?,
@@ -199,7 +200,7 @@ fn span_ms(text: &str) -> Option<u64> {
     u64::try_from(duration.as_millis()).ok().filter(|ms| *ms <= YEAR_MS)
 }
 
-/// The address that follows `first` after so many.
+/// Returns the address `number` places after `first`.
 fn nth(first: IpAddr, number: u64) -> IpAddr {
     match first {
         IpAddr::V4(first) => {
@@ -214,5 +215,5 @@ const BILLION: u128 = 1_000_000_000;
 
 const YEAR_MS: u64 = 366 * 24 * 3_600_000;
 
-/// Requests of a simulation at most: some minutes of work.
+/// Maximum number of requests in a simulation. They take a few minutes to run.
 const MAX_REQUESTS: u128 = 50_000_000;

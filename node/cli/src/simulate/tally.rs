@@ -1,4 +1,4 @@
-//! What became of the requests: by class, over time, and who was refused.
+//! Counts the results of a simulation by class, by tenant and over time.
 
 use std::collections::BTreeMap;
 
@@ -10,28 +10,28 @@ use std::sync::Arc;
 
 use super::OfferedRequest;
 
-/// What became of all requests.
+/// The results of a simulation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct SimulationOutcome {
-    /// From the first to the last, in milliseconds.
+    /// Simulated time, in milliseconds.
     pub(crate) span_ms: u64,
     pub(crate) offered: u64,
-    /// Those that were held back or marked included.
+    /// Includes delayed and marked requests.
     pub(crate) admitted: u64,
     pub(crate) refused: u64,
-    /// The classes, parents before children.
+    /// Results per class, parents before children.
     pub(crate) classes: Vec<ClassTally>,
-    /// What refused, the class, set or cap by name, and how often.
+    /// Number of rejections by the name of the limit that caused them.
     pub(crate) refused_by: BTreeMap<Name, u64>,
-    /// The first that was refused.
+    /// The first rejected request.
     pub(crate) first_refused: Option<SimulatedRefusal>,
-    /// Those that were refused most, the worst first.
+    /// The tenants and trunks with the most rejections, in descending order.
     pub(crate) most_refused: Vec<TenantTally>,
-    /// The same numbers over time, in [`BINS`] equal parts.
+    /// Results over time, in [`BINS`] equal intervals.
     pub(crate) bins: Vec<TimeBin>,
 }
 
-/// What became of a class's requests, its children's included.
+/// The results of one class, including its children.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct ClassTally {
     pub(crate) class: Name,
@@ -39,15 +39,14 @@ pub(crate) struct ClassTally {
     pub(crate) offered: u64,
     pub(crate) admitted: u64,
     pub(crate) refused: u64,
-    /// Held back before they went on.
+    /// Requests that were admitted after a delay.
     pub(crate) delayed: u64,
-    /// The longest that one was held back.
     pub(crate) longest_delay_ms: u64,
-    /// Admitted over the limit, by this class.
+    /// Requests that this class admitted although they exceeded its limit.
     pub(crate) marked: u64,
 }
 
-/// Somebody who was refused, and why.
+/// A rejected request and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct SimulatedRefusal {
     pub(crate) at_ms: u64,
@@ -56,14 +55,14 @@ pub(crate) struct SimulatedRefusal {
     pub(crate) trunk: Name,
     pub(crate) caller: Name,
     pub(crate) called: Name,
-    /// The class, set or cap that refused.
+    /// Name of the limit that rejected the request.
     pub(crate) by: Name,
     pub(crate) shortage: &'static str,
     pub(crate) status: u16,
     pub(crate) retry_after_ms: u64,
 }
 
-/// What became of a tenant's requests from one trunk.
+/// The results of one tenant on one inbound trunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct TenantTally {
     pub(crate) tenant: Name,
@@ -72,14 +71,14 @@ pub(crate) struct TenantTally {
     pub(crate) refused: u64,
 }
 
-/// A part of the time.
+/// The results of one time interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct TimeBin {
     pub(crate) offered: u64,
     pub(crate) refused: u64,
 }
 
-/// Counts.
+/// Accumulates a [`SimulationOutcome`].
 pub(super) struct Tally {
     plan: Arc<LimitPlan>,
     parents: Vec<Option<usize>>,
@@ -160,7 +159,8 @@ impl Tally {
     }
 
     pub(super) fn finish(mut self, table: &LimitTable) -> SimulationOutcome {
-        // Which class has marked, only the limits know.
+        // A verdict does not name the class that marked a request, so take the counts from the
+        // table.
         for (class, view) in self.outcome.classes.iter_mut().zip(&table.view().classes) {
             class.marked = view.marked;
         }
@@ -185,8 +185,8 @@ fn bin_of(at_ms: u64, span_ms: u64) -> usize {
     usize::try_from(at).unwrap_or(BINS).min(BINS - 1)
 }
 
-/// Parts of the time that are counted by themselves.
+/// Number of time intervals in the results.
 pub(crate) const BINS: usize = 60;
 
-/// Of those that were refused most, how many are told.
+/// Maximum number of tenants and trunks listed as most rejected.
 const SHARES: usize = 10;

@@ -1,4 +1,4 @@
-//! Patterns and records against configurations: exact numbers, on virtual time.
+//! Tests of the limit simulation, on virtual time.
 
 use holdline_admin::fake;
 use holdline_admin::view::{CSV_HEADER, CdrView};
@@ -24,7 +24,7 @@ fn class<'a>(outcome: &'a SimulationOutcome, name: &str) -> &'a ClassTally {
 const ALL: &str = "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 5\n";
 
 #[test]
-fn three_times_the_rate_is_admitted_up_to_rate_times_time_plus_burst() {
+fn overload_is_admitted_up_to_rate_times_duration_plus_burst() {
     let outcome = tried(ALL, "rate=30/s for=60s");
     assert_eq!((outcome.offered, outcome.span_ms), (1_800, 60_000));
     assert!((600..=605).contains(&outcome.admitted), "{}", outcome.admitted);
@@ -33,19 +33,19 @@ fn three_times_the_rate_is_admitted_up_to_rate_times_time_plus_burst() {
     assert_eq!(bins(|bin| bin.offered), outcome.offered);
     assert_eq!(bins(|bin| bin.refused), outcome.refused);
     let first = outcome.first_refused.unwrap();
-    assert!((160..=300).contains(&first.at_ms), "the burst is gone: {first:?}");
+    assert!((160..=300).contains(&first.at_ms), "the burst is used up: {first:?}");
     assert_eq!((first.by.as_str(), first.shortage, first.status), ("all", "tokens", 503));
 }
 
 #[test]
-fn below_the_rate_nobody_is_refused_even_after_hours_of_silence() {
+fn nothing_is_rejected_below_the_rate_even_after_a_long_idle_period() {
     let outcome = tried(ALL, "rate=9/s for=60s, rate=5/s from=30h for=1min");
     assert_eq!((outcome.admitted, outcome.refused), (540 + 300, 0));
     assert_eq!(outcome.first_refused, None);
 }
 
 #[test]
-fn a_tenant_keeps_its_share_and_the_greedy_one_is_named() {
+fn a_tenant_keeps_its_share_and_the_overloading_tenant_is_reported() {
     let limits = "
         [[class]]\nname = \"all\"\nassured = \"20/s\"\nburst = 20
         [[class]]\nname = \"good\"\nparent = \"all\"\nmatch = { tenant = [\"good\"] }\nassured = \"50%\"\nburst = 5
@@ -62,7 +62,7 @@ fn a_tenant_keeps_its_share_and_the_greedy_one_is_named() {
 }
 
 #[test]
-fn what_is_held_back_or_marked_is_counted() {
+fn delayed_and_marked_requests_are_counted() {
     let limits = "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 1\naction = \"delay\"\nmax_wait_ms = 500";
     let outcome = tried(limits, "rate=20/s for=10s");
     let all = class(&outcome, "all");
@@ -74,13 +74,13 @@ fn what_is_held_back_or_marked_is_counted() {
 }
 
 #[test]
-fn a_cap_counts_calls_that_are_up_and_an_emergency_passes() {
+fn a_concurrent_call_limit_counts_active_calls_and_exempts_emergency_calls() {
     let limits = "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\nby = \"trunk_out\"\ncalls = 10";
     let outcome = tried(
         limits,
         "trunk_out=c rate=1/s for=60s hold=20s, trunk_out=c called=112 rate=1/s from=30s for=5s hold=1s",
     );
-    // Ten of every twenty seconds' calls find a line.
+    // Ten of the twenty calls in every twenty seconds are admitted.
     assert_eq!((outcome.offered, outcome.refused), (65, outcome.refused_by[&Name::from("lines")]));
     assert!((28..=32).contains(&outcome.refused), "{}", outcome.refused);
     let first = outcome.first_refused.unwrap();
@@ -88,7 +88,7 @@ fn a_cap_counts_calls_that_are_up_and_an_emergency_passes() {
 }
 
 #[test]
-fn sources_are_spread_and_each_has_its_bucket() {
+fn each_source_address_has_its_own_bucket() {
     let limits =
         "[[per_key]]\nname = \"per-source\"\nby = \"source\"\nrate = \"1/s\"\nburst = 1\nstatus = 429";
     let one = tried(limits, "source=192.0.2.1 rate=10/s for=10s");
@@ -98,7 +98,7 @@ fn sources_are_spread_and_each_has_its_bucket() {
 }
 
 #[test]
-fn other_operations_cost_what_they_cost() {
+fn other_operations_use_their_configured_cost() {
     let limits = format!("cost = {{ register = \"0.5\" }}\n{ALL}");
     let outcome = tried(&limits, "operation=register rate=100/s for=10s");
     assert!((200..=210).contains(&outcome.admitted), "{}", outcome.admitted);
@@ -106,7 +106,7 @@ fn other_operations_cost_what_they_cost() {
 }
 
 #[test]
-fn a_pattern_is_the_same_as_its_file() {
+fn a_pattern_parses_the_same_from_a_line_and_from_toml() {
     let line = "tenant=acme rate=100/min from=1500ms for=2min hold=30s, operation=options source=10.0.0.1 sources=3 rate=7/s for=1h";
     let file = "
         [[flow]]\ntenant = \"acme\"\nrate = \"100/min\"\nfrom = \"1500ms\"\nfor = \"2min\"\nhold = \"30s\"
@@ -120,15 +120,15 @@ fn a_pattern_is_the_same_as_its_file() {
 }
 
 #[test]
-fn what_is_wrong_with_a_pattern_is_named() {
+fn invalid_patterns_are_reported() {
     for (line, part) in [
         ("", "no flow"),
         ("rate=10/s", "flow 1: missing field `for`"),
-        ("rate=10/s for=1s, tenant", "flow 2: \"tenant\" is no key=value"),
+        ("rate=10/s for=1s, tenant", "flow 2: \"tenant\" is not of the form key=value"),
         ("rate=10/s for=1s tennant=a", "unknown field `tennant`"),
         ("rate=10 for=1d", "for is \"1d\""),
         ("rate=10/y for=1s", "is not a rate"),
-        ("rate=25% for=1s", "is a share"),
+        ("rate=25% for=1s", "is a percentage"),
         ("rate=0/s for=1s", "no request"),
         ("rate=1000000/s for=1h", "at most 50000000"),
         ("rate=1/s for=1s sources=0", "sources is 0"),
@@ -153,7 +153,7 @@ fn records() -> Vec<CdrView> {
 }
 
 #[test]
-fn csv_and_json_lines_tell_of_the_same_calls() {
+fn csv_and_json_lines_yield_the_same_calls() {
     let records = records();
     let json: String =
         records.iter().rev().map(|view| serde_json::to_string(view).unwrap() + "\n").collect();
@@ -171,13 +171,13 @@ fn csv_and_json_lines_tell_of_the_same_calls() {
 }
 
 #[test]
-fn what_is_wrong_with_records_is_named_with_its_line() {
+fn invalid_cdrs_are_reported_with_their_line_number() {
     for (text, part) in [
-        ("", "no call detail record"),
+        ("", "has no CDRs"),
         ("id,tenant\n", "line 1: the column trunk_in is missing"),
         ("a,b\n", "line 1: 2 columns, expected 20"),
         ("\n{\"tenant\": 1}\n", "line 2: "),
-        ("\"open\n", "a quote is not closed"),
+        ("\"open\n", "unterminated quote"),
     ] {
         let error = cdrs::read(text.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(part), "{text:?}: {error}");
@@ -192,7 +192,7 @@ fn what_is_wrong_with_records_is_named_with_its_line() {
 }
 
 #[test]
-fn records_are_put_to_caps_and_buckets() {
+fn recorded_calls_are_checked_against_the_limits() {
     let calls =
         cdrs::read(records().iter().map(|view| view.csv() + "\n").collect::<String>().as_bytes())
             .unwrap();
@@ -202,7 +202,7 @@ fn records_are_put_to_caps_and_buckets() {
 }
 
 #[test]
-fn a_faulty_configuration_is_refused() {
+fn an_invalid_configuration_is_rejected() {
     let pattern = LoadPattern::from_line("rate=1/s for=1s").unwrap();
     let limits = config("[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 0");
     assert!(simulate(&limits, 1_000, pattern.offers()).is_err());

@@ -1,4 +1,4 @@
-//! Exports of the audit log, and what `audit verify` finds in those that were tampered with.
+//! Tests of `audit export`, and of `audit verify` on logs that have been tampered with.
 
 use std::io::Read as _;
 
@@ -7,7 +7,7 @@ use holdline_model::access::{AuditEntry, AuditKind};
 
 use super::*;
 
-/// Entries 1 to 4 are changes.
+/// Returns a cluster whose audit entries 1 to 4 are of kind `change`.
 fn audited() -> (Arc<Fake>, Served) {
     let fake = Fake::populated().shared();
     let served = serve_shared(&fake);
@@ -17,10 +17,10 @@ fn audited() -> (Arc<Fake>, Served) {
 }
 
 #[test]
-fn an_entry_that_a_node_lacks_is_found_at_the_start_in_the_middle_and_at_the_end() {
+fn a_missing_entry_is_detected_at_the_start_middle_and_end() {
     for (seq, told) in [(1, "entries 0 and 2"), (3, "entries 2 and 4"), (4, "the newest entries")] {
         let (fake, served) = audited();
-        assert!(shown(&served, &["audit", "verify"]).contains("4 entries, none altered, no gap"));
+        assert!(shown(&served, &["audit", "verify"]).contains("4 entries verified, none altered or missing"));
         let key = AuditEntry::key(AuditKind::Change, seq);
         fake.access.0.lock().delete_keyed::<AuditEntry>(&key).unwrap();
         let (code, error) = holdline(&["audit", "verify", "--url", &served.url]).error();
@@ -29,7 +29,7 @@ fn an_entry_that_a_node_lacks_is_found_at_the_start_in_the_middle_and_at_the_end
 }
 
 #[test]
-fn no_value_of_an_export_can_be_altered_and_a_noted_hash_shows_a_cut() {
+fn altering_any_field_or_truncating_an_export_is_detected() {
     let export = shown(&audited().1, &["audit", "export"]);
     let entries: Vec<serde_json::Value> =
         export.lines().map(|line| line.parse().unwrap()).collect();
@@ -61,7 +61,7 @@ fn no_value_of_an_export_can_be_altered_and_a_noted_hash_shows_a_cut() {
 }
 
 #[test]
-fn a_syslog_server_gets_rfc_5424_messages() {
+fn a_syslog_server_receives_rfc_5424_messages() {
     let (_, served) = audited();
     let export = |how: &[&str]| {
         shown(&served, &[&["audit", "export", "--kind", "change", "--after", "3"], how].concat())
@@ -80,7 +80,7 @@ fn a_syslog_server_gets_rfc_5424_messages() {
 }
 
 #[test]
-fn no_token_leaves_the_host_in_clear() {
+fn a_token_is_never_sent_to_another_host_in_plaintext() {
     let (code, error) = holdline(&["whoami", "--url", "http://node.invalid:8060"]).error();
-    assert!(code == 2 && error.contains("write https://"), "{error}");
+    assert!(code == 2 && error.contains("use https://"), "{error}");
 }

@@ -1,4 +1,4 @@
-//! The commands that the console shows are commands.
+//! Checks that the CLI commands shown in the web console are valid.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
@@ -14,7 +14,7 @@ pub(super) fn around(api: axum::Router, fake: &Arc<Fake>) -> axum::Router {
 }
 
 #[test]
-fn every_command_on_a_page_of_the_console_parses() {
+fn every_command_shown_in_the_console_parses() {
     let served = serve(Fake::populated());
     let (agent, bearer) =
         (ureq::Agent::config_builder().proxy(None).build().new_agent(), format!("Bearer {TOKEN}"));

@@ -1,4 +1,4 @@
-//! `holdline deck`, with the sample decks of `node/deck`.
+//! Tests of `holdline deck`, using the sample files of `node/deck`.
 
 use super::*;
 
@@ -13,10 +13,10 @@ fn written(text: &str) -> tempfile::NamedTempFile {
 }
 
 #[test]
-fn a_file_is_checked_and_asked_without_a_cluster() {
+fn validate_and_lookup_work_without_a_cluster() {
     let checked = holdline(&["deck", "validate", &sample("az-spreadsheet")]).out;
     assert!(
-        checked.contains("guessed: prefix is in column \"Country Code\" + \"Area Code\""),
+        checked.contains("detected: prefix is in column \"Country Code\" + \"Area Code\""),
         "{checked}"
     );
     let (code, error) = holdline(&["deck", "validate", &sample("damaged-by-a-spreadsheet")]).error();
@@ -34,7 +34,7 @@ fn a_file_is_checked_and_asked_without_a_cluster() {
 }
 
 #[test]
-fn columns_are_named_once_and_a_document_without_rates_keeps_them() {
+fn the_column_mapping_is_remembered_and_config_apply_keeps_the_rates() {
     let served = serve(Fake::populated());
     let with = |words: &[&str], text| {
         shown(&served, &[words, &[written(text).path().to_str().unwrap()]].concat())
@@ -42,7 +42,7 @@ fn columns_are_named_once_and_a_document_without_rates_keeps_them() {
     let price = || shown(&served, &["deck", "lookup", "+4930", "--deck", "a"]);
     with(&["deck", "apply", "a", "--column=prefix=X", "--column=rate=Y"], "X,Y\n49,0.1 €");
     let planned = with(&["deck", "plan", "a"], "Y;X\n0,2;49");
-    assert!(planned.contains("named:   rate") && planned.contains("1 increased"), "{planned}");
+    assert!(planned.contains("explicit: rate") && planned.contains("1 increased"), "{planned}");
     assert!(price().ends_with("0.1000 EUR\n"), "a plan changes nothing");
     with(&["deck", "apply", "a"], "Y;X\n0,2;49");
     with(&["config", "apply"], "[[deck]]\nname = \"a\"\n");
@@ -50,13 +50,13 @@ fn columns_are_named_once_and_a_document_without_rates_keeps_them() {
     let damaged = sample("damaged-by-a-spreadsheet");
     let (_, error) = holdline(&["deck", "apply", "a", &damaged, "--url", &served.url]).error();
     assert_eq!(error.matches("\nline ").count(), 4, "{error}");
-    assert!(price().ends_with("0.2000 EUR\n"), "nor does a damaged file");
+    assert!(price().ends_with("0.2000 EUR\n"), "a damaged file changes nothing");
     shown(&served, &["deck", "remove", "a"]);
     assert_eq!(shown(&served, &["deck", "list"]).lines().count(), 1);
 }
 
 #[test]
-fn a_trunk_has_one_deck_and_currencies_are_compared_only_at_a_rate() {
+fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
     let served = serve(Fake::populated());
     shown(&served, &["group", "add", "lcr", "members=a,carrier-a", "policy=least_cost"]);
     shown(&served, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);

@@ -1,23 +1,23 @@
-//! `--wait`, `--watch`, completion and man pages.
+//! Tests of `--wait`, `--watch`, shell completion and man pages.
 
 use clap::CommandFactory as _;
 
 use super::*;
 
 #[test]
-fn who_waits_in_vain_hears_what_is_missing() {
+fn a_wait_that_times_out_reports_the_unmet_condition() {
     let well = serve(Fake::populated());
     assert!(shown(&well, &["status", "--wait"]).starts_with("cluster test is green"));
-    assert!(shown(&well, &["node", "undrain", "2", "--wait"]).contains("has its slots again"));
-    // No slot of this cluster ever moves.
+    assert!(shown(&well, &["node", "undrain", "2", "--wait"]).contains("is back in service"));
+    // The fake cluster never moves slots.
     let (code, text) = holdline(&["node", "drain", "2", "--wait=1s", "--url", &well.url]).error();
     assert!(code == WAITED && text.contains("node 2 owns 2 slots"), "{text}");
     let (code, text) = holdline(&["status", "--wait=1s", "--url", "http://127.0.0.1:9"]).error();
-    assert!(code == WAITED && text.contains("no node can be reached"), "{text}");
+    assert!(code == WAITED && text.contains("no node is reachable"), "{text}");
 }
 
 #[test]
-fn watching_outlasts_a_cluster_that_is_away_and_repeats_no_change() {
+fn watch_survives_an_outage_and_rejects_commands_that_make_changes() {
     let watch = |words: &[&str]| {
         let line = Args::command().get_matches_from([&["holdline"], words].concat());
         let mut output = Console::plain(Box::new(Buffer::default()), Box::new(Buffer::default()));
@@ -30,7 +30,7 @@ fn watching_outlasts_a_cluster_that_is_away_and_repeats_no_change() {
 }
 
 #[test]
-fn no_request_is_lost_with_the_connection_of_the_one_before() {
+fn a_request_does_not_reuse_the_previous_connection() {
     use std::io::{BufRead as _, BufReader};
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -40,7 +40,7 @@ fn no_request_is_lost_with_the_connection_of_the_one_before() {
             let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
             lines.find(String::is_empty).unwrap();
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").unwrap();
-            // It closes without a word as soon as anything follows.
+            // Close without a response as soon as the client sends anything more.
             lines.next();
         }
     });
@@ -53,7 +53,7 @@ fn no_request_is_lost_with_the_connection_of_the_one_before() {
 }
 
 #[test]
-fn completion_and_man_pages_know_all_commands() {
+fn completion_and_man_pages_include_subcommands() {
     for shell in ["bash", "zsh", "fish"] {
         assert!(holdline(&["completion", shell]).out.contains("undrain"), "{shell}");
     }

@@ -1,4 +1,4 @@
-//! `stats`, `stats compare` and the monitor's screen.
+//! Tests of `stats`, `stats compare` and the monitor.
 
 use holdline_admin::fake::cdr;
 use ratatui::Terminal;
@@ -7,7 +7,7 @@ use ratatui::backend::TestBackend;
 use super::*;
 use crate::monitor::feed::{MonitorFeed, MonitorState};
 
-/// A call a minute; from 00:40 on the carrier answers 503.
+/// Returns a cluster with one call per minute, whose carrier responds with 503 from 00:40 on.
 fn broken() -> Fake {
     let records = (0..60).map(|n| {
         let mut cdr = cdr(n);
@@ -37,7 +37,7 @@ fn screen(state: &MonitorState, width: u16, height: u16) -> String {
 }
 
 #[test]
-fn figures_are_a_table_and_a_breakaway_is_a_sentence() {
+fn stats_prints_a_table_and_compare_reports_anomalies() {
     let served = serve(broken());
     has(&shown(&served, &["stats"]), &["carrier-a 60 65.0% 66.7% 57.5s - - 37.4 0 1 20×503 1×404"]);
     has(&shown(&served, &["stats", "--wide"]), &["37.4 0 1 65.0% 33.3% 39 - 0 1"]);
@@ -46,14 +46,14 @@ fn figures_are_a_table_and_a_breakaway_is_a_sentence() {
         &["00:39:00 1 100.0%", "00:40:00 1 0.0%"],
     );
     let ran = holdline(&["stats", "compare", "--since", "1h", "--url", &served.url]);
-    has(&ran.out, &[BROKEN, "40 attempts before, 20 since"]);
+    has(&ran.out, &[BROKEN, "40 attempts before the change, 20 after"]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
     has(&shown(&served, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
     has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["group by trunk"]);
 }
 
 #[test]
-fn the_monitor_goes_on_at_the_next_node_and_says_when_there_is_none() {
+fn the_monitor_fails_over_and_reports_when_no_node_responds() {
     let mut other = Fake { dead: [NodeId(3)].into(), ..broken() };
     other.cdrs.values_mut().for_each(|cdr| cdr.trunk_out = Some("x\u{1b}[2J".into()));
     let (first, second) = (serve(broken()), serve(other));
@@ -63,13 +63,13 @@ fn the_monitor_goes_on_at_the_next_node_and_says_when_there_is_none() {
     let mut feed = MonitorFeed::connect(&args.target).unwrap();
     has(
         &screen(&feed.poll(), 80, 24),
-        &["is green", BROKEN, "Calls per second: 0, peak 1", "carrier-a open 0 5 0.0%", "5×503"],
+        &["is green", BROKEN, "CPS: 0, peak 1", "carrier-a up 0 5 0.0%", "5×503"],
     );
     drop(first);
     has(&screen(&feed.poll(), 80, 24), &["is red", " down ", "x�[2J"]);
     drop(second);
     let state = feed.poll();
-    has(&screen(&state, 80, 24), &["NO NODE ANSWERS", "5×503"]);
+    has(&screen(&state, 80, 24), &["NO NODE IS RESPONDING", "5×503"]);
     for (width, height) in [(1, 1), (20, 5), (300, 90)] {
         assert_eq!(screen(&state, width, height).lines().count(), usize::from(height));
     }

@@ -1,26 +1,26 @@
-//! What `holdline status` makes of the answers of several nodes.
+//! Tests of `status` and other commands that report on the cluster.
 
 use super::*;
 
 #[test]
-fn status_shows_verdict_and_nodes() {
+fn status_shows_health_and_nodes() {
     let text = shown(&serve(Fake::populated()), &["status"]);
     assert_eq!(
         text,
         "\
 cluster test is green
-leader 1, term 3, 5 calls, 1 more node may fail
+leader 1, term 3, 5 active calls, failure tolerance 1
 
-NODE  POP  STATE   SLOTS  HOME  CALLS  LAG  VERSION  SIP
-   1  fra  leader      2     2      2    0  0.1.0    127.0.0.11:5060
-   2  fra  up          2     2      2    0  0.1.0    127.0.0.12:5060
-   3  fra  up          2     2      1    0  0.1.0    127.0.0.13:5060
+NODE  POP  STATE   SLOTS  PREFERRED  CALLS  LAG  VERSION  SIP
+   1  fra  leader      2          2      2    0  0.1.0    127.0.0.11:5060
+   2  fra  up          2          2      2    0  0.1.0    127.0.0.12:5060
+   3  fra  up          2          2      1    0  0.1.0    127.0.0.13:5060
 "
     );
 }
 
 #[test]
-fn status_is_red_with_reasons_and_its_own_exit_code() {
+fn a_red_status_shows_its_reasons_and_sets_the_exit_code() {
     let served = serve(Fake { dead: [NodeId(3)].into(), ..Fake::populated() });
     let ran = holdline(&["status", "--url", &served.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
@@ -31,16 +31,16 @@ fn status_is_red_with_reasons_and_its_own_exit_code() {
 }
 
 #[test]
-fn all_nodes_are_asked_and_what_one_sees_otherwise_is_shown() {
+fn status_shows_problems_that_only_one_node_reports() {
     let (one, two) =
         (serve(Fake::populated()), serve(Fake { dead: [NodeId(3)].into(), ..Fake::populated() }));
     let urls = format!("{},{},http://127.0.0.1:9", one.url, two.url);
     let ran = holdline(&["status", "--url", &urls]);
-    assert_eq!(ran.result.unwrap(), ExitCode::SUCCESS, "the leader's word counts");
+    assert_eq!(ran.result.unwrap(), ExitCode::SUCCESS, "the leader's view determines the exit code");
     assert!(ran.out.starts_with("cluster test is yellow\n"), "{}", ran.out);
     for part in [
-        "  yellow: node 1 says: node 3 is down\n    start it, ",
-        "  not asked: http://127.0.0.1:9: ",
+        "  yellow: node 1 reports: node 3 is down\n    start it, ",
+        "  no response from http://127.0.0.1:9: ",
     ] {
         assert!(ran.out.contains(part), "{}", ran.out);
     }
@@ -48,18 +48,18 @@ fn all_nodes_are_asked_and_what_one_sees_otherwise_is_shown() {
 }
 
 #[test]
-fn what_became_of_a_change_of_the_members_can_be_asked() {
+fn member_list_shows_the_outcome_of_membership_changes() {
     let text = shown(&serve(Fake::populated()), &["member", "list"]);
     let change =
-        "ASKED HERE           CHANGE         OUTCOME\n2026-11-23 00:00:00  remove node 4  done\n";
+        "REQUESTED            CHANGE         OUTCOME\n2026-11-23 00:00:00  remove node 4  done\n";
     assert!(text.ends_with(change), "{text}");
 }
 
 #[test]
-fn doctor_names_an_address_that_is_on_two_hosts() {
+fn doctor_reports_a_virtual_ip_conflict() {
     let (well, ill) = (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
     let (well, ill) = (serve(well), serve(ill));
-    assert!(shown(&well, &["doctor"]).ends_with(": nothing to mend\n"));
+    assert!(shown(&well, &["doctor"]).ends_with(": no problems found\n"));
     let ran = holdline(&["doctor", "--url", &ill.url]);
     assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
     assert!(ran.out.contains("virtual IPs are also in use on another host"), "{}", ran.out);

@@ -28,13 +28,14 @@ pub(super) fn run(
             let mut query = filter.query();
             query.extend(page.query());
             query.push(("reverse", Some("true".to_owned())));
-            // An intent says nothing that its result, which is above it, does not.
+            // A change is logged twice: as an intent, then with its result. The list is newest
+            // first, so an intent is hidden when its result has already been shown.
             let seen = RefCell::new(BTreeSet::new());
             let rows = |entry: &AuditEntryView| {
                 let is_new = seen.borrow_mut().insert(entry.request.clone());
                 if is_new || entry.status.is_some() { rows(entry) } else { Vec::new() }
             };
-            let header = ["SEQ", "TIME", "KIND", "WHO", "FROM", "NODE", "RESULT", "WHAT"];
+            let header = ["SEQ", "TIME", "KIND", "ACTOR", "SOURCE", "NODE", "STATUS", "ACTION"];
             paged::print(target, (PATH, &query), (&header, &[0, 5]), rows, output)
         }
         AuditCommand::Export(args) => export(&AdminClient::new(target)?, args, output),
@@ -54,7 +55,7 @@ fn rows(entry: &AuditEntryView) -> Vec<Vec<String>> {
         human::dash(entry.actor.as_ref()),
         human::dash(entry.source.as_ref()),
         human::dash(entry.node),
-        entry.status.map_or_else(|| "begun".to_owned(), |status| status.to_string()),
+        entry.status.map_or_else(|| "started".to_owned(), |status| status.to_string()),
         format!("{}{times}", entry.action),
     ];
     let indent = vec![String::new(); first.len() - 1];
@@ -62,7 +63,7 @@ fn rows(entry: &AuditEntryView) -> Vec<Vec<String>> {
     std::iter::once(first).chain(details).collect()
 }
 
-/// The next page; `after` moves behind it.
+/// Fetches the page after sequence number `after`, and advances `after` past it.
 pub(super) fn page(
     client: &AdminClient,
     filter: &AuditFilter,
@@ -91,7 +92,7 @@ fn export(
                 if args.follow
                     && !matches!(&error, ClientError::Refused(it) if it.status < 429) =>
             {
-                output.note(&format!("{error}; asking again"));
+                output.note(&format!("{error}; retrying"));
                 PageView { items: Vec::new(), next: None }
             }
             page => page?,
@@ -125,7 +126,7 @@ fn retention(
     let answer = match command {
         AuditRetentionCommand::Show => client.get(RETENTION, &[])?,
         AuditRetentionCommand::Set { keep, max_mib } => {
-            confirmed(target, output, "Purge for good what the new retention does not keep?")?;
+            confirmed(target, output, "Permanently delete the audit entries that fall outside the new retention?")?;
             let query = [("retention_s", keep), ("max_mib", max_mib)]
                 .map(|(key, it)| (key, it.map(|it| it.to_string())));
             client.put(&format!("{RETENTION}{}", query_string(&query)), "")?
@@ -137,7 +138,7 @@ fn retention(
     let log: AuditLogView = answer.read()?;
     let keep = human::long(log.retention_s);
     output.line(&format!(
-        "entries are kept for {keep}, and {} MiB of each kind at most",
+        "retention: {keep}, up to {} MiB per kind of entry",
         log.max_mib
     ))?;
     let rows = log.chains.iter().map(|chain| {

@@ -13,7 +13,8 @@ use crate::contexts::{ClusterContext, Contexts};
 use crate::credentials::{CredentialsError, TokenFile};
 use crate::output::Console;
 
-/// What is not given stays as it was in a context of that name, but for the token.
+/// Verifies the credentials and saves the context. Settings that are not given are taken from an
+/// existing context of that name, except for the token.
 pub(super) fn login(
     target: &ClusterTarget,
     name: &str,
@@ -37,7 +38,7 @@ pub(super) fn login(
     contexts.current = Some(name.to_owned());
     let path = contexts.save()?;
     Ok(output.line(&format!(
-        "logged in as {who}\nthe current context is {name}, kept in {}",
+        "logged in as {who}\nswitched to context {name}, saved in {}",
         path.display()
     ))?)
 }
@@ -45,14 +46,14 @@ pub(super) fn login(
 pub(super) fn logout(name: Option<&String>, output: &mut Console) -> Result<(), CliError> {
     let mut contexts = Contexts::load()?;
     let Some(name) = name.or(contexts.current.as_ref()).cloned() else {
-        return Ok(output.line("there is no current context")?);
+        return Ok(output.line("not logged in: there is no current context")?);
     };
     contexts.named(&name)?;
     contexts.context.remove(&name);
     contexts.current.take_if(|current| *current == name);
     contexts.save()?;
     Ok(output
-        .line(&format!("context {name} is forgotten; its token is good until it is revoked"))?)
+        .line(&format!("context {name} deleted; its token stays valid until it is revoked"))?)
 }
 
 pub(super) fn context(
@@ -82,7 +83,7 @@ pub(super) fn context(
             contexts.named(name)?;
             contexts.current = Some(name.clone());
             contexts.save()?;
-            output.line(&format!("the current context is {name}"))?;
+            output.line(&format!("switched to context {name}"))?;
         }
     }
     Ok(())

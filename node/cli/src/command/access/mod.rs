@@ -1,4 +1,5 @@
-//! Who may, and who did: `holdline login`, `logout`, `context`, `whoami`, `token` and `audit`.
+//! Access control and auditing: `holdline login`, `logout`, `context`, `whoami`, `token` and
+//! `audit`.
 
 mod audit;
 mod login;
@@ -45,7 +46,7 @@ pub(crate) fn run(
 fn described(who: &IdentityView) -> String {
     let tenant =
         who.tenant.as_ref().map_or_else(|| "all tenants".to_owned(), |it| format!("tenant {it}"));
-    let until = who.expires_at.as_ref().map(|at| format!(", until {}", human::time(at)));
+    let until = who.expires_at.as_ref().map(|at| format!(", expires {}", human::time(at)));
     format!("{}: {} for {tenant}{}", who.name, who.role.as_str(), until.unwrap_or_default())
 }
 

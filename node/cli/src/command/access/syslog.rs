@@ -8,7 +8,8 @@ use holdline_admin::view::AuditEntryView;
 use holdline_model::access::AuditKind;
 use serde_json::json;
 
-/// Facility "log audit"; the kind is the MSGID, and the entry in JSON the MSG.
+/// Formats an entry with the facility "log audit" (13). MSGID is the entry's kind, and MSG is the
+/// entry as JSON.
 pub(super) fn message(entry: &AuditEntryView) -> String {
     let severity = match entry.kind {
         AuditKind::Rejection => 4,
@@ -16,7 +17,7 @@ pub(super) fn message(entry: &AuditEntryView) -> String {
         AuditKind::Read => 6,
     };
     let host = entry.node.map_or_else(|| "-".to_owned(), |node| format!("node-{node}"));
-    // Section 7.3.1: from 1 to 2147483647, and then from 1 again.
+    // RFC 5424, section 7.3.1: sequenceId runs from 1 to 2147483647, then wraps to 1.
     let sequence = entry.seq.saturating_sub(1) % 2_147_483_647 + 1;
     let (priority, at, kind) = (13 * 8 + severity, &entry.at, entry.kind.as_str());
     format!(
@@ -25,7 +26,7 @@ pub(super) fn message(entry: &AuditEntryView) -> String {
     )
 }
 
-/// The way to a server.
+/// A connection to a syslog server.
 pub(super) enum SyslogSender {
     Udp(UdpSocket),
     Tcp(TcpStream),
@@ -45,7 +46,7 @@ impl SyslogSender {
                 socket.connect(to)?;
                 Ok(Self::Udp(socket))
             }
-            Some(_) | None => Err(io::Error::other("write it as udp://HOST:514 or tcp://HOST:601")),
+            Some(_) | None => Err(io::Error::other("expected udp://HOST:514 or tcp://HOST:601")),
         }
     }
 

@@ -1,4 +1,5 @@
-//! `holdline token create`, `list`, `renew` and `revoke`. A secret alone goes to standard output.
+//! `holdline token create`, `list`, `renew` and `revoke`. A new secret is the only text on standard
+//! output, so it can be redirected to a file.
 
 use std::path::Path;
 
@@ -22,14 +23,14 @@ pub(super) fn run(
     let client = AdminClient::new(target)?;
     let answer = match command {
         TokenCommand::List => {
-            let header = ["NAME", "ROLE", "TENANT", "SHOWS", "EXPIRES", "CREATED", "BY"];
+            let header = ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
             return paged::print(target, (PATH, &[]), (&header, &[]), |it| vec![row(it)], output);
         }
         TokenCommand::Revoke { name } => {
-            confirmed(target, output, &format!("Revoke token {name} for good?"))?;
+            confirmed(target, output, &format!("Permanently revoke token {name}?"))?;
             client.delete(&format!("{PATH}/{}", encoded(name)))?;
             if target.output == OutputFormat::Table {
-                output.line(&format!("token {name} is revoked"))?;
+                output.line(&format!("token {name} revoked"))?;
             }
             return Ok(());
         }
@@ -47,20 +48,21 @@ pub(super) fn run(
         (OutputFormat::Json, _) => output.line(&answer.body)?,
         (OutputFormat::Table, None) => output.line(&described(&token.identity))?,
         (OutputFormat::Table, Some(secret)) => {
-            output.note(&format!("{}; its secret is shown this once", described(&token.identity)));
+            output.note(&format!("{}; save the secret now, it cannot be shown again", described(&token.identity)));
             output.line(secret)?;
         }
     }
     Ok(())
 }
 
-/// A key in the same file stays here.
+/// Returns only the first certificate of a PEM file, so that a private key in the same file is
+/// never sent.
 fn first_certificate(path: &Path) -> Result<String, CredentialsError> {
     let (text, end) = (credentials::text_of(path)?, "-----END CERTIFICATE-----");
     let found = text.find("-----BEGIN CERTIFICATE-----").zip(text.find(end));
     let pem = found.and_then(|(from, to)| text.get(from..to + end.len()));
     pem.map(str::to_owned)
-        .ok_or_else(|| CredentialsError::file(path, "it holds no certificate in PEM"))
+        .ok_or_else(|| CredentialsError::file(path, "no PEM certificate found"))
 }
 
 fn row(token: &TokenView) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! `holdline audit verify`: computes every hash of the audit log's chains again, here.
+//! `holdline audit verify`: recomputes the hash chains of the audit log on the client.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -16,33 +16,33 @@ use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
 
-/// What is wrong with a copy of the audit log.
+/// An integrity error in a copy of the audit log.
 #[derive(Debug, thiserror::Error)]
 pub enum ChainFault {
-    /// A line of an export is no entry.
-    #[error("line {0} is no entry in JSON")]
+    /// A line of an export cannot be parsed.
+    #[error("line {0} is not a JSON audit entry")]
     Unreadable(usize),
-    /// An export is empty.
-    #[error("it has no entries")]
+    /// The export is empty.
+    #[error("the file has no entries")]
     Empty,
-    /// An entry's hash is not that of what it says.
-    #[error("entry {0} was altered: its hash is not that of what it says")]
+    /// An entry's hash does not match its content.
+    #[error("entry {0} was altered: its hash does not match its content")]
     Altered(u64),
-    /// An entry does not name the one before it.
-    #[error("there is a gap between entries {0} and {1}")]
+    /// An entry does not carry the hash of its predecessor.
+    #[error("entries are missing between entries {0} and {1}")]
     Gap(u64, u64),
-    /// A chain does not end where the cluster says.
-    #[error("the newest entries of kind {} are missing, or are not those of the first node", .0.as_str())]
+    /// A chain does not end at the head that the cluster reported.
+    #[error("the newest entries of kind {} are missing or differ from those of the first node", .0.as_str())]
     Head(AuditKind),
-    /// A hash that was noted is not there.
-    #[error("no entry has the hash {0}: it was purged, or the log was written anew")]
+    /// A hash given with `--expect` was not found.
+    #[error("no entry has the hash {0}: the entry was purged, or the log was rewritten")]
     Expected(String),
 }
 
-/// The chains of one copy, as far as they were read.
+/// The state of verifying one copy of the log.
 struct ChainCheck<'a> {
     copy: String,
-    /// The first entry, the last one, and how many there are.
+    /// For each kind: the first entry, the last entry and the number of entries read.
     chains: BTreeMap<AuditKind, (AuditEntryView, AuditEntryView, u64)>,
     expected: BTreeSet<&'a String>,
 }
@@ -60,7 +60,7 @@ pub(super) fn run(
     }
     let client = AdminClient::new(target)?;
     let log: AuditLogView = client.get(RETENTION, &[])?.read()?;
-    // One node that is down or faulty keeps no other from being checked.
+    // An error on one node must not prevent the others from being verified.
     let mut failed = None;
     for (url, node) in client.each() {
         let checked = begin(url).of_node(&node, &log).and_then(|it| it.finish(target, output));
@@ -83,7 +83,7 @@ impl ChainCheck<'_> {
         if self.chains.is_empty() { Err(self.broken(ChainFault::Empty)) } else { Ok(self) }
     }
 
-    /// A node's entries have to lead from its anchors to the heads of `log`.
+    /// Verifies that a node's entries form unbroken chains from its anchors to the heads in `log`.
     fn of_node(mut self, node: &AdminClient, log: &AuditLogView) -> Result<Self, CliError> {
         let mut after = 0;
         loop {
@@ -96,7 +96,7 @@ impl ChainCheck<'_> {
                 break;
             }
         }
-        // Purging goes on meanwhile.
+        // Entries may have been purged while they were read, so fetch the anchors again.
         let later: AuditLogView = node.get(RETENTION, &[])?.read()?;
         for (chain, later) in log.chains.iter().zip(&later.chains) {
             let head = match self.chains.get(&chain.kind) {
@@ -141,10 +141,10 @@ impl ChainCheck<'_> {
                 &json!({"copy": self.copy, "entries": entries, "heads": heads}).to_string(),
             )?);
         }
-        output.line(&format!("{}: {entries} entries, none altered, no gap", self.copy))?;
+        output.line(&format!("{}: {entries} entries verified, none altered or missing", self.copy))?;
         for (kind, (first, last, count)) in &self.chains {
             output.line(&format!(
-                "  {:<7}  head {}  {count} from {} to {}",
+                "  {:<9}  head {}  {count} entries, {} to {}",
                 kind.as_str(),
                 last.hash,
                 first.seq,

@@ -1,7 +1,7 @@
-//! `holdline snapshot save`, `inspect` and `restore`: a backup as one sealed file.
+//! `holdline snapshot save`, `inspect` and `restore`. A backup is one encrypted file.
 //!
-//! The node streams its state in clear, over the admin API; it is sealed here, so that the key of the
-//! backups is where backups are made and nowhere else.
+//! The node streams its state over the admin API, and the client encrypts it. The backup key
+//! therefore exists only on the host that makes backups.
 
 mod progress;
 mod restore;
@@ -48,46 +48,43 @@ pub(crate) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// A backup was not written, not read, or not put in place.
+/// A failure to save, read or restore a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupCommandError {
     /// No key was given.
     #[error(
-        "a key is needed: --key-file FILE, or HOLDLINE_BACKUP_KEY (openssl rand -hex 32 makes one)"
+        "a backup key is required: use --key-file FILE or set HOLDLINE_BACKUP_KEY (generate \
+         one with: openssl rand -hex 32)"
     )]
     NoKey,
-    /// The key cannot be read.
-    #[error("the key {from} cannot be used: {cause}")]
+    /// The key is unreadable or malformed.
+    #[error("cannot use the backup key {from}: {cause}")]
     Key {
-        /// Where it is from.
+        /// The file or environment variable.
         from: String,
-        /// Why.
         cause: String,
     },
-    /// The file is there already.
-    #[error("{} exists: choose another name, nothing was written", .0.display())]
+    /// The backup file already exists.
+    #[error("{} already exists; choose another file name", .0.display())]
     Exists(PathBuf),
     /// A file cannot be read or written.
     #[error("{}: {cause}", path.display())]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         cause: io::Error,
     },
-    /// What came from the node, or lies in the file, is not a whole backup.
+    /// The stream or file is not a complete, valid backup.
     #[error("{from}: {cause}")]
     Backup {
-        /// The file or the node.
+        /// The file, or the node's response.
         from: String,
-        /// Why.
         cause: BackupError,
     },
-    /// The data folder cannot be filled.
+    /// The data directory cannot be created.
     #[error("{0}")]
     Folder(#[from] holdline_storage::DataDirError),
-    /// The state cannot be put in place.
-    #[error("{0}; the data folder is of no use, run it again")]
+    /// The state cannot be installed in the data directory.
+    #[error("{0}; the data directory is incomplete, so run the restore again")]
     Restore(String),
 }
 
@@ -104,7 +101,7 @@ fn save(
     }
     let client = AdminClient::new(target)?;
     let stream = client.download("/v1/snapshot")?;
-    let from = "the node's answer".to_owned();
+    let from = "the node's response".to_owned();
     let broken = |cause| BackupCommandError::Backup { from: from.clone(), cause };
     let mut reader = FrameReader::begin(BufReader::new(stream)).map_err(broken)?;
     let mut nonce = [0; 16];
@@ -121,7 +118,7 @@ fn save(
         let sink = BufWriter::new(File::create(&partial).map_err(io)?);
         let sealed = seal_all(&mut reader, sink, &header, &key, &mut progress);
         let (sink, bytes) = sealed.map_err(|cause| {
-            // Of no use to anybody; if it cannot be removed, its name says what it is.
+            // Best effort. If the file remains, its name shows that it is incomplete.
             let _ = std::fs::remove_file(&partial);
             broken(cause)
         })?;
@@ -132,7 +129,7 @@ fn save(
     };
     progress.end(output);
     output.note(&format!(
-        "saved {} bytes, sealed with key {}: cluster {} as of entry {}, {}",
+        "saved {} bytes, encrypted with key {}: cluster {} at log index {}, {}",
         bytes,
         key.id(),
         header.facts.cluster,
@@ -142,7 +139,8 @@ fn save(
     Ok(())
 }
 
-/// Reads a backup in clear to its end and writes it sealed.
+/// Copies a plaintext backup stream to `sink`, encrypting it. Returns the sink and the number of
+/// bytes written.
 fn seal_all<W: Write>(
     reader: &mut FrameReader<impl io::Read>,
     sink: W,
@@ -180,7 +178,7 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
         output.line(&format!("{:<10} {count}", table.as_str()))?;
     }
     if contents.tables.is_empty() {
-        output.line("whole by its checksums; with the key its records are checked, too")?;
+        output.line("checksums verified; provide the key to verify the records too")?;
     }
     Ok(())
 }
@@ -192,10 +190,10 @@ fn facts(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str,
         ("cluster", facts.cluster.clone()),
         ("cluster id", header.cluster.to_string()),
         ("format", header.format.to_string()),
-        ("entry", facts.applied_index.to_string()),
+        ("log index", facts.applied_index.to_string()),
         ("taken at", time::format(facts.at).to_string()),
-        ("by", format!("node {}, holdline {}", facts.node, facts.version)),
-        ("sealed", sealed),
+        ("taken by", format!("node {}, holdline {}", facts.node, facts.version)),
+        ("encrypted", sealed),
         ("bytes", contents.bytes.to_string()),
     ]
 }
@@ -216,7 +214,7 @@ fn needed(key: &KeyArgs) -> Result<SealKey, CliError> {
     given(key)?.ok_or_else(|| BackupCommandError::NoKey.into())
 }
 
-/// The key of a file or of the environment.
+/// Reads the key from `--key-file` or the environment, if either is set.
 fn given(args: &KeyArgs) -> Result<Option<SealKey>, CliError> {
     let (from, text) = match (&args.key_file, &args.key) {
         (Some(file), _) => {

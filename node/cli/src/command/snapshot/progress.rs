@@ -1,12 +1,12 @@
-//! How far a long command has come, on a terminal's standard error.
+//! A progress bar on standard error.
 
 use std::io::{IsTerminal, Write};
 
 use crate::output::Console;
 
-/// A bar. Without a terminal it shows nothing.
+/// A progress bar. It is drawn only on a terminal.
 pub(super) struct ProgressBar {
-    /// What is expected, about; 0 if that is not known.
+    /// Estimated total in bytes, or 0 if unknown.
     about: u64,
     shown_mebibytes: Option<u64>,
     is_shown: bool,
@@ -23,7 +23,7 @@ impl ProgressBar {
             return;
         }
         self.shown_mebibytes = Some(mebibytes);
-        // Nobody is there to be told that it cannot be shown.
+        // There is nowhere to report a failure to write to standard error.
         let _ = write!(std::io::stderr(), "\r{}", line(bytes, self.about));
     }
 
@@ -39,7 +39,7 @@ fn line(bytes: u64, about: u64) -> String {
     let Some(percent) = bytes.saturating_mul(100).checked_div(about) else {
         return format!("{mebibytes} MiB");
     };
-    // What is expected is a guess: it is never done before it is.
+    // The total is an estimate, so never show 100 %.
     let percent = percent.min(99);
     let full = usize::try_from(percent / 4).unwrap_or(0);
     format!("[{}{}] {percent:>2} %, {mebibytes} MiB", "#".repeat(full), ".".repeat(25 - full))
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_never_says_that_it_is_done() {
+    fn progress_never_reaches_100_percent() {
         assert_eq!(line(0, 100), "[.........................]  0 %, 0 MiB");
         assert_eq!(line(5 << 20, 10 << 20), "[############.............] 50 %, 5 MiB");
         assert_eq!(line(30 << 20, 10 << 20), "[########################.] 99 %, 30 MiB");

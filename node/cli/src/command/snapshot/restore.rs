@@ -1,4 +1,4 @@
-//! `holdline snapshot restore`: makes the data folder of a node of a new cluster.
+//! `holdline snapshot restore`: creates the data directory of one node of a new cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,7 +18,7 @@ use super::{BackupCommandError, bad, open};
 use crate::CliError;
 use crate::output::Console;
 
-/// What opens the secrets of the configuration in a backup.
+/// How to decrypt the secrets in the backed-up configuration.
 pub(super) enum SavedSecrets {
     SameKey,
     OldKey(ConfigSeal),
@@ -47,7 +47,7 @@ impl SavedSecrets {
         };
         let text = opened.map_err(|cause| {
             BackupCommandError::Restore(format!(
-                "{cause}: name that with --old-cluster-key-file, or go on --without-secrets"
+                "{cause}: pass the old cluster key with --old-cluster-key-file, or restore --without-secrets"
             ))
         })?;
         Ok(ConfigVersion { text: seal.seal(&text), ..saved.clone() })
@@ -63,13 +63,13 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = Config::load(config)?;
-    // Every byte is checked before the data folder is touched.
+    // Verify the whole file before touching the data directory.
     let mut reader = open(file)?;
     reader.unlock(Some(key)).map_err(|cause| bad(file, cause))?;
     let contents = read_through(&mut reader).map_err(|cause| bad(file, cause))?;
     let header = reader.header().clone();
     if header.group != GROUP {
-        let cause = format!("the backup is of group {}", header.group);
+        let cause = format!("the backup belongs to Raft group {}", header.group);
         return Err(BackupCommandError::Restore(cause).into());
     }
     let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
@@ -85,19 +85,19 @@ pub(super) fn run(
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
     let Restored { calls_ended, slots_reassigned, index } = restored;
     output.line(&format!(
-        "{} holds the state of cluster {} as of {}: {records} records, {calls_ended} calls ended, \
-         {slots_reassigned} slots dealt out anew",
+        "restored {} from the backup of cluster {} taken at {}: {records} records, \
+         {calls_ended} calls ended, {slots_reassigned} slots reassigned",
         config.node.data_dir.display(),
         header.facts.cluster,
         time::format(header.facts.at),
     ))?;
     output.line(&format!(
-        "new CDR ids are of generation {}. If an earlier restore has used that, ids would come twice: \
-         empty the folder and restore with a later --generation",
+        "New CDR IDs have generation {}. If an earlier restore used this generation, IDs \
+         would be duplicated: empty the directory and restore with a higher --generation.",
         generation_of(index),
     ))?;
     output.line(&format!(
-        "restore all {} members of cluster {} from this file before any of them is started",
+        "Restore all {} members of cluster {} from this file before starting any of them.",
         config.cluster.members.len(),
         config.cluster.name,
     ))?;
