@@ -19,11 +19,11 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args as ClapArgs, Parser, Subcommand, ValueEnum};
 
 pub(super) use cdr::{
-    CdrArgs, CdrExportArgs, CdrListArgs, ExportFormat, KeyArgs, RetentionCommand, SinkCommand,
+    CdrCommand, CdrExportArgs, CdrListArgs, ExportFormat, KeyArgs, RetentionCommand, SinkCommand,
     SnapshotCommand,
 };
 pub(super) use common::{PageArgs, PeriodArgs};
-pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ThingArgs, ThingCommand};
+pub(super) use config::{ApplyArgs, ConfigCommand, SectionCommand, ResourceArgs, ResourceCommand};
 pub(super) use deck::{DeckFileArgs, LookupArgs, RateDeckCommand};
 pub(super) use help::command;
 pub(super) use user::{PasswordArgs, RegistrationCommand, UserAddArgs, UserCommand};
@@ -54,7 +54,7 @@ pub(super) struct ClusterTarget {
     #[arg(long, value_name = "FILE", env = "HOLDLINE_TOKEN_FILE", value_parser = credentials::read, global = true)]
     pub(super) token_file: Option<TokenFile>,
     /// Always rejected, because other users could read the token in the process list
-    #[arg(long, hide = true, value_parser = credentials::refuse, global = true)]
+    #[arg(long, hide = true, value_parser = credentials::reject, global = true)]
     token: Option<String>,
     #[command(flatten)]
     pub(super) trust: access::TrustArgs,
@@ -93,7 +93,7 @@ pub(super) enum CliCommand {
     Monitor,
     /// List, acknowledge and silence alarms
     #[command(subcommand)]
-    Alarm(alarm::AlarmArgs),
+    Alarm(alarm::AlarmCommand),
     /// Check every node and its host for common problems
     ///
     /// Exits with code 5 if a problem is found.
@@ -105,12 +105,12 @@ pub(super) enum CliCommand {
     /// List, inspect, trace and hang up calls
     Call {
         #[command(subcommand)]
-        command: CallArgs,
+        command: CallCommand,
     },
     /// List, export and purge call detail records (CDRs)
     Cdr {
         #[command(subcommand)]
-        command: CdrArgs,
+        command: CdrCommand,
     },
     /// Show call statistics: ASR, NER, ACD, PDD and failure codes
     ///
@@ -225,7 +225,7 @@ pub(super) enum CliCommand {
         command: CaCommand,
     },
     #[command(flatten)]
-    Access(access::AccessArgs),
+    Access(access::AccessCommand),
     /// Write a diagnostic report that contains no personal data
     SupportBundle {
         /// File to write
@@ -415,7 +415,7 @@ pub(super) struct DevArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum CallArgs {
+pub(super) enum CallCommand {
     /// List calls, by default the active ones
     List(CallListArgs),
     /// Show a call's legs, route and owners
@@ -461,11 +461,11 @@ pub(super) enum LimitCommand {
         /// Limits file in TOML, or in JSON if its name ends in .json
         file: PathBuf,
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
     /// Manage concurrent call limits
     #[command(subcommand)]
-    Concurrent(ThingCommand),
+    Concurrent(ResourceCommand),
     /// Refill token buckets
     Reset {
         /// Class (including its children) or per-key limit to refill. Defaults to all
@@ -526,7 +526,7 @@ pub(super) enum TrunkCommand {
         name: String,
     },
     #[command(flatten)]
-    Change(ThingCommand),
+    Change(ResourceCommand),
 }
 
 #[derive(Debug, Subcommand)]

@@ -25,12 +25,12 @@ pub(super) struct AdminClient {
     credentials: AdminCredentials,
     stale: bool,
     /// Total time allowed for a request that has no body.
-    patience: Duration,
+    timeout: Duration,
 }
 
 /// An HTTP response with its complete body.
 #[derive(Debug)]
-pub(super) struct HttpAnswer {
+pub(super) struct ApiResponse {
     pub(super) status: StatusCode,
     pub(super) body: String,
     url: String,
@@ -57,14 +57,14 @@ pub enum ClientError {
     #[error("{0}")]
     Credentials(#[from] CredentialsError),
     /// A node responded with an error (RFC 9457).
-    #[error("{}", in_words(.0))]
-    Refused(Problem),
+    #[error("{}", format_problem(.0))]
+    Rejected(Problem),
     /// The response is not a valid admin API response.
     #[error(
         "unexpected response from {url} ({detail}); check that it is a Holdline node of the \
          same version as this binary"
     )]
-    Foreign {
+    Unexpected {
         url: String,
         detail: String,
     },
@@ -72,7 +72,7 @@ pub enum ClientError {
 
 /// Formats a problem for the terminal. A multi-line detail, such as a list of errors, gets its own
 /// lines.
-fn in_words(Problem { title, detail, next_step, .. }: &Problem) -> String {
+fn format_problem(Problem { title, detail, next_step, .. }: &Problem) -> String {
     let next_step = next_step.replace("consistency=stale", "--stale");
     match detail.contains('\n') {
         true => format!("{title}:\n{detail}\n{next_step}"),
@@ -82,12 +82,12 @@ fn in_words(Problem { title, detail, next_step, .. }: &Problem) -> String {
 
 impl ClientError {
     pub(super) const fn is_not_found(&self) -> bool {
-        matches!(self, Self::Refused(problem) if problem.status == 404)
+        matches!(self, Self::Rejected(problem) if problem.status == 404)
     }
 
     /// Returns whether CDRs after the requested cursor no longer exist.
     pub(super) fn is_of_missed_records(&self) -> bool {
-        matches!(self, Self::Refused(problem) if problem.is_of_missed_records())
+        matches!(self, Self::Rejected(problem) if problem.is_of_missed_records())
     }
 }
 
@@ -108,61 +108,61 @@ impl AdminClient {
             // Connections are not reused. A node closes a connection whose request it did not read
             // to the end, and the next request could be lost with it.
             .max_idle_connections(0)
-            .timeout_connect(Some(CONNECT))
-            .timeout_global(Some(WHOLE))
+            .timeout_connect(Some(CONNECT_TIMEOUT))
+            .timeout_global(Some(REQUEST_TIMEOUT))
             .proxy(None);
         let running = RunningNode::all();
-        let urls = if context.urls.is_empty() { found(&running)? } else { context.urls.clone() };
+        let urls = if context.urls.is_empty() { local_urls(&running)? } else { context.urls.clone() };
         Ok(Self {
             agent: config.build().into(),
             urls,
             credentials: AdminCredentials::of(context, running)?,
             stale: target.stale,
-            patience: WHOLE,
+            timeout: REQUEST_TIMEOUT,
         })
     }
 
     /// Sets the timeout of requests that have no body.
-    pub(super) fn within(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     pub(super) fn get(
         &self,
         path: &str,
         query: &[(&str, Option<String>)],
-    ) -> Result<HttpAnswer, ClientError> {
+    ) -> Result<ApiResponse, ClientError> {
         self.request(&Method::GET, &format!("{path}{}", query_string(query)))
     }
 
     /// Returns each URL with a client that uses only that URL.
-    pub(super) fn each(&self) -> impl Iterator<Item = (String, Self)> {
+    pub(super) fn per_node(&self) -> impl Iterator<Item = (String, Self)> {
         self.urls.iter().map(|url| (url.clone(), Self { urls: vec![url.clone()], ..self.clone() }))
     }
 
     /// Sends a GET to all nodes in parallel. Returns the successful responses in URL order, and an
     /// error message for each other node.
-    pub(super) fn ask_all(&self, path: &str) -> (Vec<HttpAnswer>, Vec<String>) {
-        let ask = |url: &str| {
-            let answer = self.ask(&Method::GET, url, path, None);
-            let answer = answer.map_err(|error| error.to_string());
-            answer.and_then(|answer| answer.checked().map_err(|it| it.refusal().to_string()))
+    pub(super) fn get_all(&self, path: &str) -> (Vec<ApiResponse>, Vec<String>) {
+        let send_to = |url: &str| {
+            let response = self.send_to(&Method::GET, url, path, None);
+            let response = response.map_err(|error| error.to_string());
+            response.and_then(|response| response.checked().map_err(|it| it.into_error().to_string()))
         };
         let all = thread::scope(|scope| {
-            let asked: Vec<_> = self.urls.iter().map(|url| scope.spawn(|| ask(url))).collect();
-            let answers = asked.into_iter().map(|asked| asked.join());
-            answers
-                .map(|answer| answer.unwrap_or_else(|_| Err("the request thread panicked".to_owned())))
+            let request: Vec<_> = self.urls.iter().map(|url| scope.spawn(|| send_to(url))).collect();
+            let responses = request.into_iter().map(|request| request.join());
+            responses
+                .map(|response| response.unwrap_or_else(|_| Err("the request thread panicked".to_owned())))
                 .collect::<Vec<_>>()
         });
-        let (mut answers, mut silent) = (Vec::new(), Vec::new());
-        for (url, answer) in self.urls.iter().zip(all) {
-            match answer {
-                Ok(answer) => answers.push(answer),
-                Err(error) => silent.push(format!("{url}: {error}")),
+        let (mut responses, mut failures) = (Vec::new(), Vec::new());
+        for (url, response) in self.urls.iter().zip(all) {
+            match response {
+                Ok(response) => responses.push(response),
+                Err(error) => failures.push(format!("{url}: {error}")),
             }
         }
-        (answers, silent)
+        (responses, failures)
     }
 
     /// Opens a stream of lines. The first `skip` URLs are tried last.
@@ -171,59 +171,59 @@ impl AdminClient {
         path: &str,
         query: &[(&str, Option<String>)],
         skip: u32,
-    ) -> Result<StreamedAnswer, ClientError> {
+    ) -> Result<ResponseStream, ClientError> {
         let path = format!("{path}{}", query_string(query));
         let skip = usize::try_from(skip).unwrap_or(0) % self.urls.len().max(1);
         let (later, first) = self.urls.split_at(skip);
-        first_answer(first.iter().chain(later), |url| {
-            Ok(self.open(url, &path, STREAM)?.map(|response| {
+        first_response(first.iter().chain(later), |url| {
+            Ok(self.open(url, &path, STREAM_TIMEOUT)?.map(|response| {
                 let (head, body) = response.into_parts();
                 let lines = BufReader::new(body.into_reader());
-                StreamedAnswer { headers: head.headers, lines, url: url.to_owned() }
+                ResponseStream { headers: head.headers, lines, url: url.to_owned() }
             }))
         })
     }
 
     /// Opens a download that may take hours.
     pub(super) fn download(&self, path: &str) -> Result<BodyReader<'static>, ClientError> {
-        let response = first_answer(&self.urls, |url| self.open(url, path, DOWNLOAD))?;
+        let response = first_response(&self.urls, |url| self.open(url, path, DOWNLOAD_TIMEOUT))?;
         Ok(response.into_body().into_reader())
     }
 
-    pub(super) fn put(&self, path: &str, body: &str) -> Result<HttpAnswer, ClientError> {
+    pub(super) fn put(&self, path: &str, body: &str) -> Result<ApiResponse, ClientError> {
         self.send(&Method::PUT, path, Some(body))
     }
 
     /// Uploads a CSV file with PUT, which may take minutes.
-    pub(super) fn upload(&self, path: &str, file: &[u8]) -> Result<HttpAnswer, ClientError> {
-        first_answer(&self.urls, |url| {
+    pub(super) fn upload(&self, path: &str, file: &[u8]) -> Result<ApiResponse, ClientError> {
+        first_response(&self.urls, |url| {
             // Lets the node reject the request before the file is sent.
             let request = self.head(&Method::PUT, url, path).header("expect", "100-continue");
             let request = request.header("content-type", "text/csv").body(file)?;
-            let request = self.agent.configure_request(request).timeout_global(Some(UPLOAD));
+            let request = self.agent.configure_request(request).timeout_global(Some(UPLOAD_TIMEOUT));
             Ok(read(url, self.agent.run(request.build())?)?.checked())
         })
     }
 
-    pub(super) fn patch(&self, path: &str, body: &str) -> Result<HttpAnswer, ClientError> {
+    pub(super) fn patch(&self, path: &str, body: &str) -> Result<ApiResponse, ClientError> {
         self.send(&Method::PATCH, path, Some(body))
     }
 
-    pub(super) fn post_body(&self, path: &str, body: &str) -> Result<HttpAnswer, ClientError> {
+    pub(super) fn post_body(&self, path: &str, body: &str) -> Result<ApiResponse, ClientError> {
         self.send(&Method::POST, path, Some(body))
     }
 
-    pub(super) fn post(&self, path: &str) -> Result<HttpAnswer, ClientError> {
+    pub(super) fn post(&self, path: &str) -> Result<ApiResponse, ClientError> {
         self.request(&Method::POST, path)
     }
 
-    pub(super) fn delete(&self, path: &str) -> Result<HttpAnswer, ClientError> {
+    pub(super) fn delete(&self, path: &str) -> Result<ApiResponse, ClientError> {
         self.request(&Method::DELETE, path)
     }
 
     /// Sends a request without a body. Requests are idempotent, so it is safe to try the next node
     /// when one does not respond.
-    fn request(&self, method: &Method, path: &str) -> Result<HttpAnswer, ClientError> {
+    fn request(&self, method: &Method, path: &str) -> Result<ApiResponse, ClientError> {
         self.send(method, path, None)
     }
 
@@ -232,22 +232,22 @@ impl AdminClient {
         method: &Method,
         path: &str,
         body: Option<&str>,
-    ) -> Result<HttpAnswer, ClientError> {
-        first_answer(&self.urls, |url| Ok(self.ask(method, url, path, body)?.checked()))
+    ) -> Result<ApiResponse, ClientError> {
+        first_response(&self.urls, |url| Ok(self.send_to(method, url, path, body)?.checked()))
     }
 
-    fn ask(
+    fn send_to(
         &self,
         method: &Method,
         url: &str,
         path: &str,
         body: Option<&str>,
-    ) -> Result<HttpAnswer, ureq::Error> {
+    ) -> Result<ApiResponse, ureq::Error> {
         let request = self.head(method, url, path);
         let response = match body {
             None => {
                 let request = self.agent.configure_request(request.body(())?);
-                self.agent.run(request.timeout_global(Some(self.patience)).build())
+                self.agent.run(request.timeout_global(Some(self.timeout)).build())
             }
             Some(body) => {
                 let request = request.header("content-type", "application/json");
@@ -258,10 +258,10 @@ impl AdminClient {
     }
 
     /// Sends a GET and leaves the body unread. `timeout` includes the time to read it.
-    fn open(&self, url: &str, path: &str, whole: Duration) -> Asked<Response<Body>> {
+    fn open(&self, url: &str, path: &str, timeout: Duration) -> NodeResult<Response<Body>> {
         let request = self.head(&Method::GET, url, path).body(())?;
         let request = self.agent.configure_request(request);
-        let response = self.agent.run(request.timeout_global(Some(whole)).build())?;
+        let response = self.agent.run(request.timeout_global(Some(timeout)).build())?;
         Ok(if response.status().is_success() { Ok(response) } else { Err(read(url, response)?) })
     }
 
@@ -285,31 +285,31 @@ impl AdminClient {
 }
 
 /// The result of a request to one node: a transport error, an error response, or a value.
-type Asked<T> = Result<Result<T, HttpAnswer>, ureq::Error>;
+type NodeResult<T> = Result<Result<T, ApiResponse>, ureq::Error>;
 
-fn first_answer<'a, T>(
+fn first_response<'a, T>(
     urls: impl IntoIterator<Item = &'a String>,
-    ask: impl Fn(&str) -> Asked<T>,
+    send_to: impl Fn(&str) -> NodeResult<T>,
 ) -> Result<T, ClientError> {
     let (mut tried, mut unavailable) = (Vec::new(), None);
     for url in urls {
-        match ask(url) {
+        match send_to(url) {
             Ok(Ok(wanted)) => return Ok(wanted),
             // Another node may be able to serve it.
-            Ok(Err(answer)) if answer.status == StatusCode::SERVICE_UNAVAILABLE => {
-                unavailable.get_or_insert(answer);
+            Ok(Err(response)) if response.status == StatusCode::SERVICE_UNAVAILABLE => {
+                unavailable.get_or_insert(response);
             }
-            Ok(Err(answer)) => return Err(answer.refusal()),
+            Ok(Err(response)) => return Err(response.into_error()),
             Err(error) => tried.push(format!("{url}: {error}")),
         }
     }
-    Err(unavailable.map_or(ClientError::Unreachable { tried }, HttpAnswer::refusal))
+    Err(unavailable.map_or(ClientError::Unreachable { tried }, ApiResponse::into_error))
 }
 
 fn advice(tried: &[String]) -> &'static str {
-    if tried.iter().any(|why| why.contains("not valid for name")) {
+    if tried.iter().any(|error| error.contains("not valid for name")) {
         "connect by a name that is in the certificate, or add this name to the node's admin.tls_names"
-    } else if tried.iter().any(|why| why.contains("invalid peer certificate")) {
+    } else if tried.iter().any(|error| error.contains("invalid peer certificate")) {
         "pass the CA certificate with --ca-file: it is admin-ca.pem in a node's data \
          directory, and changes when the cluster key is rotated"
     } else {
@@ -318,7 +318,7 @@ fn advice(tried: &[String]) -> &'static str {
 }
 
 /// Returns the URLs of the nodes on this host, or the default URL if there are none.
-fn found(running: &[RunningNode]) -> Result<Vec<String>, ClientError> {
+fn local_urls(running: &[RunningNode]) -> Result<Vec<String>, ClientError> {
     let mut clusters: Vec<_> = running.iter().filter_map(RunningNode::cluster).collect();
     clusters.sort_unstable();
     clusters.dedup();
@@ -330,51 +330,51 @@ fn found(running: &[RunningNode]) -> Result<Vec<String>, ClientError> {
     Ok(if urls.is_empty() { vec![DEFAULT_URL.to_owned()] } else { urls })
 }
 
-fn read(url: &str, mut response: Response<Body>) -> Result<HttpAnswer, ureq::Error> {
+fn read(url: &str, mut response: Response<Body>) -> Result<ApiResponse, ureq::Error> {
     let body = response.body_mut().with_config().limit(MAX_BODY).read_to_string()?;
-    Ok(HttpAnswer { status: response.status(), body, url: url.to_owned() })
+    Ok(ApiResponse { status: response.status(), body, url: url.to_owned() })
 }
 
 /// A response that is read line by line. Reading fails when the stream times out.
-pub(super) struct StreamedAnswer {
+pub(super) struct ResponseStream {
     pub(super) headers: ureq::http::HeaderMap,
     lines: BufReader<BodyReader<'static>>,
     url: String,
 }
 
-impl StreamedAnswer {
+impl ResponseStream {
     pub(super) fn read_until(&mut self, end: u8, line: &mut Vec<u8>) -> io::Result<usize> {
         self.lines.read_until(end, line)
     }
 
-    pub(super) fn foreign(&self, detail: &str) -> ClientError {
-        ClientError::Foreign { url: self.url.clone(), detail: detail.to_owned() }
+    pub(super) fn unexpected(&self, detail: &str) -> ClientError {
+        ClientError::Unexpected { url: self.url.clone(), detail: detail.to_owned() }
     }
 
-    pub(super) fn broke_off(&self) -> ClientError {
+    pub(super) fn interrupted(&self) -> ClientError {
         ClientError::Unreachable { tried: vec![format!("{}: the response was interrupted", self.url)] }
     }
 }
 
-impl HttpAnswer {
+impl ApiResponse {
     /// Parses the body as JSON.
     pub(super) fn read<T: DeserializeOwned>(&self) -> Result<T, ClientError> {
-        serde_json::from_str(&self.body).map_err(|error| self.foreign(&error.to_string()))
+        serde_json::from_str(&self.body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
     fn checked(self) -> Result<Self, Self> {
         if self.status.is_success() { Ok(self) } else { Err(self) }
     }
 
-    fn refusal(self) -> ClientError {
+    fn into_error(self) -> ClientError {
         match serde_json::from_str(&self.body) {
-            Ok(problem) => ClientError::Refused(problem),
-            Err(_) => self.foreign(&format!("status {}", self.status)),
+            Ok(problem) => ClientError::Rejected(problem),
+            Err(_) => self.unexpected(&format!("status {}", self.status)),
         }
     }
 
-    fn foreign(&self, detail: &str) -> ClientError {
-        ClientError::Foreign { url: self.url.clone(), detail: detail.to_owned() }
+    fn unexpected(&self, detail: &str) -> ClientError {
+        ClientError::Unexpected { url: self.url.clone(), detail: detail.to_owned() }
     }
 }
 
@@ -394,17 +394,17 @@ pub(super) fn encoded(text: &str) -> String {
 /// The default address of a node's admin API.
 const DEFAULT_URL: &str = "http://127.0.0.1:8060";
 
-const CONNECT: Duration = Duration::from_secs(2);
-const WHOLE: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Total time allowed for a streamed response.
-const STREAM: Duration = Duration::from_secs(120);
+const STREAM_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Total time allowed for uploading and activating a rate deck.
-const UPLOAD: Duration = Duration::from_secs(30 * 60);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Total time allowed for downloading a backup.
-const DOWNLOAD: Duration = Duration::from_secs(24 * 3_600);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 
 /// Maximum size of a buffered response body, in bytes.
 const MAX_BODY: u64 = 64 << 20;

@@ -36,7 +36,7 @@ pub(super) fn read(path: &str) -> Result<TokenFile, String> {
 }
 
 /// Value parser of `--token`: always fails.
-pub(super) fn refuse(_: &str) -> Result<String, &'static str> {
+pub(super) fn reject(_: &str) -> Result<String, &'static str> {
     Err(
         "other users could read the token in the process list: use --token-file or HOLDLINE_TOKEN",
     )
@@ -66,7 +66,7 @@ pub enum CredentialsError {
     /// The URL uses plain HTTP to another host.
     #[error("{0}: the token would be sent over the network in plaintext; use https:// (see \
      docs/how-to/remote-api-access.md)")]
-    InClear(String),
+    Plaintext(String),
 }
 
 impl CredentialsError {
@@ -100,9 +100,9 @@ impl ClusterContext {
             self.ca = Some(pem);
         }
         if trust.client_cert.is_some() {
-            let whole = |path: &Option<PathBuf>| std::path::absolute(path.as_ref()?).ok();
+            let absolute = |path: &Option<PathBuf>| std::path::absolute(path.as_ref()?).ok();
             (self.client_cert, self.client_key) =
-                (whole(&trust.client_cert), whole(&trust.client_key));
+                (absolute(&trust.client_cert), absolute(&trust.client_key));
             self.token = None;
         }
         let set = || std::env::var("HOLDLINE_TOKEN").ok().map(TokenFile);
@@ -113,9 +113,9 @@ impl ClusterContext {
     /// Returns the TLS configuration: trusted CAs and client certificate.
     pub(super) fn tls(&self) -> Result<TlsConfig, CredentialsError> {
         let roots = self.ca.as_deref().map_or(RootCerts::WebPki, |pem| certificates(pem).into());
-        let shown = self.client_cert.as_deref();
-        let shown = shown.map(|path| client_cert(path, self.client_key.as_deref().unwrap_or(path)));
-        Ok(TlsConfig::builder().root_certs(roots).client_cert(shown.transpose()?).build())
+        let identity = self.client_cert.as_deref();
+        let identity = identity.map(|path| client_cert(path, self.client_key.as_deref().unwrap_or(path)));
+        Ok(TlsConfig::builder().root_certs(roots).client_cert(identity.transpose()?).build())
     }
 }
 
@@ -133,9 +133,9 @@ impl AdminCredentials {
         mut running: Vec<RunningNode>,
     ) -> Result<Self, CredentialsError> {
         let is_exposed =
-            |url: &&String| leaves_in_clear(url) && !running.iter().any(|node| node.is_at(url));
+            |url: &&String| is_remote_plaintext(url) && !running.iter().any(|node| node.is_at(url));
         if let Some(url) = context.urls.iter().find(is_exposed) {
-            return Err(CredentialsError::InClear(url.clone()));
+            return Err(CredentialsError::Plaintext(url.clone()));
         }
         if context.client_cert.is_some() {
             running.clear();
@@ -154,7 +154,7 @@ fn urls(target: &ClusterTarget) -> Vec<String> {
     target.url.iter().map(|url| url.trim_end_matches('/').to_owned()).collect()
 }
 
-fn leaves_in_clear(url: &str) -> bool {
+fn is_remote_plaintext(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else { return false };
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());

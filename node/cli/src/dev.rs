@@ -19,7 +19,7 @@ pub(super) use error::DevError;
 use plan::DevPlan;
 
 pub(super) fn run(args: &DevArgs, output: &mut Console) -> Result<(), CliError> {
-    let (dir, temporary) = folder(args.dir.as_deref())?;
+    let (dir, temporary) = work_dir(args.dir.as_deref())?;
     let plan = DevPlan::new(dir, args.nodes, args.carrier.clone(), key)?;
     plan.check_ports()?;
     if plan.initial_config_path().exists() {
@@ -47,13 +47,13 @@ async fn supervise(plan: &DevPlan, output: &mut Console) -> Result<(), CliError>
     let mut hangup = signal(SignalKind::hangup()).map_err(DevError::Runtime)?;
     let mut children = ChildNodes::start(plan)?;
     let up = tokio::select! {
-        up = children.ready(READY) => up.map(|()| true),
+        up = children.ready(READY_TIMEOUT) => up.map(|()| true),
         _ = int.recv() => Ok(false),
         _ = term.recv() => Ok(false),
         _ = hangup.recv() => Ok(false),
     };
     if let Ok(true) = up {
-        introduce(plan, &children, output)?;
+        print_summary(plan, &children, output)?;
         tokio::select! {
             _ = int.recv() => {}
             _ = term.recv() => {}
@@ -61,12 +61,12 @@ async fn supervise(plan: &DevPlan, output: &mut Console) -> Result<(), CliError>
         }
         output.line("Stopping.")?;
     }
-    children.end(END).await;
+    children.stop(STOP_TIMEOUT).await;
     Ok(up.map(|_| ())?)
 }
 
 /// Prints the addresses of the nodes and some commands to try.
-fn introduce(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Result<(), CliError> {
+fn print_summary(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Result<(), CliError> {
     output.line("Holdline is running. Press Ctrl-C to stop it.")?;
     output.line("")?;
     let row = |(node, pid): (&plan::DevNode, u32)| {
@@ -103,7 +103,7 @@ fn introduce(plan: &DevPlan, children: &ChildNodes, output: &mut Console) -> Res
 }
 
 /// Creates the working directory. Returns its path and whether it is temporary.
-fn folder(wanted: Option<&Path>) -> Result<(PathBuf, bool), DevError> {
+fn work_dir(wanted: Option<&Path>) -> Result<(PathBuf, bool), DevError> {
     match wanted {
         Some(dir) => {
             std::fs::create_dir_all(dir).map_err(|source| DevError::file(dir, source))?;
@@ -127,7 +127,7 @@ fn key() -> Result<String, DevError> {
 }
 
 /// Time allowed for all nodes to become ready.
-const READY: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Time allowed for a node to shut down before it is killed.
-const END: Duration = Duration::from_secs(12);
+const STOP_TIMEOUT: Duration = Duration::from_secs(12);

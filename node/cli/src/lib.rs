@@ -64,8 +64,8 @@ pub fn main(runner: &dyn NodeRunner) -> ExitCode {
 }
 
 /// Asks the user to confirm a destructive action, unless `--yes` was given.
-fn confirmed(target: &ClusterTarget, output: &mut Console, question: &str) -> Result<(), CliError> {
-    if target.yes || output.confirms(question)? { Ok(()) } else { Err(CliError::Declined) }
+fn require_confirmation(target: &ClusterTarget, output: &mut Console, question: &str) -> Result<(), CliError> {
+    if target.yes || output.confirm(question)? { Ok(()) } else { Err(CliError::Declined) }
 }
 
 /// A failed command.
@@ -99,10 +99,10 @@ pub enum CliError {
         error: holdline_deck::ImportError,
     },
     /// The input of a simulation is unreadable or invalid.
-    #[error("{what}: {error} (see docs/how-to/set-limits.md)")]
+    #[error("{input}: {error} (see docs/how-to/set-limits.md)")]
     Simulation {
         /// The file or option that supplied the input.
-        what: String,
+        input: String,
         error: String,
     },
     /// An argument is not an address of record.
@@ -145,11 +145,11 @@ pub enum CliError {
     #[error("{0}")]
     Credentials(#[from] credentials::CredentialsError),
     /// A copy of the audit log failed verification.
-    #[error("{copy}: {fault}; compare it with another node's audit log or with an earlier export")]
+    #[error("{copy}: {error}; compare it with another node's audit log or with an earlier export")]
     Audit {
         /// The node's URL or the file's path.
         copy: String,
-        fault: command::access::ChainFault,
+        error: command::access::ChainError,
     },
     /// Sending to the syslog server failed.
     #[error("cannot send to the syslog server: {error}; fix the problem, then resume with --after {after}")]
@@ -195,11 +195,11 @@ pub enum CliError {
     #[error("monitor needs a terminal; in a script, use: holdline stats --watch")]
     NoTerminal,
     /// `--watch` was used with a command that is not read-only.
-    #[error("--watch works only with read-only commands: {}", repeat::LOOKING.join(", "))]
+    #[error("--watch works only with read-only commands: {}", repeat::READ_ONLY.join(", "))]
     NotWatchable,
     /// `--wait` timed out.
     #[error("timed out after {seconds} s: {missing}; nothing was cancelled, see: holdline status")]
-    Waited {
+    WaitTimeout {
         seconds: u64,
         /// The condition that was still unmet.
         missing: String,
@@ -228,16 +228,16 @@ impl CliError {
             | Self::NotWatchable
             | Self::NoTerminal
             | Self::Line { .. } => USAGE,
-            Self::Waited { .. } => WAITED,
+            Self::WaitTimeout { .. } => WAIT_TIMEOUT,
             Self::Client(ClientError::Unreachable { .. }) => UNREACHABLE,
             Self::Client(error) if error.is_not_found() => NOT_FOUND,
-            Self::Client(ClientError::Refused(problem))
+            Self::Client(ClientError::Rejected(problem))
                 if problem.kind.ends_with(":invalid-config") =>
             {
                 USAGE
             }
             Self::UnknownConfigVersion(_) | Self::NoAlarm(_) | Self::NoTrace { .. } => NOT_FOUND,
-            Self::Client(error) if error.is_of_missed_records() => MISSED,
+            Self::Client(error) if error.is_of_missed_records() => CDRS_MISSING,
             Self::Snapshot(
                 command::snapshot::BackupCommandError::NoKey
                 | command::snapshot::BackupCommandError::Key { .. }
@@ -264,9 +264,9 @@ const FAILED: u8 = 1;
 const USAGE: u8 = 2;
 const UNREACHABLE: u8 = 3;
 const NOT_FOUND: u8 = 4;
-const RED: u8 = 5;
-const MISSED: u8 = 6;
-const WAITED: u8 = 7;
+const UNHEALTHY: u8 = 5;
+const CDRS_MISSING: u8 = 6;
+const WAIT_TIMEOUT: u8 = 7;
 
 /// The exit codes, as listed in `--help` and in the reference.
 const EXIT_CODES: [(u8, &str); 8] = [
@@ -275,7 +275,7 @@ const EXIT_CODES: [(u8, &str); 8] = [
     (USAGE, "The command line or an input file is invalid"),
     (UNREACHABLE, "No node is reachable"),
     (NOT_FOUND, "The requested resource does not exist"),
-    (RED, "`status` is red, or `doctor`, `selftest` or `stats compare` found a problem"),
-    (MISSED, "CDRs after the cursor were purged, or lost in a restore"),
-    (WAITED, "`--wait` timed out"),
+    (UNHEALTHY, "`status` is red, or `doctor`, `selftest` or `stats compare` found a problem"),
+    (CDRS_MISSING, "CDRs after the cursor were purged, or lost in a restore"),
+    (WAIT_TIMEOUT, "`--wait` timed out"),
 ];

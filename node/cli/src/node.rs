@@ -55,10 +55,10 @@ pub(super) fn run(
         Some(seed) => Config::load_joining(path, seed)?,
         None => Config::load(path)?,
     };
-    prepared(config, runner).map_err(CliError::Node)
+    run_configured(config, runner).map_err(CliError::Node)
 }
 
-fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError> {
+fn run_configured(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError> {
     telemetry::init_log(&config)?;
     panic_hook::install();
     let metrics = telemetry::install_metrics()?;
@@ -81,7 +81,7 @@ fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError>
         let ended = CancellationToken::new();
         let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
         tasks.spawn(stop_on_signal(signals, stop.clone(), ended.clone()));
-        tasks.spawn(live_on(signal(SignalKind::hangup())?, ended.clone()));
+        tasks.spawn(ignore_sighup(signal(SignalKind::hangup())?, ended.clone()));
         tasks.spawn(telemetry::upkeep(metrics.clone(), stop.clone()));
         let clock = Clock::start();
         let (all, end) = (tasks.clone(), stop.clone());
@@ -89,7 +89,7 @@ fn prepared(mut config: Config, runner: &dyn NodeRunner) -> Result<(), RunError>
         end.cancel();
         ended.cancel();
         all.close();
-        if tokio::time::timeout(END, all.wait()).await.is_err() {
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, all.wait()).await.is_err() {
             tracing::warn!(
                 event = "node.tasks_abandoned",
                 tasks = all.len(),
@@ -135,7 +135,7 @@ async fn stop_on_signal(
 
 /// Ignores SIGHUP, which would otherwise kill the node when an operator expects a reload or closes
 /// the terminal.
-async fn live_on(mut hangup: Signal, ended: CancellationToken) {
+async fn ignore_sighup(mut hangup: Signal, ended: CancellationToken) {
     loop {
         tokio::select! {
             _ = hangup.recv() => tracing::info!(
@@ -164,4 +164,4 @@ fn chain(error: &dyn std::error::Error) -> String {
 }
 
 /// Time allowed for tasks to stop at shutdown.
-const END: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,55 +8,55 @@ use comfy_table::{CellAlignment, ContentArrangement, Table, presets};
 pub struct Console {
     out: Box<dyn Write + Send>,
     err: Box<dyn Write + Send>,
-    terminal: bool,
+    is_terminal: bool,
     /// The source of replies to prompts. `None` if the session is not interactive.
-    answers: Option<Box<dyn BufRead + Send>>,
+    input: Option<Box<dyn BufRead + Send>>,
 }
 
 impl std::fmt::Debug for Console {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Console").field("terminal", &self.terminal).finish_non_exhaustive()
+        f.debug_struct("Console").field("terminal", &self.is_terminal).finish_non_exhaustive()
     }
 }
 
 impl Console {
     /// Returns whether the user can be prompted.
-    pub(crate) const fn asks(&self) -> bool {
-        self.answers.is_some()
+    pub(crate) const fn is_interactive(&self) -> bool {
+        self.input.is_some()
     }
 
     /// Returns a console on the process's standard streams.
     #[must_use]
     pub fn standard() -> Self {
-        let terminal = io::stdout().is_terminal();
-        let asks = io::stdin().is_terminal() && io::stderr().is_terminal();
-        let answers = asks.then(|| Box::new(BufReader::new(io::stdin())) as Box<_>);
-        Self { out: Box::new(io::stdout()), err: Box::new(io::stderr()), terminal, answers }
+        let is_terminal = io::stdout().is_terminal();
+        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
+        let input = is_interactive.then(|| Box::new(BufReader::new(io::stdin())) as Box<_>);
+        Self { out: Box::new(io::stdout()), err: Box::new(io::stderr()), is_terminal, input }
     }
 
     /// Returns a non-interactive console that writes to `out` and `err`, without colours.
     #[must_use]
     pub fn plain(out: Box<dyn Write + Send>, err: Box<dyn Write + Send>) -> Self {
-        Self { out, err, terminal: false, answers: None }
+        Self { out, err, is_terminal: false, input: None }
     }
 
     /// Makes the console interactive, reading replies to prompts from `input`.
     #[must_use]
-    pub fn answered(self, answers: Box<dyn BufRead + Send>) -> Self {
-        Self { answers: Some(answers), ..self }
+    pub fn with_input(self, input: Box<dyn BufRead + Send>) -> Self {
+        Self { input: Some(input), ..self }
     }
 
     /// Asks a yes/no question. Without a terminal it returns true, so that scripts are not blocked.
     ///
     /// # Errors
     /// The prompt cannot be written or the reply cannot be read.
-    pub fn confirms(&mut self, question: &str) -> io::Result<bool> {
-        let Some(answers) = &mut self.answers else { return Ok(true) };
+    pub fn confirm(&mut self, question: &str) -> io::Result<bool> {
+        let Some(input) = &mut self.input else { return Ok(true) };
         write!(self.err, "{question} [y/N] ")?;
         self.err.flush()?;
-        let mut answer = String::new();
-        answers.read_line(&mut answer)?;
-        Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
+        let mut reply = String::new();
+        input.read_line(&mut reply)?;
+        Ok(["y", "yes"].contains(&reply.trim().to_lowercase().as_str()))
     }
 
     /// Writes one line to standard output.
@@ -86,7 +86,7 @@ impl Console {
     /// Clears the terminal, or writes an empty line if there is no terminal. Returns false if the
     /// pipe is closed.
     pub(crate) fn new_screen(&mut self) -> io::Result<bool> {
-        let start: &[u8] = if self.terminal { b"\x1b[H\x1b[2J" } else { b"\n" };
+        let start: &[u8] = if self.is_terminal { b"\x1b[H\x1b[2J" } else { b"\n" };
         Ok(self.bytes(start)? && self.flush()?)
     }
 
@@ -122,13 +122,13 @@ impl Console {
 
     /// Colours the word `green`, `yellow` or `red` accordingly, if the output is a terminal.
     #[must_use]
-    pub fn light(&self, word: &str) -> String {
+    pub fn colourize(&self, word: &str) -> String {
         let colour = match word {
             "green" => 32,
             "yellow" => 33,
             _ => 31,
         };
-        if self.terminal { format!("\u{1b}[1;{colour}m{word}\u{1b}[0m") } else { word.to_owned() }
+        if self.is_terminal { format!("\u{1b}[1;{colour}m{word}\u{1b}[0m") } else { word.to_owned() }
     }
 
     /// Writes an informational message to standard error.

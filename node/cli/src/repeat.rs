@@ -19,7 +19,7 @@ pub(crate) struct WaitArgs {
 }
 
 impl WaitArgs {
-    pub(crate) const fn is_asked(self) -> bool {
+    pub(crate) const fn is_set(self) -> bool {
         self.wait.is_some()
     }
 
@@ -36,11 +36,11 @@ impl WaitArgs {
             let missing = match missing() {
                 Ok(None) => return Ok(()),
                 Ok(Some(missing)) => missing,
-                Err(error) if may_pass(&error) => error.to_string(),
+                Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Err(error.into()),
             };
             if began.elapsed().as_secs() >= seconds {
-                return Err(CliError::Waited { seconds, missing });
+                return Err(CliError::WaitTimeout { seconds, missing });
             }
             pause(POLL);
         }
@@ -55,13 +55,13 @@ pub(crate) fn watch(
     mut run: impl FnMut(&mut Console) -> Result<ExitCode, CliError>,
 ) -> Result<ExitCode, CliError> {
     let words = std::iter::successors(line.subcommand(), |(_, line)| line.subcommand());
-    if !words.last().is_some_and(|(word, _)| LOOKING.contains(&word)) {
+    if !words.last().is_some_and(|(word, _)| READ_ONLY.contains(&word)) {
         return Err(CliError::NotWatchable);
     }
     while output.new_screen()? {
         match run(output) {
             Ok(_) => {}
-            Err(CliError::Client(error)) if may_pass(&error) => output.error(&error.to_string()),
+            Err(CliError::Client(error)) if is_transient(&error) => output.error(&error.to_string()),
             Err(error) => return Err(error),
         }
         pause(Duration::from_secs(seconds.max(1)));
@@ -70,9 +70,9 @@ pub(crate) fn watch(
 }
 
 /// Returns whether retrying the request may succeed.
-pub(crate) const fn may_pass(error: &ClientError) -> bool {
+pub(crate) const fn is_transient(error: &ClientError) -> bool {
     matches!(error, ClientError::Unreachable { .. })
-        || matches!(error, ClientError::Refused(problem) if matches!(problem.status, 429 | 503 | 504))
+        || matches!(error, ClientError::Rejected(problem) if matches!(problem.status, 429 | 503 | 504))
 }
 
 #[expect(clippy::disallowed_methods, reason = "CLI commands are synchronous")]
@@ -81,7 +81,7 @@ pub(crate) fn pause(time: Duration) {
 }
 
 /// The last words of the commands that `--watch` may repeat.
-pub(crate) const LOOKING: &[&str] = &[
+pub(crate) const READ_ONLY: &[&str] = &[
     "status",
     "doctor",
     "top",

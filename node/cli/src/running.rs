@@ -31,12 +31,12 @@ impl RunningNode {
     }
 
     fn of(process: &DirEntry) -> Option<Self> {
-        let folder = process.path();
-        let words = fs::read(folder.join("cmdline")).ok()?;
+        let dir = process.path();
+        let words = fs::read(dir.join("cmdline")).ok()?;
         let config = config_in(&String::from_utf8(words).ok()?)?;
         // The working directory of another user's process is unreadable. It is not needed if the
         // path is absolute.
-        let started_in = fs::read_link(folder.join("cwd")).unwrap_or_default();
+        let started_in = fs::read_link(dir.join("cwd")).unwrap_or_default();
         let place = AdminPlace::read(&started_in.join(config))?;
         Some(Self { place, user: process.metadata().ok()?.uid() })
     }
@@ -47,7 +47,7 @@ impl RunningNode {
 
     /// Returns the URL of the node's admin API.
     pub(super) fn url(&self) -> String {
-        format!("http://{}", reached(self.place.listen))
+        format!("http://{}", connect_address(self.place.listen))
     }
 
     /// Returns whether `url` refers to this node's admin API.
@@ -55,8 +55,8 @@ impl RunningNode {
         let Ok(uri) = url.parse::<Uri>() else { return false };
         let host = uri.host().unwrap_or_default().replace("localhost", "127.0.0.1");
         let host = host.trim_matches(['[', ']']).parse::<IpAddr>();
-        let asked = host.ok().zip(uri.port_u16()).map(SocketAddr::from);
-        asked == Some(reached(self.place.listen)) || asked == Some(self.place.listen)
+        let address = host.ok().zip(uri.port_u16()).map(SocketAddr::from);
+        address == Some(connect_address(self.place.listen)) || address == Some(self.place.listen)
     }
 
     /// Returns the node's token, if the current user can read it. The file must belong to the owner
@@ -64,8 +64,8 @@ impl RunningNode {
     /// directory, and receive that node's token.
     pub(super) fn token(&self) -> Option<String> {
         let path = self.place.data_dir.join(TOKEN_FILE);
-        let is_its_own = fs::metadata(&path).ok()?.uid() == self.user;
-        is_its_own.then(|| read_secret(&path).ok())?
+        let is_same_owner = fs::metadata(&path).ok()?.uid() == self.user;
+        is_same_owner.then(|| read_secret(&path).ok())?
     }
 }
 
@@ -78,7 +78,7 @@ fn config_in(words: &str) -> Option<PathBuf> {
 }
 
 /// Maps a wildcard listen address to loopback.
-fn reached(listen: SocketAddr) -> SocketAddr {
+fn connect_address(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::from([127, 0, 0, 1]),
         IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::from(std::net::Ipv6Addr::LOCALHOST),
@@ -110,14 +110,14 @@ mod tests {
 
     #[test]
     fn a_token_is_sent_only_to_the_node_that_owns_it() {
-        let folder = tempfile::TempDir::new().unwrap();
-        let path = folder.path().join(TOKEN_FILE);
+        let dir = tempfile::TempDir::new().unwrap();
+        let path = dir.path().join(TOKEN_FILE);
         holdline_config::files::replace(&path, "0123456789abcdef\n", 0o600).unwrap();
-        let me = fs::metadata(folder.path()).unwrap().uid();
+        let me = fs::metadata(dir.path()).unwrap().uid();
         let node = |listen: &str, user| RunningNode {
             place: AdminPlace {
                 listen: listen.parse().unwrap(),
-                data_dir: folder.path().to_owned(),
+                data_dir: dir.path().to_owned(),
                 cluster: None,
             },
             user,

@@ -122,9 +122,9 @@ fn holdline(arguments: &[&str]) -> Ran {
 }
 
 fn run_with(arguments: &[&str], at: impl FnOnce(Console) -> Console) -> Ran {
-    let known = ["--token-file", token_file()];
-    let known = if arguments.contains(&known[0]) { &[] } else { &known[..] };
-    let args = Args::try_parse_from([&["holdline"], arguments, known].concat()).unwrap();
+    let token_option = ["--token-file", token_file()];
+    let token_option = if arguments.contains(&token_option[0]) { &[] } else { &token_option[..] };
+    let args = Args::try_parse_from([&["holdline"], arguments, token_option].concat()).unwrap();
     let (out, err) = (Buffer::default(), Buffer::default());
     let mut output = at(Console::plain(Box::new(out.clone()), Box::new(err)));
     let result = run(args, &NoNode, &mut output);
@@ -347,9 +347,9 @@ fn destructive_actions_need_confirmation_on_a_terminal() {
     let purge = ["cdr", "purge", "--before", "2126-01-01T00:00:00Z", "--force"];
     let would = shown(&served, &[&purge[..], &["--dry-run"]].concat());
     assert_eq!(would, "3 CDRs would be purged\n");
-    let answered = |arguments: &[&str], answer: &'static str| {
+    let with_input = |arguments: &[&str], reply: &'static str| {
         let arguments = [arguments, &["--url", &served.url]].concat();
-        run_with(&arguments, |output| output.answered(Box::new(answer.as_bytes())))
+        run_with(&arguments, |output| output.with_input(Box::new(reply.as_bytes())))
     };
     for command in [
         &purge[..],
@@ -359,13 +359,13 @@ fn destructive_actions_need_confirmation_on_a_terminal() {
         &["user", "remove", "alice@example.com"],
     ] {
         for no in ["n\n", "\n", ""] {
-            let (code, text) = answered(command, no).error();
+            let (code, text) = with_input(command, no).error();
             assert_eq!((code, text.as_str()), (FAILED, "cancelled; nothing was changed"), "{command:?}");
         }
     }
     assert_eq!(fake.purges.load(Ordering::Relaxed), 0);
-    answered(&purge, "y\n").result.unwrap();
-    answered(&[&purge[..], &["--yes"]].concat(), "").result.unwrap();
+    with_input(&purge, "y\n").result.unwrap();
+    with_input(&[&purge[..], &["--yes"]].concat(), "").result.unwrap();
     shown(&served, &purge);
     assert_eq!(fake.purges.load(Ordering::Relaxed), 3, "a script is not prompted");
 }
@@ -595,5 +595,5 @@ fn an_export_overtaken_by_a_purge_reports_the_missing_records() {
     let ran = holdline(&["cdr", "export", "-o", "json", "--url", &served.url]);
     assert!((1..300).contains(&ran.out.lines().count()));
     let (code, text) = ran.error();
-    assert!(code == MISSED && text.contains("up to 5000.0"), "{code}: {text}");
+    assert!(code == CDRS_MISSING && text.contains("up to 5000.0"), "{code}: {text}");
 }

@@ -27,7 +27,7 @@ pub(crate) struct TrustArgs {
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum AccessArgs {
+pub(crate) enum AccessCommand {
     /// Log in to a cluster and save the connection as the current context
     ///
     /// Name the cluster with --url. The token is read from a prompt or from standard input, unless

@@ -6,7 +6,7 @@ use super::PageArgs;
 use crate::human::seconds;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum AlarmArgs {
+pub(crate) enum AlarmCommand {
     /// List active alarms and silences
     List,
     /// List resolved alarms, newest first

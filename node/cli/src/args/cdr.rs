@@ -8,7 +8,7 @@ use holdline_model::Millis;
 use super::{PageArgs, PeriodArgs};
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum CdrArgs {
+pub(crate) enum CdrCommand {
     /// List CDRs, oldest first
     ///
     /// The time options select calls by their end time.
@@ -114,7 +114,7 @@ pub(crate) enum RetentionCommand {
         /// Retention period, such as 90d or 36h, or `forever`
         period: String,
         #[command(flatten)]
-        how: super::ApplyArgs,
+        options: super::ApplyArgs,
     },
 }
 

@@ -39,12 +39,12 @@ pub(crate) enum ConfigCommand {
         /// Cluster configuration file, or - for standard input
         file: PathBuf,
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
     /// Edit the cluster configuration in $VISUAL or $EDITOR
     Edit {
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
     /// Confirm a version that was applied with --confirm, cancelling its rollback
     Confirm,
@@ -62,7 +62,7 @@ pub(crate) enum ConfigCommand {
         /// Version to restore. Defaults to the previous version
         version: Option<u64>,
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
 }
 
@@ -103,27 +103,27 @@ pub(crate) enum SectionCommand {
         name: String,
     },
     #[command(flatten)]
-    Change(ThingCommand),
+    Change(ResourceCommand),
 }
 
 /// Subcommands that change one resource.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ThingCommand {
+pub(crate) enum ResourceCommand {
     /// Add a resource
-    Add(ThingArgs),
+    Add(ResourceArgs),
     /// Change the settings of a resource. KEY= with no value restores the default
-    Set(ThingArgs),
+    Set(ResourceArgs),
     /// Remove a resource, unless other configuration refers to it
     Remove {
         /// Name of the resource
         name: String,
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
 }
 
 #[derive(Debug, ClapArgs)]
-pub(crate) struct ThingArgs {
+pub(crate) struct ResourceArgs {
     /// Name of the resource
     pub(crate) name: String,
     /// Settings. Separate list items with commas. To read a secret from a file use KEY=@FILE, or
@@ -131,5 +131,5 @@ pub(crate) struct ThingArgs {
     #[arg(value_name = "KEY=VALUE")]
     pub(crate) keys: Vec<String>,
     #[command(flatten)]
-    pub(crate) how: ApplyArgs,
+    pub(crate) options: ApplyArgs,
 }

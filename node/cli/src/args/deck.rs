@@ -31,7 +31,7 @@ pub(crate) enum RateDeckCommand {
         #[command(flatten)]
         deck: DeckFileArgs,
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
     /// List rate decks
     List,
@@ -47,7 +47,7 @@ pub(crate) enum RateDeckCommand {
         /// Deck name
         name: String,
         #[command(flatten)]
-        how: ApplyArgs,
+        options: ApplyArgs,
     },
 }
 

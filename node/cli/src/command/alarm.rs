@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use holdline_admin::view::{AlarmView, AlarmsView, SilenceView};
 
 use super::paged;
-use crate::args::alarm::{AlarmArgs, SilenceArgs};
+use crate::args::alarm::{AlarmCommand, SilenceArgs};
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, query_string};
 use crate::output::Console;
@@ -13,25 +13,25 @@ use crate::{CliError, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
-    command: &AlarmArgs,
+    command: &AlarmCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
     let (json, lines) = match command {
-        AlarmArgs::History(page) => {
+        AlarmCommand::History(page) => {
             let query = page.query();
             let header = ["ID", "SEVERITY", "KIND", "SUBJECT", "STARTED", "ENDED", "CAUSE"];
             paged::print(target, ("/v1/alarms/history", &query), (&header, &[0]), ended, output)?;
             return Ok(ExitCode::SUCCESS);
         }
-        AlarmArgs::List => list(&client)?,
-        AlarmArgs::Ack { id, comment } => {
+        AlarmCommand::List => list(&client)?,
+        AlarmCommand::Ack { id, comment } => {
             let query = query_string(&[("comment", comment.clone())]);
             client.post(&format!("/v1/alarms/{id}/ack{query}"))?;
             (None, vec![format!("alarm {id} acknowledged; it stays active until its cause is resolved")])
         }
-        AlarmArgs::Silence(args) => silence(&client, args)?,
-        AlarmArgs::Unsilence { id } => {
+        AlarmCommand::Silence(args) => silence(&client, args)?,
+        AlarmCommand::Unsilence { id } => {
             client.delete(&format!("/v1/silences/{id}"))?;
             (None, vec![format!("silence {id} removed")])
         }
@@ -45,14 +45,14 @@ pub(crate) fn run(
 type JsonAndLines = (Option<String>, Vec<String>);
 
 fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
-    let mut answer = client.get(ALARMS, &[])?;
-    if answer.read::<AlarmsView>()?.warning.is_some() {
+    let mut response = client.get(ALARMS, &[])?;
+    if response.read::<AlarmsView>()?.warning.is_some() {
         // The responding node may be the only one without a quorum, so prefer another node's list.
-        let mut all = client.ask_all(ALARMS).0.into_iter();
+        let mut all = client.get_all(ALARMS).0.into_iter();
         let current = all.find(|it| it.read::<AlarmsView>().is_ok_and(|it| it.warning.is_none()));
-        answer = current.unwrap_or(answer);
+        response = current.unwrap_or(response);
     }
-    let view: AlarmsView = answer.read()?;
+    let view: AlarmsView = response.read()?;
     let mut lines = Vec::from_iter(view.warning.map(|warning| format!("{warning}\n")));
     lines.extend(view.items.is_empty().then(|| "no active alarms".to_owned()));
     lines.extend(view.items.iter().flat_map(active));
@@ -63,7 +63,7 @@ fn list(client: &AdminClient) -> Result<JsonAndLines, CliError> {
     for it in view.receivers.iter().filter(|it| it.pending + it.dropped > 0) {
         lines.push(format!("receiver {}: {} pending, {} dropped", it.name, it.pending, it.dropped));
     }
-    Ok((Some(answer.body), lines))
+    Ok((Some(response.body), lines))
 }
 
 fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, CliError> {
@@ -75,8 +75,8 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
     }
     let (for_s, comment) = (Some(args.duration_s.to_string()), args.comment.clone());
     let query = [("kind", kind), ("subject", subject), ("duration_s", for_s), ("comment", comment)];
-    let answer = client.post(&format!("/v1/silences{}", query_string(&query)))?;
-    let mut lines = vec![silenced(&answer.read()?)];
+    let response = client.post(&format!("/v1/silences{}", query_string(&query)))?;
+    let mut lines = vec![silenced(&response.read()?)];
     if let Some(subject) = &args.subject {
         let all = client.get(ALARMS, &[])?.read::<AlarmsView>()?.items;
         if all.iter().all(|alarm| alarm.subject != *subject) {
@@ -87,7 +87,7 @@ fn silence(client: &AdminClient, args: &SilenceArgs) -> Result<JsonAndLines, Cli
             );
         }
     }
-    Ok((Some(answer.body), lines))
+    Ok((Some(response.body), lines))
 }
 
 fn active(alarm: &AlarmView) -> Vec<String> {
@@ -125,8 +125,8 @@ fn silenced(silence: &SilenceView) -> String {
     format!("silence {}: {kind}{subject} until {until} UTC, {by}", silence.id)
 }
 
-fn by(who: &str, comment: &str) -> String {
-    if comment.is_empty() { format!("by {who}") } else { format!("by {who}: {comment}") }
+fn by(actor: &str, comment: &str) -> String {
+    if comment.is_empty() { format!("by {actor}") } else { format!("by {actor}: {comment}") }
 }
 
 const ALARMS: &str = "/v1/alarms";

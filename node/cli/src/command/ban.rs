@@ -20,11 +20,11 @@ pub(crate) fn run(
         BanCommand::Add { cidr, duration_s, all } => {
             let scope = if *all { "all" } else { "new" };
             let path = format!("/v1/bans/{}?duration_s={duration_s}&scope={scope}", encoded(cidr));
-            let answer = client.post(&path)?;
+            let response = client.post(&path)?;
             if target.output == OutputFormat::Json {
-                output.line(&answer.body)?;
+                output.line(&response.body)?;
             } else {
-                let ban: BanView = answer.read()?;
+                let ban: BanView = response.read()?;
                 output.line(&format!(
                     "{} is banned until {} UTC; active calls {}",
                     ban.cidr,
@@ -48,12 +48,12 @@ fn list(
     target: &ClusterTarget,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let answer = client.get("/v1/bans", &[])?;
+    let response = client.get("/v1/bans", &[])?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(());
     }
-    let page: PageView<BanView> = answer.read()?;
+    let page: PageView<BanView> = response.read()?;
     let row = |ban: &BanView| {
         vec![
             ban.cidr.clone(),

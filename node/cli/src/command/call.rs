@@ -5,21 +5,21 @@ use std::process::ExitCode;
 use holdline_admin::view::{CallDetailView, CallView, LegView};
 
 use super::{call_trace, paged};
-use crate::args::{CallArgs, CallListArgs, ClusterTarget, OutputFormat};
+use crate::args::{CallCommand, CallListArgs, ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
 use crate::{CliError, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
-    command: &CallArgs,
+    command: &CallCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        CallArgs::List(args) => list(target, args, output)?,
-        CallArgs::Show { id } => show(target, id, output)?,
-        CallArgs::Trace(args) => call_trace::run(target, args, output)?,
-        CallArgs::Hangup { id } => hang_up(target, id, output)?,
+        CallCommand::List(args) => list(target, args, output)?,
+        CallCommand::Show { id } => show(target, id, output)?,
+        CallCommand::Trace(args) => call_trace::run(target, args, output)?,
+        CallCommand::Hangup { id } => hang_up(target, id, output)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -49,23 +49,23 @@ fn row(call: &CallView) -> Vec<String> {
 }
 
 fn show(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get(&format!("/v1/calls/{}", encoded(id)), &[])?;
+    let response = AdminClient::new(target)?.get(&format!("/v1/calls/{}", encoded(id)), &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let detail: CallDetailView = answer.read()?;
-    for (name, value) in facts(&detail) {
+    let detail: CallDetailView = response.read()?;
+    for (name, value) in fields(&detail) {
         output.line(&format!("{name:<10} {value}"))?;
     }
     Ok(())
 }
 
-fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
+fn fields(detail: &CallDetailView) -> Vec<(&'static str, String)> {
     let call = &detail.call;
     let owners = detail.owners.iter().map(|owner| {
         format!("node {} since {} ({})", owner.node, human::time(&owner.since), owner.reason)
     });
-    let mut facts = vec![
+    let mut fields = vec![
         ("call", call.id.clone()),
         (
             "state",
@@ -79,30 +79,30 @@ fn facts(detail: &CallDetailView) -> Vec<(&'static str, String)> {
         ("caller", leg(&call.trunk_in, &detail.caller)),
         ("callee", leg(call.trunk_out.as_deref().unwrap_or("-"), &detail.callee)),
     ];
-    facts.extend(detail.config_version.map(|version| ("config", format!("version {version}"))));
-    facts.extend(
+    fields.extend(detail.config_version.map(|version| ("config", format!("version {version}"))));
+    fields.extend(
         detail
             .route
             .as_deref()
             .map(|id| ("route", if id.is_empty() { "any" } else { id }.to_owned())),
     );
-    facts.extend(owners.map(|owner| ("owner", owner)));
+    fields.extend(owners.map(|owner| ("owner", owner)));
     match &detail.end {
         Some(end) => {
             let at = human::time(&end.at);
-            facts.push(("ended", format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause)));
-            facts.push(("cdr", end.cdr.clone()));
+            fields.push(("ended", format!("{at} by {}: {} {}", end.hangup_by, end.status, end.cause)));
+            fields.push(("cdr", end.cdr.clone()));
         }
         None if call.answered_at.is_none() => {
             let limit = human::dash(detail.answer_deadline.as_deref().map(human::time));
-            facts.push(("deadline", format!("{limit} unless answered")));
+            fields.push(("deadline", format!("{limit} unless answered")));
         }
         None => {
             let limit = detail.end_deadline.as_deref().map_or("none".to_owned(), human::time);
-            facts.push(("deadline", limit));
+            fields.push(("deadline", limit));
         }
     }
-    facts
+    fields
 }
 
 fn leg(trunk: &str, leg: &LegView) -> String {
@@ -110,11 +110,11 @@ fn leg(trunk: &str, leg: &LegView) -> String {
 }
 
 fn hang_up(target: &ClusterTarget, id: &str, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.delete(&format!("/v1/calls/{}", encoded(id)))?;
+    let response = AdminClient::new(target)?.delete(&format!("/v1/calls/{}", encoded(id)))?;
     if target.output == OutputFormat::Json {
         return Ok(());
     }
-    let done = answer.status.as_u16() == 204;
+    let done = response.status.as_u16() == 204;
     output.line(&if done {
         format!("call {id} had already ended")
     } else {

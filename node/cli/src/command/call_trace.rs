@@ -12,9 +12,9 @@ use holdline_model::CallId;
 
 use crate::args::trace::TraceArgs;
 use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, HttpAnswer};
+use crate::client::{AdminClient, ApiResponse};
 use crate::output::Console;
-use crate::repeat::{may_pass, pause};
+use crate::repeat::{is_transient, pause};
 use crate::{CliError, ClientError, human};
 
 pub(super) fn run(
@@ -26,12 +26,12 @@ pub(super) fn run(
     let Some(wanted) = &args.call else { return list(&search(&client, args)?, is_json, output) };
     let path = format!("/v1/traces/{}", find(&client, args, wanted, output)?);
     let mut drawing = LadderDrawing { has_messages: args.messages, ..LadderDrawing::default() };
-    let mut answer = client.get(&path, &[])?;
+    let mut response = client.get(&path, &[])?;
     let mut misses = 0;
     let verdict = loop {
-        let trace: TraceView = answer.read()?;
-        let lines = drawing.news(&trace);
-        let text = if is_json { answer.body.clone() } else { lines.join("\n") } + "\n";
+        let trace: TraceView = response.read()?;
+        let lines = drawing.new_lines(&trace);
+        let text = if is_json { response.body.clone() } else { lines.join("\n") } + "\n";
         if !(lines.is_empty() || output.bytes(text.as_bytes())? && output.flush()?) {
             break None;
         }
@@ -42,9 +42,9 @@ pub(super) fn run(
         }
         pause(POLL);
         match client.get(&path, &[]) {
-            Ok(newer) => (answer, misses) = (newer, 0),
+            Ok(newer) => (response, misses) = (newer, 0),
             // The owner has failed, and its successor has not traced anything yet.
-            Err(error) if misses < MAX_MISSES && (may_pass(&error) || error.is_not_found()) => {
+            Err(error) if misses < MAX_MISSES && (is_transient(&error) || error.is_not_found()) => {
                 misses += 1
             }
             Err(error) => return Err(error.into()),
@@ -61,7 +61,7 @@ pub(super) fn run(
     Ok(())
 }
 
-fn search(client: &AdminClient, args: &TraceArgs) -> Result<HttpAnswer, ClientError> {
+fn search(client: &AdminClient, args: &TraceArgs) -> Result<ApiResponse, ClientError> {
     let limit = if args.call.is_some() { "5" } else { "50" };
     let failed = args.failed.then(|| "true".to_owned());
     client.get(
@@ -70,11 +70,11 @@ fn search(client: &AdminClient, args: &TraceArgs) -> Result<HttpAnswer, ClientEr
     )
 }
 
-fn list(answer: &HttpAnswer, is_json: bool, output: &mut Console) -> Result<(), CliError> {
+fn list(response: &ApiResponse, is_json: bool, output: &mut Console) -> Result<(), CliError> {
     if is_json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let found: TracesView = answer.read()?;
+    let found: TracesView = response.read()?;
     found.gaps.iter().for_each(|gap| output.note(gap));
     let header = ["ID", "STARTED", "TRUNK", "FROM", "TO", "STATUS"];
     Ok(output.table(&header, &[], found.items.iter().map(cells).collect())?)
@@ -138,7 +138,7 @@ struct LadderDrawing {
 
 impl LadderDrawing {
     /// Returns the lines for the rows of `trace` that have not been drawn yet.
-    fn news(&mut self, trace: &TraceView) -> Vec<String> {
+    fn new_lines(&mut self, trace: &TraceView) -> Vec<String> {
         let mut lines = Vec::new();
         if self.columns.is_empty() {
             let TracedCallView { id, from, to, started_at, call_id, .. } = &trace.call;
@@ -196,8 +196,8 @@ impl LadderDrawing {
 
 fn arrow(row: &TraceRowView, to: usize) -> String {
     let length = (row.from.abs_diff(to) * WIDTH).saturating_sub(2);
-    let again = if row.retransmission { " (resent)" } else { "" };
-    let label = format!(" {:.1$}{again} ", row.text, length.saturating_sub(2 + again.len()));
+    let suffix = if row.retransmission { " (resent)" } else { "" };
+    let label = format!(" {:.1$}{suffix} ", row.text, length.saturating_sub(2 + suffix.len()));
     if row.from < to {
         format!("{label:─^length$}►")
     } else {

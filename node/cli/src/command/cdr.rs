@@ -5,23 +5,23 @@ use std::process::ExitCode;
 use holdline_admin::view::CdrView;
 
 use super::paged;
-use crate::args::{CdrArgs, CdrListArgs, ClusterTarget};
+use crate::args::{CdrCommand, CdrListArgs, ClusterTarget};
 use crate::output::Console;
 use crate::{CliError, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
-    command: &CdrArgs,
+    command: &CdrCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        CdrArgs::List(args) => list(target, args, output),
-        CdrArgs::Export(args) => super::cdr_export::run(target, args, output),
-        CdrArgs::Retention { command } => super::cdr_keeping::retention(target, command, output),
-        CdrArgs::Purge { before, force, dry_run } => {
-            super::cdr_keeping::purge(target, *before, *force, *dry_run, output)
+        CdrCommand::List(args) => list(target, args, output),
+        CdrCommand::Export(args) => super::cdr_export::run(target, args, output),
+        CdrCommand::Retention { command } => super::cdr_retention::retention(target, command, output),
+        CdrCommand::Purge { before, force, dry_run } => {
+            super::cdr_retention::purge(target, *before, *force, *dry_run, output)
         }
-        CdrArgs::Sink { command } => super::cdr_keeping::sink(target, command, output),
+        CdrCommand::Sink { command } => super::cdr_retention::sink(target, command, output),
     }
 }
 

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::CliError;
 use crate::args::{CdrExportArgs, ClusterTarget, ExportFormat};
-use crate::client::{AdminClient, ClientError, StreamedAnswer};
+use crate::client::{AdminClient, ClientError, ResponseStream};
 use crate::output::Console;
 use crate::repeat::pause;
 
@@ -22,21 +22,21 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
     let after = match &args.sink {
-        Some(sink) => super::cdr_keeping::cursor(&client, sink)?,
+        Some(sink) => super::cdr_retention::cursor(&client, sink)?,
         None => args.after.clone(),
     };
     let resumes = after.is_some();
     let mut export = CdrDownload { args, after, resumes, restored: None, failures: 0 };
     loop {
-        let written = export.lot(&client, output)?;
+        let written = export.batch(&client, output)?;
         match written {
-            LotOutcome::Some => {}
-            LotOutcome::None if args.follow => {
+            BatchOutcome::Some => {}
+            BatchOutcome::None if args.follow => {
                 export.resumes = true;
-                pause(FOLLOW);
+                pause(POLL_INTERVAL);
             }
-            LotOutcome::None | LotOutcome::ReaderGone => {
-                return Ok(export.restored.map_or(ExitCode::SUCCESS, |_| crate::MISSED.into()));
+            BatchOutcome::None | BatchOutcome::ReaderGone => {
+                return Ok(export.restored.map_or(ExitCode::SUCCESS, |_| crate::CDRS_MISSING.into()));
             }
         }
     }
@@ -56,7 +56,7 @@ struct CdrDownload<'a> {
 }
 
 /// The result of fetching one batch.
-enum LotOutcome {
+enum BatchOutcome {
     Some,
     /// No more records are available at the moment.
     None,
@@ -64,18 +64,18 @@ enum LotOutcome {
 }
 
 impl CdrDownload<'_> {
-    fn lot(&mut self, client: &AdminClient, output: &mut Console) -> Result<LotOutcome, CliError> {
-        let lot = [
+    fn batch(&mut self, client: &AdminClient, output: &mut Console) -> Result<BatchOutcome, CliError> {
+        let batch = [
             ("format", Some(self.args.format.word().to_owned())),
             ("after", self.after.clone()),
-            ("limit", Some(LOT.to_string())),
+            ("limit", Some(BATCH_SIZE.to_string())),
         ];
-        let query = [lot.as_slice(), &self.args.filter.query()].concat();
+        let query = [batch.as_slice(), &self.args.filter.query()].concat();
         // Each failure moves on to the next node.
         let mut stream = client.stream("/v1/cdrs/export", &query, self.failures)?;
-        self.tell_of_restore(&stream, output);
+        self.warn_about_restore(&stream, output);
         let mut records = 0_u64;
-        let whole = loop {
+        let is_complete = loop {
             let mut line = Vec::new();
             match stream.read_until(b'\n', &mut line) {
                 Ok(0) => break true,
@@ -85,7 +85,7 @@ impl CdrDownload<'_> {
                 Err(_) => break false,
             }
             if !output.bytes(&line)? {
-                return Ok(LotOutcome::ReaderGone);
+                return Ok(BatchOutcome::ReaderGone);
             }
             if let Some(id) = self.id(&line, &stream)? {
                 self.after = Some(id);
@@ -93,31 +93,31 @@ impl CdrDownload<'_> {
             }
         };
         if !output.flush()? {
-            return Ok(LotOutcome::ReaderGone);
+            return Ok(BatchOutcome::ReaderGone);
         }
         // Commit only after the flush. A crash in between repeats lines, which the consumer can
         // recognize by their IDs, but never skips any.
         if let (Some(sink), Some(after), true) = (&self.args.sink, &self.after, records > 0) {
-            super::cdr_keeping::commit(client, sink, after)?;
+            super::cdr_retention::commit(client, sink, after)?;
         }
-        match (records, whole) {
-            (0, true) => Ok(LotOutcome::None),
-            (0, false) if self.failures >= FAILURES => Err(stream.broke_off().into()),
+        match (records, is_complete) {
+            (0, true) => Ok(BatchOutcome::None),
+            (0, false) if self.failures >= MAX_FAILURES => Err(stream.interrupted().into()),
             (0, false) => {
                 self.failures += 1;
-                pause(RETRY);
-                Ok(LotOutcome::Some)
+                pause(RETRY_DELAY);
+                Ok(BatchOutcome::Some)
             }
-            (_, whole) => {
-                self.failures = u32::from(!whole);
-                Ok(LotOutcome::Some)
+            (_, is_complete) => {
+                self.failures = u32::from(!is_complete);
+                Ok(BatchOutcome::Some)
             }
         }
     }
 
     /// Warns when the export crosses a restore, because the consumer may already have billed some
     /// of the calls that the restore ended.
-    fn tell_of_restore(&mut self, stream: &StreamedAnswer, output: &mut Console) {
+    fn warn_about_restore(&mut self, stream: &ResponseStream, output: &mut Console) {
         let generation = stream.headers.get(RESTORED_HEADER).and_then(|it| it.to_str().ok());
         if let (Some(generation), Some(after), true) = (generation, &self.after, self.resumes)
             && self.restored.as_deref() != Some(generation)
@@ -132,20 +132,20 @@ impl CdrDownload<'_> {
     }
 
     /// Returns the ID of the record on a line, or `None` for the CSV header.
-    fn id(&self, line: &[u8], stream: &StreamedAnswer) -> Result<Option<String>, ClientError> {
+    fn id(&self, line: &[u8], stream: &ResponseStream) -> Result<Option<String>, ClientError> {
         #[derive(Deserialize)]
         struct ExportedRecord {
             id: String,
         }
-        let foreign = |detail: &str| stream.foreign(detail);
+        let unexpected = |detail: &str| stream.unexpected(detail);
         let id = match self.args.format {
             ExportFormat::Jsonl => {
                 let record = serde_json::from_slice::<ExportedRecord>(line);
-                record.map_err(|error| foreign(&error.to_string()))?.id
+                record.map_err(|error| unexpected(&error.to_string()))?.id
             }
             ExportFormat::Csv => {
-                let text = str::from_utf8(line).map_err(|error| foreign(&error.to_string()))?;
-                let (id, _) = text.split_once(',').ok_or_else(|| foreign("a CSV line has no comma"))?;
+                let text = str::from_utf8(line).map_err(|error| unexpected(&error.to_string()))?;
+                let (id, _) = text.split_once(',').ok_or_else(|| unexpected("a CSV line has no comma"))?;
                 id.to_owned()
             }
         };
@@ -154,13 +154,13 @@ impl CdrDownload<'_> {
 }
 
 /// Records per request.
-const LOT: u64 = 20_000;
+const BATCH_SIZE: u64 = 20_000;
 
 /// Polling interval of `--follow`.
-const FOLLOW: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Delay before retrying a batch that was interrupted before its first record.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The export fails after this many consecutive interrupted batches.
-const FAILURES: u32 = 10;
+const MAX_FAILURES: u32 = 10;

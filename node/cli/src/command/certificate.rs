@@ -10,12 +10,12 @@ use crate::output::Console;
 use crate::{CliError, human};
 
 pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let answer = AdminClient::new(target)?.get("/v1/certificates", &[])?;
+    let response = AdminClient::new(target)?.get("/v1/certificates", &[])?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let page: PageView<CertificateView> = answer.read()?;
+    let page: PageView<CertificateView> = response.read()?;
     let row = |certificate: &CertificateView| {
         let domains = certificate.sip_domains.iter().map(|domain| format!("sip:{domain}"));
         let names: Vec<String> = domains.chain(certificate.names.iter().cloned()).collect();

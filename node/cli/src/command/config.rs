@@ -9,7 +9,7 @@ use holdline_admin::view::{ConfigBody, ConfigChangedView, ConfigDiffView, Config
 use holdline_config::{CLUSTER_EXAMPLE, Config, EXAMPLE, SharedConfig, is_node_file, read_cluster_file};
 
 use crate::args::{ApplyArgs, ClusterTarget, ConfigCommand, OutputFormat};
-use crate::client::{AdminClient, HttpAnswer, encoded};
+use crate::client::{AdminClient, ApiResponse, encoded};
 use crate::output::Console;
 use crate::{CliError, human};
 
@@ -21,33 +21,33 @@ pub(crate) fn run(
     match command {
         ConfigCommand::Example { cluster: false } => output.line(EXAMPLE.trim_end())?,
         ConfigCommand::Example { cluster: true } => output.line(CLUSTER_EXAMPLE.trim_end())?,
-        ConfigCommand::Validate { file } => check(file, output)?,
+        ConfigCommand::Validate { file } => validate(file, output)?,
         ConfigCommand::Show { version } => show(target, *version, output)?,
         ConfigCommand::History => history(target, output)?,
         ConfigCommand::Diff { from, to } => diff(target, *from, *to, output)?,
         ConfigCommand::Plan { file } => {
             apply(target, file, &ApplyArgs { dry_run: true, ..ApplyArgs::default() }, output)?
         }
-        ConfigCommand::Apply { file, how } => apply(target, file, how, output)?,
-        ConfigCommand::Rollback { version, how } => {
-            let in_force = current(target)?.version;
-            let rollback_to = version.or((in_force > 1).then(|| in_force - 1));
+        ConfigCommand::Apply { file, options } => apply(target, file, options, output)?,
+        ConfigCommand::Rollback { version, options } => {
+            let active = current(target)?.version;
+            let rollback_to = version.or((active > 1).then(|| active - 1));
             let rollback_to = rollback_to.ok_or(CliError::NoEarlierVersion)?;
-            let how = ApplyArgs { if_version: how.if_version.or(Some(in_force)), ..how.clone() };
+            let options = ApplyArgs { if_version: options.if_version.or(Some(active)), ..options.clone() };
             send(
                 target,
                 &ConfigBody { rollback_to: Some(rollback_to), ..ConfigBody::default() },
-                &how,
+                &options,
                 output,
             )?;
         }
-        ConfigCommand::Edit { how } => edit(target, how, output)?,
+        ConfigCommand::Edit { options } => edit(target, options, output)?,
         ConfigCommand::Confirm => {
             let version = current(target)?.version;
             let path = format!("{PATH}/confirm?version={version}");
-            let answer = AdminClient::new(target)?.post(&path)?;
+            let response = AdminClient::new(target)?.post(&path)?;
             if target.output == OutputFormat::Json {
-                output.line(&answer.body)?;
+                output.line(&response.body)?;
             } else {
                 output.line(&format!("version {version} confirmed"))?;
             }
@@ -56,7 +56,7 @@ pub(crate) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-fn check(file: &Path, output: &mut Console) -> Result<(), CliError> {
+fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
     let name = file.display();
     let warn = |output: &mut Console, warnings: &[String]| {
         for warning in warnings {
@@ -100,10 +100,10 @@ fn current(target: &ClusterTarget) -> Result<ConfigView, CliError> {
     Ok(AdminClient::new(target)?.get(PATH, &[])?.read()?)
 }
 
-fn versions(target: &ClusterTarget) -> Result<(HttpAnswer, Vec<ConfigView>), CliError> {
-    let answer = AdminClient::new(target)?.get(&format!("{PATH}/versions"), &[])?;
-    let versions = answer.read::<holdline_admin::view::PageView<_>>()?.items;
-    Ok((answer, versions))
+fn versions(target: &ClusterTarget) -> Result<(ApiResponse, Vec<ConfigView>), CliError> {
+    let response = AdminClient::new(target)?.get(&format!("{PATH}/versions"), &[])?;
+    let versions = response.read::<holdline_admin::view::PageView<_>>()?.items;
+    Ok((response, versions))
 }
 
 fn version(target: &ClusterTarget, version: u64) -> Result<ConfigView, CliError> {
@@ -133,9 +133,9 @@ pub(super) fn json_text<T: serde::Serialize>(value: &T) -> Result<String, CliErr
 }
 
 fn history(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let (answer, versions) = versions(target)?;
+    let (response, versions) = versions(target)?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
     for version in versions {
         let ConfigView { version, at, author, comment, confirm_by, changes, .. } = version;
@@ -160,57 +160,57 @@ fn diff(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let query = [("from", Some(from.to_string())), ("to", to.map(|to| to.to_string()))];
-    let answer = AdminClient::new(target)?.get(&format!("{PATH}/diff"), &query)?;
+    let response = AdminClient::new(target)?.get(&format!("{PATH}/diff"), &query)?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let ConfigDiffView { changes } = answer.read()?;
+    let ConfigDiffView { changes } = response.read()?;
     Ok(changes.iter().try_for_each(|change| output.line(change))?)
 }
 
 fn apply(
     target: &ClusterTarget,
     file: &Path,
-    how: &ApplyArgs,
+    options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let text = read(file)?;
     if is_node_file(&text) {
         return Err(CliError::NodeFile);
     }
-    send(target, &ConfigBody { text: Some(text), ..ConfigBody::default() }, how, output)
+    send(target, &ConfigBody { text: Some(text), ..ConfigBody::default() }, options, output)
 }
 
 fn send(
     target: &ClusterTarget,
     body: &ConfigBody,
-    how: &ApplyArgs,
+    options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let answer =
-        AdminClient::new(target)?.put(&format!("{PATH}?{}", query(how)), &json_text(body)?)?;
-    told(target, &answer, how.dry_run, output)
+    let response =
+        AdminClient::new(target)?.put(&format!("{PATH}?{}", query(options)), &json_text(body)?)?;
+    print_change(target, &response, options.dry_run, output)
 }
 
 /// Returns the options of a change as a query string.
-pub(super) fn query(how: &ApplyArgs) -> String {
-    let ApplyArgs { if_version, comment, confirm, dry_run, force } = how;
+pub(super) fn query(options: &ApplyArgs) -> String {
+    let ApplyArgs { if_version, comment, confirm, dry_run, force } = options;
     let version = if_version.map(|it| format!("&version={it}")).unwrap_or_default();
     let confirm = confirm.map(|it| format!("&confirm_within_s={it}")).unwrap_or_default();
     format!("dry_run={dry_run}&force={force}&comment={}{version}{confirm}", encoded(comment))
 }
 
 /// Prints the plan and the outcome of a configuration change.
-pub(super) fn told(
+pub(super) fn print_change(
     target: &ClusterTarget,
-    answer: &HttpAnswer,
-    is_trial: bool,
+    response: &ApiResponse,
+    is_dry_run: bool,
     output: &mut Console,
 ) -> Result<(), CliError> {
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let changed: ConfigChangedView = answer.read()?;
+    let changed: ConfigChangedView = response.read()?;
     for warning in &changed.warnings {
         output.error(&format!("warning: {warning}"));
     }
@@ -228,7 +228,7 @@ pub(super) fn told(
         }
     }
     let version = changed.version;
-    output.line(&match (is_trial, changed.changes.is_empty()) {
+    output.line(&match (is_dry_run, changed.changes.is_empty()) {
         (true, true) => format!("no changes; version {version} is active"),
         (true, false) => format!("no changes; version {version} is active"),
         (false, _) => format!("version {version} is active"),
@@ -249,15 +249,15 @@ pub(super) fn told(
 
 /// Opens the configuration in an editor, in a private temporary directory. The result is applied
 /// only if the active version has not changed in the meantime.
-fn edit(target: &ClusterTarget, how: &ApplyArgs, output: &mut Console) -> Result<(), CliError> {
+fn edit(target: &ClusterTarget, options: &ApplyArgs, output: &mut Console) -> Result<(), CliError> {
     let ConfigView { version, text, .. } = current(target)?;
-    let folder = std::env::temp_dir().join(format!("holdline-config-{}", std::process::id()));
-    std::fs::DirBuilder::new().mode(0o700).create(&folder).map_err(|error| file(&folder, error))?;
-    let path = folder.join("cluster.toml");
-    let how = ApplyArgs { if_version: how.if_version.or(Some(version)), ..how.clone() };
+    let dir = std::env::temp_dir().join(format!("holdline-config-{}", std::process::id()));
+    std::fs::DirBuilder::new().mode(0o700).create(&dir).map_err(|error| file(&dir, error))?;
+    let path = dir.join("cluster.toml");
+    let options = ApplyArgs { if_version: options.if_version.or(Some(version)), ..options.clone() };
     let done = match edit_file(&path, &text) {
         Ok(edited) if edited != text => {
-            if let Err(error) = apply(target, &path, &how, output) {
+            if let Err(error) = apply(target, &path, &options, output) {
                 output.error(&format!("your edits are saved in {}", path.display()));
                 return Err(error);
             }
@@ -267,7 +267,7 @@ fn edit(target: &ClusterTarget, how: &ApplyArgs, output: &mut Console) -> Result
         Err(error) => Err(error),
     };
     // If this fails, the system's cleanup of temporary files removes the directory.
-    let _removed = std::fs::remove_dir_all(&folder);
+    let _removed = std::fs::remove_dir_all(&dir);
     done
 }
 

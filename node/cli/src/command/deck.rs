@@ -10,7 +10,7 @@ use holdline_admin::view::{
 use holdline_deck::{DeckImport, DeckLayout, Jurisdiction, MAX_FILE_BYTES};
 use serde_json::{Value, json};
 
-use super::config::{query, told};
+use super::config::{query, print_change};
 use crate::CliError;
 use crate::args::{
     ApplyArgs, ClusterTarget, DeckFileArgs, LookupArgs, OutputFormat, RateDeckCommand,
@@ -31,7 +31,7 @@ pub(super) fn run(
             if is_json { output.line(&json!(view).to_string())? } else { show_file(&view, output)? }
         }
         RateDeckCommand::Plan(deck) => upload(target, deck, None, output)?,
-        RateDeckCommand::Apply { deck, how } => upload(target, deck, Some(how), output)?,
+        RateDeckCommand::Apply { deck, options } => upload(target, deck, Some(options), output)?,
         RateDeckCommand::Lookup(args) => {
             let rates = lookup(target, args)?;
             if is_json {
@@ -41,21 +41,21 @@ pub(super) fn run(
             }
         }
         RateDeckCommand::List => {
-            let answer = AdminClient::new(target)?.get("/v1/decks", &[])?;
+            let response = AdminClient::new(target)?.get("/v1/decks", &[])?;
             if is_json {
-                output.line(&answer.body)?
+                output.line(&response.body)?
             } else {
-                list(&answer.read::<PageView<_>>()?.items, output)?
+                list(&response.read::<PageView<_>>()?.items, output)?
             }
         }
         RateDeckCommand::Show { name } => {
-            let answer = AdminClient::new(target)?.get(&path(name), &[])?;
-            if is_json { output.line(&answer.body)? } else { show(&answer.read()?, output)? }
+            let response = AdminClient::new(target)?.get(&path(name), &[])?;
+            if is_json { output.line(&response.body)? } else { show(&response.read()?, output)? }
         }
-        RateDeckCommand::Remove { name, how } => {
-            let answer =
-                AdminClient::new(target)?.delete(&format!("{}?{}", path(name), query(how)))?;
-            told(target, &answer, how.dry_run, output)?;
+        RateDeckCommand::Remove { name, options } => {
+            let response =
+                AdminClient::new(target)?.delete(&format!("{}?{}", path(name), query(options)))?;
+            print_change(target, &response, options.dry_run, output)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -65,13 +65,13 @@ pub(super) fn run(
 fn upload(
     target: &ClusterTarget,
     deck: &DeckFileArgs,
-    how: Option<&ApplyArgs>,
+    options: Option<&ApplyArgs>,
     output: &mut Console,
 ) -> Result<(), CliError> {
     let mut keys = keys(&deck.layout.layout());
     keys.extend((!deck.trunk.is_empty()).then(|| ("trunks".to_owned(), deck.trunk.join(","))));
     keys.extend(deck.exchange_rate.map(|rate| ("exchange_rate".to_owned(), rate.to_string())));
-    let mut pairs = vec![how.map_or_else(|| "dry_run=true".to_owned(), query)];
+    let mut pairs = vec![options.map_or_else(|| "dry_run=true".to_owned(), query)];
     pairs.extend(keys.iter().map(|(key, value)| format!("{key}={}", encoded(value))));
     let file = read(&deck.file)?;
     if file.len() > LARGE_BYTES {
@@ -81,11 +81,11 @@ fn upload(
         ));
     }
     let path = format!("{}?{}", path(&deck.name), pairs.join("&"));
-    let answer = AdminClient::new(target)?.upload(&path, &file)?;
+    let response = AdminClient::new(target)?.upload(&path, &file)?;
     if target.output != OutputFormat::Json {
-        show_file(&answer.read::<DeckChangedView>()?.file, output)?;
+        show_file(&response.read::<DeckChangedView>()?.file, output)?;
     }
-    told(target, &answer, how.is_none_or(|how| how.dry_run), output)
+    print_change(target, &response, options.is_none_or(|options| options.dry_run), output)
 }
 
 fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRateView>, CliError> {
@@ -111,8 +111,8 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
 
 fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> {
     for (column, headings) in &file.columns {
-        let how = if file.explicit_columns.contains(column) { "explicit:" } else { "detected:" };
-        output.line(&format!("{how} {column} is in column \"{}\"", headings.join("\" + \"")))?;
+        let options = if file.explicit_columns.contains(column) { "explicit:" } else { "detected:" };
+        output.line(&format!("{options} {column} is in column \"{}\"", headings.join("\" + \"")))?;
     }
     for guess in &file.guesses {
         output.line(&format!("detected: {guess}"))?;
@@ -188,8 +188,8 @@ fn row(deck: &DeckView) -> Vec<String> {
 /// Returns the options that a layout sets, as API query parameters.
 fn keys(layout: &DeckLayout) -> Vec<(String, String)> {
     let Value::Object(keys) = json!(layout) else { return Vec::new() };
-    let said = keys.into_iter().filter(|(_, value)| !value.is_null());
-    said.map(|(key, value)| (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
+    let present = keys.into_iter().filter(|(_, value)| !value.is_null());
+    present.map(|(key, value)| (key, value.as_str().map_or_else(|| value.to_string(), str::to_owned)))
         .collect()
 }
 

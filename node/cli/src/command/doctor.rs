@@ -7,13 +7,13 @@ use holdline_admin::view::DoctorView;
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
-use crate::{CliError, RED};
+use crate::{CliError, UNHEALTHY};
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let answer = AdminClient::new(target)?.get("/v1/doctor", &[])?;
-    let DoctorView { responded, members, items } = answer.read()?;
+    let response = AdminClient::new(target)?.get("/v1/doctor", &[])?;
+    let DoctorView { responded, members, items } = response.read()?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
     } else {
         for found in &items {
             let nodes: Vec<_> = found.nodes.iter().map(u64::to_string).collect();
@@ -28,7 +28,7 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
         output
             .line(&format!("{responded} of {members} nodes checked {CHECKED}: {summary} found"))?;
     }
-    Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(RED) })
+    Ok(if items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 const CHECKED: &str = "clock, disk, ports, DNS, MTU, certificates, virtual IPs and PoPs";

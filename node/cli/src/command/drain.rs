@@ -19,8 +19,8 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
     let path = format!("/v1/nodes/{id}/drain");
-    let answer = if draining { client.post(&path)? } else { client.delete(&path)? };
-    let mut node: NodeView = answer.read()?;
+    let response = if draining { client.post(&path)? } else { client.delete(&path)? };
+    let mut node: NodeView = response.read()?;
     wait.until(|| {
         let members = super::status::health(&client)?.members;
         let Some(now) = members.into_iter().find(|node| node.id == id) else {
@@ -35,7 +35,7 @@ pub(crate) fn run(
         output.line(&serde_json::json!(node).to_string())?;
         return Ok(ExitCode::SUCCESS);
     }
-    let line = if wait.is_asked() {
+    let line = if wait.is_set() {
         format!(
             "node {id} {}",
             if draining { "is drained and can be stopped" } else { "is back in service" }

@@ -27,16 +27,16 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let line = match command {
         KeyCommand::Generate { file } => {
-            let key = fresh()?;
+            let key = generate()?;
             write(file, std::slice::from_ref(&key), true)?;
             format!("wrote key {} to {}; set this file in [storage.encryption]", id(&key)?, file.display())
         }
         KeyCommand::Rotate { file: None, .. } => {
-            return exchange(&AdminClient::new(target)?, output);
+            return rotate_cluster_key(&AdminClient::new(target)?, output);
         }
         KeyCommand::Rotate { file: Some(file), .. } => {
             let mut keys = read(file)?;
-            keys.insert(0, fresh()?);
+            keys.insert(0, generate()?);
             write(file, &keys, false)?;
             format!(
                 "{}: the active key is now {} (older keys: {})\nRestart the node. When its \
@@ -52,15 +52,15 @@ pub(crate) fn run(
             if older.is_empty() {
                 format!("{} has no older keys", file.display())
             } else {
-                let aside = aside(file);
-                let mut kept = if aside.exists() { read(&aside)? } else { Vec::new() };
+                let pruned_path = pruned_path(file);
+                let mut kept = if pruned_path.exists() { read(&pruned_path)? } else { Vec::new() };
                 kept.splice(0..0, older.iter().cloned());
-                write(&aside, &kept, false)?;
+                write(&pruned_path, &kept, false)?;
                 write(file, &keys, false)?;
                 format!(
                     "moved {} older keys to {}; delete that file once the node has started without them",
                     older.len(),
-                    aside.display()
+                    pruned_path.display()
                 )
             }
         }
@@ -70,7 +70,7 @@ pub(crate) fn run(
 }
 
 /// Rotates the cluster key, and waits until the old key is no longer accepted.
-fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliError> {
+fn rotate_cluster_key(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliError> {
     client.post("/v1/key/rotate")?;
     let (mut last, mut same) = (Vec::new(), 0);
     loop {
@@ -101,13 +101,13 @@ fn exchange(client: &AdminClient, output: &mut Console) -> Result<ExitCode, CliE
 }
 
 /// Returns the path of the file that receives pruned keys.
-fn aside(file: &Path) -> PathBuf {
+fn pruned_path(file: &Path) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(".old");
     PathBuf::from(name)
 }
 
-fn fresh() -> Result<String, CliError> {
+fn generate() -> Result<String, CliError> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(|error| CliError::Output(io::Error::other(error)))?;
     Ok(hex::encode(bytes))
@@ -150,8 +150,8 @@ mod tests {
 
     #[test]
     fn rotation_prepends_a_key_and_pruning_loses_none() {
-        let folder = tempfile::TempDir::new().unwrap();
-        let file = folder.path().join("storage.key");
+        let dir = tempfile::TempDir::new().unwrap();
+        let file = dir.path().join("storage.key");
         let run = |command| {
             let (out, err) = (Box::new(io::sink()), Box::new(io::sink()));
             let args = Args::try_parse_from(["holdline", "status"]).unwrap();
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
         run(KeyCommand::Prune { file: file.clone() }).unwrap();
         assert_eq!(read(&file).unwrap(), three[..1]);
-        assert_eq!(read(&aside(&file)).unwrap(), three[1..]);
+        assert_eq!(read(&pruned_path(&file)).unwrap(), three[1..]);
         std::fs::write(&file, "no key\n").unwrap();
         assert!(run(rotate()).is_err());
         assert_eq!(std::fs::read_to_string(&file).unwrap(), "no key\n", "the file is unchanged");

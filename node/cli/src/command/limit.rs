@@ -7,10 +7,10 @@ use holdline_admin::view::LimitsView;
 use holdline_config::ConfigSection;
 use holdline_model::limit::LimitConfig;
 
-use super::{config, config_thing, limit_simulate};
+use super::{config, resource, limit_simulate};
 use crate::CliError;
 use crate::args::{ApplyArgs, ClusterTarget, LimitCommand, OutputFormat};
-use crate::client::{AdminClient, HttpAnswer, encoded};
+use crate::client::{AdminClient, ApiResponse, encoded};
 use crate::output::Console;
 
 pub(crate) fn run(
@@ -26,17 +26,17 @@ pub(crate) fn run(
                 .map_err(|error| CliError::Output(std::io::Error::other(error)))?;
             output.line(&text)?;
         }
-        LimitCommand::Set { file, how } => set(target, file, how, output)?,
+        LimitCommand::Set { file, options } => set(target, file, options, output)?,
         LimitCommand::Concurrent(command) => {
-            return config_thing::change(target, ConfigSection::ConcurrentLimit, command, output);
+            return resource::change(target, ConfigSection::ConcurrentLimit, command, output);
         }
         LimitCommand::Simulate(args) => limit_simulate::run(target, args, output)?,
         LimitCommand::Reset { class } => {
             let query = class.as_ref().map(|class| format!("?class={}", encoded(class)));
             let path = format!("{PATH}/reset{}", query.unwrap_or_default());
-            let answer = AdminClient::new(target)?.post(&path)?;
-            let what = class.as_deref().unwrap_or("all limits");
-            told(target, &answer, &format!("refilled the token buckets of {what}"), output)?;
+            let response = AdminClient::new(target)?.post(&path)?;
+            let scope = class.as_deref().unwrap_or("all limits");
+            print_result(target, &response, &format!("refilled the token buckets of {scope}"), output)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -46,24 +46,24 @@ pub(crate) fn run(
 fn set(
     target: &ClusterTarget,
     file: &Path,
-    how: &ApplyArgs,
+    options: &ApplyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
     // Validate locally, so that errors point to a line of this file rather than of the whole
     // cluster configuration.
     read(file)?;
     let body = parse::<serde_json::Value>(file)?.to_string();
-    let response = AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(how)), &body)?;
-    config::told(target, &response, how.dry_run, output)
+    let response = AdminClient::new(target)?.put(&format!("{PATH}?{}", config::query(options)), &body)?;
+    config::print_change(target, &response, options.dry_run, output)
 }
 
-fn told(
+fn print_result(
     target: &ClusterTarget,
-    answer: &HttpAnswer,
+    response: &ApiResponse,
     line: &str,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    Ok(output.line(if target.output == OutputFormat::Json { &answer.body } else { line })?)
+    Ok(output.line(if target.output == OutputFormat::Json { &response.body } else { line })?)
 }
 
 /// Reads and validates a limits file.
@@ -87,11 +87,11 @@ fn invalid(file: &Path, error: &dyn std::fmt::Display) -> CliError {
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get(PATH, &[])?;
+    let response = AdminClient::new(target)?.get(PATH, &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let limits: LimitsView = answer.read()?;
+    let limits: LimitsView = response.read()?;
     output.line(&format!("{} active calls", limits.active_calls))?;
     let header =
         ["CLASS", "PARENT", "ASSURED", "CEILING", "TOKENS", "LEASED", "ADMITTED", "MARKED", "REJECTED"];
@@ -101,8 +101,8 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
             class.parent.clone().unwrap_or_default(),
             class.assured.clone(),
             class.ceiling.clone().unwrap_or_default(),
-            format!("{}/{}", whole(&class.tokens), whole(&class.size)),
-            whole(&class.leased).to_owned(),
+            format!("{}/{}", integer_part(&class.tokens), integer_part(&class.size)),
+            integer_part(&class.leased).to_owned(),
             class.admitted.to_string(),
             class.marked.to_string(),
             class.rejected.to_string(),
@@ -110,10 +110,10 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
     });
     output.table(&header, &[4, 5, 6, 7, 8], rows.collect())?;
     if !limits.per_key.is_empty() {
-        let rows = limits.per_key.iter().map(|each| {
-            let (name, by, rate) = (each.name.clone(), each.by.clone(), each.rate.clone());
-            let worst = each.emptiest.first().map(|one| one.value.clone()).unwrap_or_default();
-            vec![name, by, rate, each.size.clone(), each.count.to_string(), worst]
+        let rows = limits.per_key.iter().map(|limit| {
+            let (name, by, rate) = (limit.name.clone(), limit.by.clone(), limit.rate.clone());
+            let busiest = limit.emptiest.first().map(|one| one.value.clone()).unwrap_or_default();
+            vec![name, by, rate, limit.size.clone(), limit.count.to_string(), busiest]
         });
         output.table(
             &["PER-KEY LIMIT", "BY", "RATE", "BURST", "KEYS IN USE", "BUSIEST KEY"],
@@ -122,12 +122,12 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         )?;
     }
     if !limits.concurrent.is_empty() {
-        let rows = limits.concurrent.iter().map(|cap| {
-            let most = cap.fullest.first();
+        let rows = limits.concurrent.iter().map(|limit| {
+            let busiest = limit.fullest.first();
             let (value, calls) =
-                most.map(|most| (most.value.clone(), most.calls)).unwrap_or_default();
-            let by = cap.by.clone().unwrap_or_default();
-            vec![cap.name.clone(), by, cap.calls.to_string(), calls.to_string(), value]
+                busiest.map(|busiest| (busiest.value.clone(), busiest.calls)).unwrap_or_default();
+            let by = limit.by.clone().unwrap_or_default();
+            vec![limit.name.clone(), by, limit.calls.to_string(), calls.to_string(), value]
         });
         output.table(&["CONCURRENT LIMIT", "BY", "MAX CALLS", "ACTIVE", "BUSIEST KEY"], &[2, 3], rows.collect())?;
     }
@@ -135,8 +135,8 @@ fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
 }
 
 /// Returns the integer part of a decimal number.
-fn whole(tokens: &str) -> &str {
-    tokens.split_once('.').map_or(tokens, |(whole, _)| whole)
+fn integer_part(tokens: &str) -> &str {
+    tokens.split_once('.').map_or(tokens, |(integer_part, _)| integer_part)
 }
 
 const PATH: &str = "/v1/limits";

@@ -12,7 +12,7 @@ use super::limit;
 use crate::args::{ClusterTarget, OutputFormat, SimulateArgs};
 use crate::output::Console;
 use crate::simulate::pattern::LoadPattern;
-use crate::simulate::{ClassTally, SimulatedRefusal, SimulationOutcome, cdrs, simulate};
+use crate::simulate::{ClassTally, SimulatedRejection, SimulationOutcome, cdrs, simulate};
 use crate::{CliError, human};
 
 pub(super) fn run(
@@ -21,23 +21,23 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let config = limit::read(&args.file)?;
-    let fault = |what: &str, error: String| CliError::Simulation { what: what.to_owned(), error };
-    let refused = |rejection: holdline_model::Rejection| {
-        fault(&args.file.display().to_string(), rejection.to_string())
+    let invalid = |input: &str, error: String| CliError::Simulation { input: input.to_owned(), error };
+    let rejected = |rejection: holdline_model::Rejection| {
+        invalid(&args.file.display().to_string(), rejection.to_string())
     };
     let (outcome, notes) = match (&args.pattern, &args.pattern_file, &args.cdrs) {
         (Some(line), _, _) => {
             let pattern = LoadPattern::from_line(line)
-                .map_err(|error| fault("--pattern", error.to_string()))?;
-            (simulate(&config, pattern.span_ms(), pattern.offers()).map_err(refused)?, Vec::new())
+                .map_err(|error| invalid("--pattern", error.to_string()))?;
+            (simulate(&config, pattern.span_ms(), pattern.offers()).map_err(rejected)?, Vec::new())
         }
         (None, Some(file), _) => {
             let name = file.display().to_string();
             let text =
-                std::fs::read_to_string(file).map_err(|error| fault(&name, error.to_string()))?;
+                std::fs::read_to_string(file).map_err(|error| invalid(&name, error.to_string()))?;
             let pattern =
-                LoadPattern::from_toml(&text).map_err(|error| fault(&name, error.to_string()))?;
-            (simulate(&config, pattern.span_ms(), pattern.offers()).map_err(refused)?, Vec::new())
+                LoadPattern::from_toml(&text).map_err(|error| invalid(&name, error.to_string()))?;
+            (simulate(&config, pattern.span_ms(), pattern.offers()).map_err(rejected)?, Vec::new())
         }
         (None, None, Some(file)) => {
             let calls = calls(file)?;
@@ -45,7 +45,7 @@ pub(super) fn run(
             let began = time::format(holdline_model::Millis(calls.began_ms));
             notes.insert(0, format!("the first call started at {}", human::time(&began)));
             let offers = calls.offers.into_iter();
-            (simulate(&config, calls.span_ms, offers).map_err(refused)?, notes)
+            (simulate(&config, calls.span_ms, offers).map_err(rejected)?, notes)
         }
         (None, None, None) => return Ok(()),
     };
@@ -58,23 +58,23 @@ pub(super) fn run(
 }
 
 fn calls(file: &Path) -> Result<cdrs::RecordedCalls, CliError> {
-    let fault = |error: String| CliError::Simulation { what: file.display().to_string(), error };
-    let open = File::open(file).map_err(|error| fault(error.to_string()))?;
-    cdrs::read(BufReader::new(open)).map_err(|error| fault(error.to_string()))
+    let invalid = |error: String| CliError::Simulation { input: file.display().to_string(), error };
+    let open = File::open(file).map_err(|error| invalid(error.to_string()))?;
+    cdrs::read(BufReader::new(open)).map_err(|error| invalid(error.to_string()))
 }
 
 /// Returns a note for each limit that depends on the source address or PoP, which the simulation
 /// does not read from CDRs.
 fn unknown_to_cdrs(config: &LimitConfig) -> Vec<String> {
-    let looks = |matches: &Match| !matches.source.is_empty() || !matches.pop.is_empty();
+    let uses_origin = |matches: &Match| !matches.source.is_empty() || !matches.pop.is_empty();
     let by = |by: Dimension| matches!(by, Dimension::Source | Dimension::Pop);
-    let classes = config.class.iter().filter(|class| looks(&class.matches)).map(|c| &c.name);
-    let each = config.per_key.iter().filter(|each| looks(&each.matches) || by(each.by));
-    let caps = config.concurrent.iter().filter(|cap| looks(&cap.matches) || cap.by.is_some_and(by));
+    let classes = config.class.iter().filter(|class| uses_origin(&class.matches)).map(|c| &c.name);
+    let limit = config.per_key.iter().filter(|limit| uses_origin(&limit.matches) || by(limit.by));
+    let concurrent = config.concurrent.iter().filter(|limit| uses_origin(&limit.matches) || limit.by.is_some_and(by));
     let names: Vec<&Name> =
-        classes.chain(each.map(|e| &e.name)).chain(caps.map(|c| &c.name)).collect();
-    let tell = |name: &&Name| format!("\"{name}\" depends on the source address or PoP, which are not replayed from CDRs");
-    names.iter().map(tell).collect()
+        classes.chain(limit.map(|e| &e.name)).chain(concurrent.map(|c| &c.name)).collect();
+    let note = |name: &&Name| format!("\"{name}\" depends on the source address or PoP, which are not replayed from CDRs");
+    names.iter().map(note).collect()
 }
 
 fn show(
@@ -82,11 +82,11 @@ fn show(
     notes: &[String],
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let SimulationOutcome { offered, admitted, refused, span_ms, .. } = outcome;
+    let SimulationOutcome { offered, admitted, rejected, span_ms, .. } = outcome;
     output.line(&format!(
-        "{offered} requests in {}: {admitted} admitted, {refused} rejected ({})",
+        "{offered} requests in {}: {admitted} admitted, {rejected} rejected ({})",
         human::duration(*span_ms),
-        percent(*refused, *offered),
+        percent(*rejected, *offered),
     ))?;
     for note in notes {
         output.line(&format!("note: {note}"))?;
@@ -97,18 +97,18 @@ fn show(
     output.table(&header, &[1, 2, 3, 4, 5, 6], rows.collect())?;
     output.line("")?;
     chart(outcome, output)?;
-    let Some(first) = &outcome.first_refused else {
+    let Some(first) = &outcome.first_rejected else {
         return Ok(output.line("no request would be rejected")?);
     };
-    output.line(&format!("first rejection: {}", victim(first)))?;
-    for (by, count) in &outcome.refused_by {
+    output.line(&format!("first rejection: {}", describe_rejection(first)))?;
+    for (by, count) in &outcome.rejected_by {
         output.line(&format!("rejected by {by}: {count}"))?;
     }
     let header = ["TENANT", "TRUNK", "OFFERED", "REJECTED", "PERCENT"];
-    let rows = outcome.most_refused.iter().map(|share| {
-        let part = percent(share.refused, share.offered);
-        let (offered, refused) = (share.offered.to_string(), share.refused.to_string());
-        vec![dash(&share.tenant), dash(&share.trunk), offered, refused, part]
+    let rows = outcome.most_rejected.iter().map(|share| {
+        let part = percent(share.rejected, share.offered);
+        let (offered, rejected) = (share.offered.to_string(), share.rejected.to_string());
+        vec![dash(&share.tenant), dash(&share.trunk), offered, rejected, part]
     });
     output.line("")?;
     Ok(output.table(&header, &[2, 3, 4], rows.collect())?)
@@ -125,29 +125,29 @@ fn row(class: &ClassTally, depth: usize) -> Vec<String> {
         format!("{}{}", "  ".repeat(depth), class.class),
         class.offered.to_string(),
         class.admitted.to_string(),
-        class.refused.to_string(),
+        class.rejected.to_string(),
         class.delayed.to_string(),
         human::duration(class.longest_delay_ms),
         class.marked.to_string(),
     ]
 }
 
-fn victim(first: &SimulatedRefusal) -> String {
-    let SimulatedRefusal { operation, by, shortage, status, .. } = first;
-    let who = [
+fn describe_rejection(first: &SimulatedRejection) -> String {
+    let SimulatedRejection { operation, by, shortage, status, .. } = first;
+    let attributes = [
         ("tenant", &first.tenant),
         ("trunk", &first.trunk),
         ("caller", &first.caller),
         ("called", &first.called),
     ];
-    let who: Vec<String> = who
+    let attributes: Vec<String> = attributes
         .iter()
         .filter(|(_, value)| !value.is_empty())
         .map(|(key, value)| format!("{key} {value}"))
         .collect();
-    let who = if who.is_empty() { "an unspecified caller".to_owned() } else { who.join(", ") };
+    let attributes = if attributes.is_empty() { "an unspecified caller".to_owned() } else { attributes.join(", ") };
     format!(
-        "{operation} after {}\n  from {who}\n  rejected with {status} by {by} (out of {shortage}), retry after {}",
+        "{operation} after {}\n  from {attributes}\n  rejected with {status} by {by} (out of {shortage}), retry after {}",
         human::duration(first.at_ms),
         human::duration(first.retry_after_ms),
     )
@@ -168,7 +168,7 @@ fn chart(outcome: &SimulationOutcome, output: &mut Console) -> Result<(), CliErr
         let cells: String = outcome
             .bins
             .iter()
-            .map(|bin| match (reaches(bin.offered - bin.refused), reaches(bin.offered)) {
+            .map(|bin| match (reaches(bin.offered - bin.rejected), reaches(bin.offered)) {
                 (true, _) => '\u{2588}',
                 (false, true) => '\u{2591}',
                 (false, false) => ' ',

@@ -10,12 +10,12 @@ use crate::output::Console;
 use crate::{CliError, human};
 
 pub(crate) fn list(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let answer = AdminClient::new(target)?.get("/v1/listeners", &[])?;
+    let response = AdminClient::new(target)?.get("/v1/listeners", &[])?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let page: PageView<ListenerView> = answer.read()?;
+    let page: PageView<ListenerView> = response.read()?;
     let row = |listener: &ListenerView| {
         let advertised = listener.advertised.map(|address| format!(" (advertised as {address})"));
         vec![

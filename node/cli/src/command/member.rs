@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use holdline_admin::view::{MembershipChangeView, MemberChangeView, MemberView, MembersView, ToleranceView};
 
 use crate::args::{ClusterTarget, LeaderCommand, MemberCommand, OutputFormat};
-use crate::client::{AdminClient, HttpAnswer, encoded};
+use crate::client::{AdminClient, ApiResponse, encoded};
 use crate::output::Console;
-use crate::{CliError, confirmed, human};
+use crate::{CliError, require_confirmation, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -21,7 +21,7 @@ pub(crate) fn run(
             let role = if *witness { "witness" } else { "full" };
             let rpc = encoded(&rpc.to_string());
             let path = format!("/v1/members?rpc={rpc}&pop={}&role={role}", encoded(pop));
-            say(target, &client.post(&path)?, output, |done| {
+            print_change(target, &client.post(&path)?, output, |done| {
                 format!(
                     "reserved node ID {}; start the new node with: holdline node --config FILE --join ADDRESS",
                     done.node
@@ -29,27 +29,27 @@ pub(crate) fn run(
             })?;
         }
         MemberCommand::Promote { id } => {
-            let answer = client.post(&format!("/v1/members/{id}/promote"))?;
-            say(target, &answer, output, |_| format!("node {id} promoted to voter"))?;
+            let response = client.post(&format!("/v1/members/{id}/promote"))?;
+            print_change(target, &response, output, |_| format!("node {id} promoted to voter"))?;
         }
         MemberCommand::Demote { id } => {
-            let answer = client.post(&format!("/v1/members/{id}/demote"))?;
-            say(target, &answer, output, |_| {
+            let response = client.post(&format!("/v1/members/{id}/demote"))?;
+            print_change(target, &response, output, |_| {
                 format!("node {id} demoted to learner; it owns no slots")
             })?;
         }
         MemberCommand::Remove { id, successor } => {
-            confirmed(target, output, &format!("Permanently remove node {id} from the cluster?"))?;
-            let heir = successor.map(|heir| format!("?successor={heir}")).unwrap_or_default();
-            let answer = client.delete(&format!("/v1/members/{id}{heir}"))?;
-            say(target, &answer, output, |_| format!("node {id} removed"))?;
+            require_confirmation(target, output, &format!("Permanently remove node {id} from the cluster?"))?;
+            let query = successor.map(|query| format!("?successor={query}")).unwrap_or_default();
+            let response = client.delete(&format!("/v1/members/{id}{query}"))?;
+            print_change(target, &response, output, |_| format!("node {id} removed"))?;
         }
         MemberCommand::Replace { old, new } => {
             let question =
                 format!("Replace node {old} with node {new}, and permanently remove node {old}?");
-            confirmed(target, output, &question)?;
-            let answer = client.post(&format!("/v1/members/{old}/replace?with={new}"))?;
-            say(target, &answer, output, |_| {
+            require_confirmation(target, output, &question)?;
+            let response = client.post(&format!("/v1/members/{old}/replace?with={new}"))?;
+            print_change(target, &response, output, |_| {
                 format!("node {old} removed and replaced by node {new}")
             })?;
         }
@@ -64,26 +64,26 @@ pub(crate) fn leader(
 ) -> Result<ExitCode, CliError> {
     let LeaderCommand::Transfer { id } = command;
     let to = id.map(|id| format!("?to={id}")).unwrap_or_default();
-    let answer = AdminClient::new(target)?.post(&format!("/v1/leader/transfer{to}"))?;
+    let response = AdminClient::new(target)?.post(&format!("/v1/leader/transfer{to}"))?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
     } else {
-        let done: MembershipChangeView = answer.read()?;
+        let done: MembershipChangeView = response.read()?;
         output.line(&format!("node {} is the leader", done.node))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn say(
+fn print_change(
     target: &ClusterTarget,
-    answer: &HttpAnswer,
+    response: &ApiResponse,
     output: &mut Console,
     line: impl FnOnce(&MembershipChangeView) -> String,
 ) -> Result<(), CliError> {
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let done: MembershipChangeView = answer.read()?;
+    let done: MembershipChangeView = response.read()?;
     output.line(&line(&done))?;
     output.line(&format!("before: {}", votes(&done.before)))?;
     Ok(output.line(&format!("after:  {}", votes(&done.after)))?)
@@ -99,11 +99,11 @@ fn list(
     target: &ClusterTarget,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let answer = client.get("/v1/members", &[])?;
+    let response = client.get("/v1/members", &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let view: MembersView = answer.read()?;
+    let view: MembersView = response.read()?;
     output.line(&votes(&view.votes))?;
     for warnings in &view.warnings {
         output.line(&format!("  {warnings}"))?;
@@ -130,11 +130,11 @@ fn row(member: &MemberView) -> Vec<String> {
         (false, _) if member.state == "removed" || member.state == "expected" => "-",
         (false, _) => "down",
     };
-    let standing =
+    let membership =
         if member.manual_promotion && member.state == "learner" { "learner (manual)" } else { &member.state };
     vec![
         member.id.to_string(),
-        standing.to_owned(),
+        membership.to_owned(),
         member.role.clone(),
         member.pop.clone(),
         state.to_owned(),

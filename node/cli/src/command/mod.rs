@@ -8,10 +8,10 @@ mod call;
 mod call_trace;
 mod cdr;
 mod cdr_export;
-mod cdr_keeping;
+mod cdr_retention;
 mod certificate;
 mod config;
-mod config_thing;
+mod resource;
 mod deck;
 mod doctor;
 mod drain;
@@ -65,16 +65,16 @@ pub(super) fn run(
         CliCommand::Config { command } => config::run(&target, &command, output),
         CliCommand::Route { command } => route::run(&target, &command, output),
         CliCommand::Group { command } => {
-            config_thing::run(&target, ConfigSection::TrunkGroup, &command, output)
+            resource::run(&target, ConfigSection::TrunkGroup, &command, output)
         }
         CliCommand::Tenant { command } => {
-            config_thing::run(&target, ConfigSection::Tenant, &command, output)
+            resource::run(&target, ConfigSection::Tenant, &command, output)
         }
         CliCommand::Barring { command } => {
-            config_thing::run(&target, ConfigSection::Barring, &command, output)
+            resource::run(&target, ConfigSection::Barring, &command, output)
         }
         CliCommand::Domain { command } => {
-            config_thing::run(&target, ConfigSection::Domain, &command, output)
+            resource::run(&target, ConfigSection::Domain, &command, output)
         }
         CliCommand::Status(wait) => status::run(&target, wait, output),
         CliCommand::Doctor => doctor::run(&target, output),

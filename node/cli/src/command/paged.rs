@@ -17,11 +17,11 @@ pub(super) fn print<T: DeserializeOwned>(
     rows: impl Fn(&T) -> Vec<Vec<String>>,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get(path, query)?;
+    let response = AdminClient::new(target)?.get(path, query)?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let page: PageView<T> = answer.read()?;
+    let page: PageView<T> = response.read()?;
     output.table(header, right, page.items.iter().flat_map(rows).collect())?;
     if let Some(next) = page.next {
         output.line(&format!("next page: --cursor {next}"))?;

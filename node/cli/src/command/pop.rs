@@ -15,12 +15,12 @@ pub(crate) fn run(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let PopCommand::List = command;
-    let answer = AdminClient::new(target)?.get("/v1/pops", &[])?;
+    let response = AdminClient::new(target)?.get("/v1/pops", &[])?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let view: PopsView = answer.read()?;
+    let view: PopsView = response.read()?;
     for warnings in &view.warnings {
         output.line(warnings)?;
     }

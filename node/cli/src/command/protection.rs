@@ -11,12 +11,12 @@ use crate::client::AdminClient;
 use crate::output::Console;
 
 pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCode, CliError> {
-    let answer = AdminClient::new(target)?.get("/v1/protection", &[])?;
+    let response = AdminClient::new(target)?.get("/v1/protection", &[])?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let view: ProtectionView = answer.read()?;
+    let view: ProtectionView = response.read()?;
     let overload = &view.overload;
     let state = match overload.cps_limit {
         None => "is not overloaded".to_owned(),
@@ -33,11 +33,11 @@ pub(crate) fn run(target: &ClusterTarget, output: &mut Console) -> Result<ExitCo
         "  new calls since startup: {} admitted, {} rejected; {} emergency calls",
         view.calls_admitted, view.calls_rejected, view.emergency_calls
     ))?;
-    let shield = match view.max_sources {
+    let limiter = match view.max_sources {
         0 => "per-source rate limiter: off".to_owned(),
         most => format!("per-source rate limiter: tracking {} of at most {most} sources", view.sources),
     };
-    output.line(&format!("  {shield}\n  active bans: {}", view.bans))?;
+    output.line(&format!("  {limiter}\n  active bans: {}", view.bans))?;
     if !view.leases.is_empty() {
         output.line("  rate limit tokens leased since startup, for requests other than new calls:")?;
         let rows = view.leases.iter().map(|lease| {

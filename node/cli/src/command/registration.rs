@@ -29,28 +29,28 @@ fn path(aor: &str) -> String {
 
 fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result<(), CliError> {
     let query = page.query();
-    let rows = |known: &RegistrationView| {
-        known.bindings.iter().map(|binding| row(known, binding)).collect()
+    let rows = |registration: &RegistrationView| {
+        registration.bindings.iter().map(|binding| row(registration, binding)).collect()
     };
     let header = ["USER", "CONTACT", "SOURCE", "EXPIRES"];
     paged::print(target, ("/v1/registrations", &query), (&header, &[]), rows, output)
 }
 
-fn row(known: &RegistrationView, binding: &BindingView) -> Vec<String> {
+fn row(registration: &RegistrationView, binding: &BindingView) -> Vec<String> {
     let from = format!("{} {}", binding.transport, binding.peer);
-    vec![known.aor.clone(), binding.contact.clone(), from, human::time(&binding.expires_at)]
+    vec![registration.aor.clone(), binding.contact.clone(), from, human::time(&binding.expires_at)]
 }
 
 fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get(&path(aor), &[])?;
+    let response = AdminClient::new(target)?.get(&path(aor), &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let known: RegistrationView = answer.read()?;
-    if known.bindings.is_empty() {
-        output.line(&format!("user {} is not registered", known.aor))?;
+    let registration: RegistrationView = response.read()?;
+    if registration.bindings.is_empty() {
+        output.line(&format!("user {} is not registered", registration.aor))?;
     }
-    for binding in &known.bindings {
+    for binding in &registration.bindings {
         for (name, value) in [
             ("contact", binding.contact.clone()),
             ("key", binding.key.clone()),

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use holdline_admin::view::{RouteTestBody, RouteTestView};
 
 use super::config::json_text;
-use super::config_thing;
+use super::resource;
 use crate::CliError;
 use crate::args::{ClusterTarget, OutputFormat, RouteCommand};
 use crate::client::AdminClient;
@@ -18,7 +18,7 @@ pub(crate) fn run(
 ) -> Result<ExitCode, CliError> {
     let args = match command {
         RouteCommand::Change(change) => {
-            return config_thing::run(
+            return resource::run(
                 target,
                 holdline_config::ConfigSection::Route,
                 change,
@@ -37,12 +37,12 @@ pub(crate) fn run(
         headers: args.headers,
         cdr: args.cdr,
     })?;
-    let answer = AdminClient::new(target)?.post_body("/v1/route-tests", &body)?;
+    let response = AdminClient::new(target)?.post_body("/v1/route-tests", &body)?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let RouteTestView { config_version, steps, targets, limits, status } = answer.read()?;
+    let RouteTestView { config_version, steps, targets, limits, status } = response.read()?;
     output.line(&match config_version {
         0 => "the cluster has no configuration yet".to_owned(),
         version => format!("configuration version {version}"),

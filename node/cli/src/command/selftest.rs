@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
-use crate::{CliError, RED, confirmed, repeat};
+use crate::{CliError, UNHEALTHY, require_confirmation, repeat};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SelftestArgs {
@@ -36,7 +36,7 @@ pub(crate) fn run(
     let (nodes, idle): (Vec<_>, Vec<_>) =
         health.members.iter().partition(|node| !node.alive || node.slots_owned > 0);
     if let count @ 1.. = (calls.len() - 1) * nodes.len() {
-        confirmed(target, output, &format!("Place {count} calls, which carriers may charge for?"))?;
+        require_confirmation(target, output, &format!("Place {count} calls, which carriers may charge for?"))?;
     }
     let (mut items, mut failed) = (Vec::new(), Vec::new());
     for (call, node) in calls.iter().flat_map(|call| nodes.iter().map(move |it| (call, it.id))) {
@@ -67,7 +67,7 @@ pub(crate) fn run(
             output.note(&format!("not tested: group {group}; add --callee {group}=NUMBER"));
         }
     }
-    Ok(if failed.is_empty() && !items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(RED) })
+    Ok(if failed.is_empty() && !items.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(UNHEALTHY) })
 }
 
 impl SelftestArgs {
@@ -101,12 +101,12 @@ fn routed_groups(config: &str) -> BTreeSet<String> {
 fn place(client: &AdminClient, node: u64, call: &TestCallBody) -> Result<TestCallView, CliError> {
     let name = getrandom::u64().map_err(|error| std::io::Error::other(error.to_string()))?;
     let path = format!("/v1/nodes/{node}/test-calls/{name:016x}");
-    let mut answer = client.put(&path, &json!(call).to_string());
+    let mut response = client.put(&path, &json!(call).to_string());
     let mut view = TestCallView::default();
     loop {
-        match answer {
-            Ok(answer) => view = answer.read()?,
-            Err(error) if view.call_id.is_empty() && !repeat::may_pass(&error) => {
+        match response {
+            Ok(response) => view = response.read()?,
+            Err(error) if view.call_id.is_empty() && !repeat::is_transient(&error) => {
                 return Err(error.into());
             }
             Err(error) => (view.passed, view.detail) = (Some(false), error.to_string()),
@@ -115,20 +115,20 @@ fn place(client: &AdminClient, node: u64, call: &TestCallBody) -> Result<TestCal
             return Ok(view);
         }
         repeat::pause(Duration::from_millis(100));
-        answer = client.get(&path, &[]);
+        response = client.get(&path, &[]);
     }
 }
 
 fn line(node: u64, call: &TestCallBody, result: &TestCallView) -> String {
-    let way = match (&call.group, &call.to) {
+    let path = match (&call.group, &call.to) {
         (Some(group), _) => format!("group {group}"),
         (None, Some(_)) => "as routed".to_owned(),
         (None, None) => "loopback".to_owned(),
     };
-    let way = result.trunk.iter().fold(way, |way, trunk| format!("{way} → {trunk}"));
+    let path = result.trunk.iter().fold(path, |path, trunk| format!("{path} → {trunk}"));
     let pdd = result.pdd_ms.map(|ms| format!("{ms} ms")).unwrap_or_default();
     let detail = result.detail.replace(char::is_control, "\u{fffd}");
-    let line = format!("node {node}  {way:<28} {pdd:>8}  {detail}");
+    let line = format!("node {node}  {path:<28} {pdd:>8}  {detail}");
     match (result.passed, result.call_id.as_str()) {
         (Some(true), _) => format!("ok      {line}"),
         (_, "") => format!("FAILED  {line}"),

@@ -6,9 +6,9 @@ use clap::{Args, Subcommand};
 use holdline_admin::view::{CallStatsView, StatsComparisonView, StatsRowView, StatsView};
 
 use crate::args::{ClusterTarget, OutputFormat, PeriodArgs};
-use crate::client::{AdminClient, HttpAnswer};
+use crate::client::{AdminClient, ApiResponse};
 use crate::output::Console;
-use crate::{CliError, ClientError, RED, human};
+use crate::{CliError, ClientError, UNHEALTHY, human};
 
 #[derive(Debug, Args)]
 pub(crate) struct StatsArgs {
@@ -65,31 +65,31 @@ pub(crate) fn run(
     let (client, is_json) = (AdminClient::new(target)?, target.output == OutputFormat::Json);
     if let Some(StatsCommand::Compare { since }) = &args.command {
         let query = [("since", Some(format!("{since}s"))), ("tenant", args.tenant.clone())];
-        let answer = client.get("/v1/stats/compare", &query)?;
-        let found: StatsComparisonView = answer.read()?;
-        output.line(&if is_json { answer.body } else { in_words(&found).join("\n") })?;
-        return Ok(ExitCode::from(if found.anomalies.is_empty() { 0 } else { RED }));
+        let response = client.get("/v1/stats/compare", &query)?;
+        let found: StatsComparisonView = response.read()?;
+        output.line(&if is_json { response.body } else { describe(&found).join("\n") })?;
+        return Ok(ExitCode::from(if found.anomalies.is_empty() { 0 } else { UNHEALTHY }));
     }
-    let usual = if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
-    let mut by = args.by.as_deref().or(args.step.is_none().then_some(usual));
-    let answer = match args.ask(&client, by) {
+    let default_by = if args.trunk.is_some() || args.trunk_in.is_some() { "destination" } else { "trunk" };
+    let mut by = args.by.as_deref().or(args.step.is_none().then_some(default_by));
+    let response = match args.fetch(&client, by) {
         // A tenant's token may not see trunks, so fall back to destinations.
-        Err(ClientError::Refused(problem)) if problem.status == 403 && args.by.is_none() => {
+        Err(ClientError::Rejected(problem)) if problem.status == 403 && args.by.is_none() => {
             by = Some("destination");
-            args.ask(&client, by)?
+            args.fetch(&client, by)?
         }
         other => other?,
     };
     if is_json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
     } else {
-        args.show(&answer.read()?, by.unwrap_or_default(), output)?;
+        args.show(&response.read()?, by.unwrap_or_default(), output)?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 impl StatsArgs {
-    fn ask(&self, client: &AdminClient, by: Option<&str>) -> Result<HttpAnswer, ClientError> {
+    fn fetch(&self, client: &AdminClient, by: Option<&str>) -> Result<ApiResponse, ClientError> {
         let query = [
             ("by", by.map(str::to_owned)),
             ("since", self.period.since.map(|seconds| format!("{seconds}s"))),
@@ -160,7 +160,7 @@ impl StatsArgs {
     }
 }
 
-fn in_words(found: &StatsComparisonView) -> Vec<String> {
+fn describe(found: &StatsComparisonView) -> Vec<String> {
     let mut lines = Vec::new();
     for it in &found.anomalies {
         let filters = [("trunk", &it.subject.trunk), ("destination", &it.subject.destination)];

@@ -9,10 +9,10 @@ use holdline_admin::health::{HealthStatus, Reason};
 use holdline_admin::view::{ClusterHealthView, NodeView};
 
 use crate::args::{ClusterTarget, OutputFormat};
-use crate::client::{AdminClient, HttpAnswer};
+use crate::client::{AdminClient, ApiResponse};
 use crate::output::Console;
 use crate::repeat::WaitArgs;
-use crate::{CliError, ClientError, RED, human};
+use crate::{CliError, ClientError, UNHEALTHY, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -27,27 +27,27 @@ pub(crate) fn run(
         Ok(reason.map(|reason| reason.detail))
     })?;
     let client = AdminClient::new(target)?;
-    let (answers, silent) = client.ask_all("/v1/cluster/health");
-    if answers.is_empty() {
+    let (responses, failures) = client.get_all("/v1/cluster/health");
+    if responses.is_empty() {
         // Repeat the request to get a typed error, such as a rejected token.
         health(&client)?;
-        return Err(ClientError::Unreachable { tried: silent }.into());
+        return Err(ClientError::Unreachable { tried: failures }.into());
     }
     let views =
-        answers.iter().map(HttpAnswer::read).collect::<Result<Vec<ClusterHealthView>, _>>()?;
+        responses.iter().map(ApiResponse::read).collect::<Result<Vec<ClusterHealthView>, _>>()?;
     // The leader has the best information on which nodes are up.
-    let leads = |view: &ClusterHealthView| view.leader == Some(view.served_by);
-    let first = views.iter().position(leads).unwrap_or(0);
-    let (Some(answer), Some(health)) = (answers.get(first), views.get(first)) else {
-        return Err(ClientError::Unreachable { tried: silent }.into());
+    let is_leader = |view: &ClusterHealthView| view.leader == Some(view.served_by);
+    let first = views.iter().position(is_leader).unwrap_or(0);
+    let (Some(response), Some(health)) = (responses.get(first), views.get(first)) else {
+        return Err(ClientError::Unreachable { tried: failures }.into());
     };
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
     } else {
         let others: Vec<_> = views.iter().flat_map(|other| differences(health, other)).collect();
-        show(health, &others, &silent, output)?;
+        show(health, &others, &failures, output)?;
     }
-    Ok(if health.status == HealthStatus::Red { ExitCode::from(RED) } else { ExitCode::SUCCESS })
+    Ok(if health.status == HealthStatus::Red { ExitCode::from(UNHEALTHY) } else { ExitCode::SUCCESS })
 }
 
 /// Returns the cluster health as reported by the first node that responds.
@@ -60,8 +60,8 @@ fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Rea
     let node = other.served_by;
     let is_known = |reason: &&Reason| {
         health.reasons.iter().any(|known| {
-            let is_its_own = OF_EACH_NODE.contains(&reason.code.as_str());
-            known.code == reason.code && (!is_its_own || known.detail == reason.detail)
+            let is_per_node = PER_NODE_REASONS.contains(&reason.code.as_str());
+            known.code == reason.code && (!is_per_node || known.detail == reason.detail)
         })
     };
     let unknown = other.reasons.iter().filter(|reason| !is_known(reason));
@@ -94,14 +94,14 @@ fn differences(health: &ClusterHealthView, other: &ClusterHealthView) -> Vec<Rea
 fn show(
     health: &ClusterHealthView,
     others: &[Reason],
-    silent: &[String],
+    failures: &[String],
     output: &mut Console,
 ) -> Result<(), CliError> {
     // A problem that only one node reports still makes the cluster yellow.
     let status =
         if others.is_empty() { health.status } else { health.status.max(HealthStatus::Yellow) };
-    let light = output.light(word(status));
-    output.line(&format!("cluster {} is {light}", health.cluster))?;
+    let colour = output.colourize(word(status));
+    output.line(&format!("cluster {} is {colour}", health.cluster))?;
     let leader = human::dash(health.leader);
     output.line(&format!(
         "leader {leader}, term {}, {} active calls, failure tolerance {}",
@@ -113,11 +113,11 @@ fn show(
         output.line(&line)?;
     }
     for reason in health.reasons.iter().chain(others) {
-        let light = output.light(word(reason.status));
-        output.line(&format!("  {light}: {}", reason.detail))?;
+        let colour = output.colourize(word(reason.status));
+        output.line(&format!("  {colour}: {}", reason.detail))?;
         output.line(&format!("    {}", reason.next_step))?;
     }
-    for node in silent {
+    for node in failures {
         output.line(&format!("  no response from {node}"))?;
     }
     output.line("")?;
@@ -168,7 +168,7 @@ fn row(node: &NodeView) -> Vec<String> {
 
 /// Reasons that each node determines for itself. They are shown once per distinct detail, not once
 /// per code.
-const OF_EACH_NODE: [&str; 3] = ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
+const PER_NODE_REASONS: [&str; 3] = ["gossip_unreachable", "rpc_unreachable", "certificate_expiring"];
 
 pub(crate) const fn word(status: HealthStatus) -> &'static str {
     match status {

@@ -27,8 +27,8 @@ pub(crate) fn run(
     let health: ClusterHealthView = client.get("/v1/cluster/health", &[])?.read()?;
     let mut missing = Vec::new();
     let mut part = |path: &str| {
-        let answer = client.get(&format!("/v1/{path}"), &[]).and_then(|it| it.read::<Value>());
-        answer.map_err(|error| missing.push(format!("{path}: {error}"))).unwrap_or_default()
+        let response = client.get(&format!("/v1/{path}"), &[]).and_then(|it| it.read::<Value>());
+        response.map_err(|error| missing.push(format!("{path}: {error}"))).unwrap_or_default()
     };
     let mut bundle = json!({ "holdline": env!("CARGO_PKG_VERSION"), "health": health });
     for path in ["doctor", "members", "pops", "slots", "listeners"] {

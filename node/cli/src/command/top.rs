@@ -17,16 +17,16 @@ pub(crate) fn run(
     let scope = args.local.then(|| "node".to_owned());
     let query = [("limit", Some(args.limit.to_string())), ("scope", scope)];
     let path = format!("/v1/top/{}", encoded(&args.dimension));
-    let answer = AdminClient::new(target)?.get(&path, &query)?;
+    let response = AdminClient::new(target)?.get(&path, &query)?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let top: TopView = answer.read()?;
-    let what = if top.dimension == "sources" { "datagrams" } else { "new calls" };
+    let top: TopView = response.read()?;
+    let unit = if top.dimension == "sources" { "datagrams" } else { "new calls" };
     let nodes = if top.nodes == 1 { "node" } else { "nodes" };
     output.line(&format!(
-        "{} {what} in the last {} on {} {nodes}; each count may be up to {} too high",
+        "{} {unit} in the last {} on {} {nodes}; each count may be up to {} too high",
         top.total,
         human::duration(top.window_ms),
         top.nodes,

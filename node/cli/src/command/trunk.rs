@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use holdline_admin::view::{PageView, TrunkDetailView, TrunkServerView, TrunkView};
 
-use super::config_thing;
+use super::resource;
 use crate::args::{ClusterTarget, OutputFormat, TrunkCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
@@ -21,7 +21,7 @@ pub(crate) fn run(
         TrunkCommand::Disable { name } => set(target, name, false, output)?,
         TrunkCommand::Enable { name } => set(target, name, true, output)?,
         TrunkCommand::Change(change) => {
-            return config_thing::change(
+            return resource::change(
                 target,
                 holdline_config::ConfigSection::Trunk,
                 change,
@@ -33,11 +33,11 @@ pub(crate) fn run(
 }
 
 fn list(target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get("/v1/trunks", &[])?;
+    let response = AdminClient::new(target)?.get("/v1/trunks", &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let page: PageView<TrunkView> = answer.read()?;
+    let page: PageView<TrunkView> = response.read()?;
     let header = ["NAME", "ADDRESS", "STATE", "PROBE", "PROBED BY", "LATENCY", "CALLS"];
     output.table(&header, &[4, 5, 6], page.items.iter().map(row).collect())?;
     Ok(())
@@ -56,11 +56,11 @@ fn row(trunk: &TrunkView) -> Vec<String> {
 }
 
 fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get(&format!("/v1/trunks/{}", encoded(name)), &[])?;
+    let response = AdminClient::new(target)?.get(&format!("/v1/trunks/{}", encoded(name)), &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let TrunkDetailView { trunk, config } = answer.read()?;
+    let TrunkDetailView { trunk, config } = response.read()?;
     let until =
         trunk.down_until.as_deref().map(|at| format!(" until {}, then recovering", human::time(at)));
     let since = trunk.disabled_since.as_deref().map(|at| format!(" since {}", human::time(at)));
@@ -70,7 +70,7 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         (false, _) => "not probed".to_owned(),
     };
     let state = [trunk.state, until.unwrap_or_default(), since.unwrap_or_default()].concat();
-    for (fact, value) in [
+    for (label, value) in [
         ("trunk", trunk.name),
         ("address", trunk.address),
         ("tenant", trunk.tenant),
@@ -79,7 +79,7 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
         ("latency", human::dash(trunk.latency_ms.map(|ms| format!("{ms} ms")))),
         ("calls", trunk.calls.to_string()),
     ] {
-        output.line(&format!("{fact:<10} {value}"))?;
+        output.line(&format!("{label:<10} {value}"))?;
     }
     for TrunkServerView { server, transport, addresses, priority, weight } in trunk.resolves_to {
         let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
@@ -94,7 +94,7 @@ fn show(target: &ClusterTarget, name: &str, output: &mut Console) -> Result<(), 
     if !config.is_empty() {
         output.line("")?;
     }
-    Ok(config_thing::show(&config, output)?)
+    Ok(resource::show(&config, output)?)
 }
 
 fn set(
@@ -105,11 +105,11 @@ fn set(
 ) -> Result<(), CliError> {
     let client = AdminClient::new(target)?;
     let path = format!("/v1/trunks/{}/disable", encoded(name));
-    let answer = if enabled { client.delete(&path)? } else { client.post(&path)? };
+    let response = if enabled { client.delete(&path)? } else { client.post(&path)? };
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let trunk: TrunkView = answer.read()?;
+    let trunk: TrunkView = response.read()?;
     let line = if enabled {
         format!("trunk {name} enabled")
     } else {

@@ -17,7 +17,7 @@ use super::paged;
 use crate::args::{ClusterTarget, OutputFormat, PageArgs, PasswordArgs, UserAddArgs, UserCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
-use crate::{CliError, confirmed, human};
+use crate::{CliError, require_confirmation, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
@@ -29,7 +29,7 @@ pub(crate) fn run(
         UserCommand::List(page) => list(target, page, output)?,
         UserCommand::Show { aor } => show(target, aor, output)?,
         UserCommand::Remove { aor } => {
-            confirmed(target, output, &format!("Remove user {aor} and its registrations?"))?;
+            require_confirmation(target, output, &format!("Remove user {aor} and its registrations?"))?;
             AdminClient::new(target)?.delete(&path(aor))?;
             if target.output == OutputFormat::Table {
                 output.line(&format!("user {aor} and its registrations removed"))?;
@@ -51,15 +51,15 @@ fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Resu
         Some(made) => made.clone(),
         None => read_password(&args.password)?,
     };
-    let user = UserAnswer {
+    let user = NewUser {
         password: &password,
         tenant: args.tenant.as_deref(),
         max_bindings: args.max_bindings,
         replace: args.replace,
     };
-    let answer = user.send(&AdminClient::new(target)?, &aor)?;
+    let response = user.send(&AdminClient::new(target)?, &aor)?;
     if target.output == OutputFormat::Json && made.is_none() {
-        return Ok(output.line(&answer)?);
+        return Ok(output.line(&response)?);
     }
     match made {
         Some(made) => output.line(&made)?,
@@ -68,14 +68,14 @@ fn add(target: &ClusterTarget, args: &UserAddArgs, output: &mut Console) -> Resu
     Ok(())
 }
 
-struct UserAnswer<'a> {
+struct NewUser<'a> {
     password: &'a str,
     tenant: Option<&'a str>,
     max_bindings: Option<u16>,
     replace: bool,
 }
 
-impl UserAnswer<'_> {
+impl NewUser<'_> {
     fn send(&self, client: &AdminClient, aor: &Aor) -> Result<String, CliError> {
         let length = self.password.chars().count();
         if length < MIN_PASSWORD {
@@ -144,11 +144,11 @@ fn list(target: &ClusterTarget, page: &PageArgs, output: &mut Console) -> Result
 }
 
 fn show(target: &ClusterTarget, aor: &str, output: &mut Console) -> Result<(), CliError> {
-    let answer = AdminClient::new(target)?.get(&path(aor), &[])?;
+    let response = AdminClient::new(target)?.get(&path(aor), &[])?;
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let user: UserView = answer.read()?;
+    let user: UserView = response.read()?;
     for (name, value) in [
         ("user", user.aor),
         ("tenant", user.tenant),
@@ -190,7 +190,7 @@ fn import(
     }
     let client = AdminClient::new(target)?;
     for (aor, password, tenant) in &users {
-        let user = UserAnswer { password, tenant: *tenant, max_bindings: None, replace };
+        let user = NewUser { password, tenant: *tenant, max_bindings: None, replace };
         user.send(&client, aor)?;
     }
     output.line(&format!("{} users imported", users.len()))?;

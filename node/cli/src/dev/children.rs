@@ -32,14 +32,14 @@ struct ChildNode {
 impl ChildNodes {
     /// Starts each node of the plan by running the current binary.
     pub(super) fn start(plan: &DevPlan) -> Result<Self, DevError> {
-        let program = std::env::current_exe().map_err(DevError::Runtime)?;
+        let binary = std::env::current_exe().map_err(DevError::Runtime)?;
         let mut running = Vec::new();
         for node in plan.nodes() {
             let log = plan.log_path(node);
             let open = || File::options().create(true).append(true).open(&log);
             let out = open().and_then(|file| Ok((file.try_clone()?, file)));
             let (out, err) = out.map_err(|source| DevError::file(&log, source))?;
-            let child = Command::new(&program)
+            let child = Command::new(&binary)
                 .args(["node", "--exit-with-parent", "--config"])
                 .arg(plan.config_path(node))
                 .stdin(Stdio::null())
@@ -71,9 +71,9 @@ impl ChildNodes {
                     let (log, tail) = (running.log.clone(), tail(&running.log));
                     return Err(DevError::Ended { node: running.node, status, log, tail });
                 }
-                match timeout(ASK, ask(running.admin)).await {
-                    Ok(Ok(answer)) if answer.starts_with("HTTP/1.1 200") => break,
-                    Ok(Ok(answer)) => why = answer.lines().last().unwrap_or_default().to_owned(),
+                match timeout(PROBE_TIMEOUT, probe(running.admin)).await {
+                    Ok(Ok(response)) if response.starts_with("HTTP/1.1 200") => break,
+                    Ok(Ok(response)) => why = response.lines().last().unwrap_or_default().to_owned(),
                     Ok(Err(error)) => why = error.to_string(),
                     Err(_) => {}
                 }
@@ -89,7 +89,7 @@ impl ChildNodes {
     }
 
     /// Sends SIGTERM to all nodes, and kills those that do not exit within `limit`.
-    pub(super) async fn end(mut self, limit: Duration) {
+    pub(super) async fn stop(mut self, limit: Duration) {
         for running in &self.running {
             let running_id = running.child.id().and_then(|id| i32::try_from(id).ok());
             if let Some(pid) = running_id.and_then(Pid::from_raw)
@@ -109,13 +109,13 @@ impl ChildNodes {
 }
 
 /// Requests `/readyz` and returns the raw HTTP response.
-async fn ask(admin: std::net::SocketAddr) -> std::io::Result<String> {
+async fn probe(admin: std::net::SocketAddr) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(admin).await?;
     let request = format!("GET /readyz HTTP/1.1\r\nHost: {admin}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.take(ANSWER_BYTES).read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.take(MAX_RESPONSE_BYTES).read_to_string(&mut response).await?;
+    Ok(response)
 }
 
 fn tail(log: &Path) -> String {
@@ -126,6 +126,6 @@ fn tail(log: &Path) -> String {
 }
 
 const POLL: Duration = Duration::from_millis(100);
-const ASK: Duration = Duration::from_secs(1);
-const ANSWER_BYTES: u64 = 16 << 10;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_RESPONSE_BYTES: u64 = 16 << 10;
 const TAIL_LINES: usize = 12;

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 pub enum DevError {
     /// An address cannot be bound.
     #[error(
-        "cannot bind {address} ({what} of node {node}): {source}; another cluster may be \
+        "cannot bind {address} ({service} of node {node}): {source}; another cluster may be \
          running, check with: ss -lnptu | grep {address}"
     )]
     Address {
         address: SocketAddr,
         /// The service and transport that use the address.
-        what: &'static str,
+        service: &'static str,
         node: u8,
         source: std::io::Error,
     },

@@ -75,13 +75,13 @@ impl DevPlan {
     /// starts.
     pub(super) fn check_ports(&self) -> Result<(), DevError> {
         for node in &self.nodes {
-            let fault = |address, what| {
-                move |source| DevError::Address { address, what, node: node.id, source }
+            let bind_error = |address, service| {
+                move |source| DevError::Address { address, service, node: node.id, source }
             };
-            UdpSocket::bind(node.sip).map_err(fault(node.sip, "SIP, UDP"))?;
-            UdpSocket::bind(node.rpc).map_err(fault(node.rpc, "gossip, UDP"))?;
-            TcpListener::bind(node.rpc).map_err(fault(node.rpc, "RPC, TCP"))?;
-            TcpListener::bind(node.admin).map_err(fault(node.admin, "admin API, TCP"))?;
+            UdpSocket::bind(node.sip).map_err(bind_error(node.sip, "SIP, UDP"))?;
+            UdpSocket::bind(node.rpc).map_err(bind_error(node.rpc, "gossip, UDP"))?;
+            TcpListener::bind(node.rpc).map_err(bind_error(node.rpc, "RPC, TCP"))?;
+            TcpListener::bind(node.admin).map_err(bind_error(node.admin, "admin API, TCP"))?;
         }
         Ok(())
     }
@@ -151,8 +151,8 @@ impl DevPlan {
             return Vec::new();
         };
         let call = format!("sipp -sn uac -i 127.0.0.1 -p 5080 -d 60000 -m 10 -r 2 {}", node.sip);
-        let answer = format!("sipp -sn uas -i {} -p {} -bg", callee.ip(), callee.port());
-        if callee.ip().is_loopback() { vec![format!("{answer}; {call}")] } else { vec![call] }
+        let uas = format!("sipp -sn uas -i {} -p {} -bg", callee.ip(), callee.port());
+        if callee.ip().is_loopback() { vec![format!("{uas}; {call}")] } else { vec![call] }
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct MonitorState {
     /// CPS at each poll in tenths, newest first. `None` marks a failed poll.
     pub(super) rates: VecDeque<Option<u64>>,
     /// The error of the last poll, if no node responded.
-    pub(super) fault: Option<String>,
+    pub(super) error: Option<String>,
 }
 
 pub(crate) struct MonitorFeed {
@@ -33,7 +33,7 @@ pub(crate) struct MonitorFeed {
     /// The given URLs and those learned from the member list. The first one is polled.
     urls: VecDeque<String>,
     /// The client for the first URL, and the number of polls that it has served.
-    asked: Option<(AdminClient, u64)>,
+    current: Option<(AdminClient, u64)>,
     state: MonitorState,
 }
 
@@ -45,16 +45,16 @@ impl MonitorFeed {
         let mut target = target.clone();
         target.stale = true;
         let context = ClusterContext::of(&target)?;
-        let client = AdminClient::of(&target, context.clone())?.within(PATIENCE);
+        let client = AdminClient::of(&target, context.clone())?.with_timeout(TIMEOUT);
         let stats = Err("not fetched yet".to_owned());
-        let (trunks, anomalies, rates, fault) = Default::default();
+        let (trunks, anomalies, rates, error) = Default::default();
         let state =
-            MonitorState { health: health(&client)?, trunks, stats, anomalies, rates, fault };
+            MonitorState { health: health(&client)?, trunks, stats, anomalies, rates, error };
         Ok(Self {
-            urls: client.each().map(|(url, _)| url).collect(),
+            urls: client.per_node().map(|(url, _)| url).collect(),
             target,
             context,
-            asked: None,
+            current: None,
             state,
         })
     }
@@ -62,30 +62,30 @@ impl MonitorFeed {
     /// Polls once, trying each node at most once.
     pub(crate) fn poll(&mut self) -> MonitorState {
         for _ in 0..self.urls.len() {
-            self.state.fault = self.ask().err().map(|error| error.to_string());
-            if self.asked.is_none() {
+            self.state.error = self.poll_first().err().map(|error| error.to_string());
+            if self.current.is_none() {
                 self.urls.rotate_left(1);
             }
-            if self.state.fault.is_none() {
+            if self.state.error.is_none() {
                 break;
             }
         }
-        let stats = self.state.stats.as_ref().ok().filter(|_| self.state.fault.is_none());
+        let stats = self.state.stats.as_ref().ok().filter(|_| self.state.error.is_none());
         let rate = stats.and_then(|it| it.total.current_cps).map(|cps| (cps * 10.0).round() as u64);
         self.state.rates.push_front(rate);
         self.state.rates.truncate(MAX_RATES);
         self.state.clone()
     }
 
-    fn ask(&mut self) -> Result<(), ClientError> {
+    fn poll_first(&mut self) -> Result<(), ClientError> {
         let url = self.urls.front().cloned().unwrap_or_default();
-        let (client, polls) = match self.asked.take() {
-            Some(asked) => asked,
+        let (client, polls) = match self.current.take() {
+            Some(current) => current,
             // Create a new client, because a local node has a new token after a restart.
             None => {
                 let mut context = self.context.clone();
                 context.urls = vec![url.clone()];
-                (AdminClient::of(&self.target, context)?.within(PATIENCE), 0)
+                (AdminClient::of(&self.target, context)?.with_timeout(TIMEOUT), 0)
             }
         };
         let figures = self.ask_figures(&client, polls);
@@ -98,7 +98,7 @@ impl MonitorFeed {
         self.state.stats = figures.map_err(|error| error.to_string());
         let health = &self.state.health;
         let is_with_majority = health.leader.is_some() && health.voters_alive >= health.quorum;
-        self.asked = is_with_majority.then_some((client, polls + 1));
+        self.current = is_with_majority.then_some((client, polls + 1));
         Ok(())
     }
 
@@ -114,8 +114,8 @@ impl MonitorFeed {
     /// Adds the members' admin URLs. Over plain HTTP this is done only if the polled URL is one of
     /// them. Otherwise the connection may be a tunnel, the addresses may belong to unrelated hosts,
     /// and the token must not be sent to them.
-    fn learn_members(&mut self, asked: &str) {
-        let scheme = asked.split_once("://").map_or("https", |(scheme, _)| scheme);
+    fn learn_members(&mut self, current: &str) {
+        let scheme = current.split_once("://").map_or("https", |(scheme, _)| scheme);
         let members = self.state.health.members.iter().filter_map(|node| {
             let mut admin = node.admin?;
             if admin.ip().is_unspecified() {
@@ -124,7 +124,7 @@ impl MonitorFeed {
             Some(format!("{scheme}://{admin}"))
         });
         let mut members: Vec<_> = members.collect();
-        if scheme == "https" || members.iter().any(|url| url == asked) {
+        if scheme == "https" || members.iter().any(|url| url == current) {
             members.retain(|url| !self.urls.contains(url));
             self.urls.extend(members);
             self.urls.truncate(MAX_URLS);
@@ -133,7 +133,7 @@ impl MonitorFeed {
 }
 
 /// Time after which the next node is tried.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of polls between requests for anomalies.
 const COMPARE_EVERY: u64 = 15;

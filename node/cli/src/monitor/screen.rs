@@ -32,19 +32,19 @@ pub(crate) fn draw(frame: &mut Frame<'_>, state: &MonitorState, scroll: &mut usi
     frame.render_widget(trunks(state, bottom, scroll), bottom);
     let help = format!("q quit   ↑↓ scroll   data from node {}", state.health.served_by);
     frame.render_widget(Line::from(help).dim(), keys);
-    if state.fault.is_some() {
+    if state.error.is_some() {
         frame.buffer_mut().set_style(middle.union(bottom), Style::new().dim());
     }
 }
 
 fn headlines(state: &MonitorState) -> Vec<Line<'static>> {
     let health = &state.health;
-    if let Some(fault) = &state.fault {
+    if let Some(error) = &state.error {
         let old = format!(
             "cluster {}: NO NODE IS RESPONDING. The data below is stale. Retrying.",
             health.cluster
         );
-        return vec![line(&old).red().bold(), line(fault)];
+        return vec![line(&old).red().bold(), line(error)];
     }
     let (word, leader) = (status::word(health.status), human::dash(health.leader));
     let first = format!(
@@ -89,14 +89,14 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
     // A narrow screen omits the last statistic.
     let shown = stats::COLUMNS.len() - usize::from(area.width < 100);
     let row = |name: &str, of: Option<&StatsRowView>| {
-        let gate =
+        let trunk_state =
             state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
         let figures = of.map_or_else(CallStatsView::default, |it| it.stats.clone());
         let mut cells =
-            vec![name.to_owned(), gate.to_owned(), of.map_or(0, |it| it.active_calls).to_string()];
+            vec![name.to_owned(), trunk_state.to_owned(), of.map_or(0, |it| it.active_calls).to_string()];
         cells.extend(stats::cells(&figures).into_iter().take(shown));
         cells.push(stats::failures(&figures, 6));
-        (cells, !["", "up"].contains(&gate))
+        (cells, !["", "up"].contains(&trunk_state))
     };
     let used = state.stats.as_ref().map_or(&[][..], |it| &it.rows);
     let idle =

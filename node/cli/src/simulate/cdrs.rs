@@ -58,26 +58,26 @@ pub(crate) fn read(lines: impl BufRead) -> Result<RecordedCalls, CdrsError> {
     let mut columns: Option<CdrColumns> = None;
     let mut offers = Vec::new();
     for (at, line) in lines.lines().enumerate() {
-        let fault = |why| CdrsError::Line { line: at + 1, why };
+        let invalid = |why| CdrsError::Line { line: at + 1, why };
         let line = line?;
         if line.trim().is_empty() {
             continue;
         }
         let row = if line.starts_with('{') {
-            serde_json::from_str(&line).map_err(|error| fault(error.to_string()))?
+            serde_json::from_str(&line).map_err(|error| invalid(error.to_string()))?
         } else {
-            let cells = cells(&line).ok_or_else(|| fault("unterminated quote".to_owned()))?;
+            let cells = cells(&line).ok_or_else(|| invalid("unterminated quote".to_owned()))?;
             if cells.first().is_some_and(|first| first == "id") {
-                columns = Some(CdrColumns::new(&cells).map_err(fault)?);
+                columns = Some(CdrColumns::new(&cells).map_err(invalid)?);
                 continue;
             }
-            let columns = columns.get_or_insert_with(CdrColumns::usual);
-            columns.row(&cells).map_err(fault)?
+            let columns = columns.get_or_insert_with(CdrColumns::standard);
+            columns.row(&cells).map_err(invalid)?
         };
         if offers.len() >= MAX_RECORDS {
             return Err(CdrsError::TooMany { max: MAX_RECORDS });
         }
-        offers.push(offer(&row, &mut names).map_err(fault)?);
+        offers.push(offer(&row, &mut names).map_err(invalid)?);
     }
     offers.sort_by_key(|offer: &OfferedRequest| offer.at_ms);
     let (Some(first), Some(last)) = (offers.first(), offers.last()) else {
@@ -129,7 +129,7 @@ impl NameTable {
 struct CdrColumns(Vec<String>);
 
 impl CdrColumns {
-    fn usual() -> Self {
+    fn standard() -> Self {
         Self(CSV_HEADER.trim_end().split(',').map(str::to_owned).collect())
     }
 
@@ -152,8 +152,8 @@ impl CdrColumns {
             let text = at.and_then(|at| cells.get(at)).map(String::as_str).unwrap_or_default();
             // The export prefixes an apostrophe to cells that a spreadsheet would treat as
             // formulas.
-            let tamed = text.strip_prefix('\'').filter(|rest| rest.starts_with(TAMED));
-            tamed.unwrap_or(text).to_owned()
+            let unescaped = text.strip_prefix('\'').filter(|rest| rest.starts_with(FORMULA_PREFIXES));
+            unescaped.unwrap_or(text).to_owned()
         };
         Ok(CdrRow {
             tenant: cell("tenant"),
@@ -200,7 +200,7 @@ fn cells(line: &str) -> Option<Vec<String>> {
     }
 }
 
-const TAMED: [char; 5] = ['=', '+', '-', '@', '\t'];
+const FORMULA_PREFIXES: [char; 5] = ['=', '+', '-', '@', '\t'];
 
 /// Maximum number of CDRs in a simulation. They take about 1.5 GiB of memory.
 const MAX_RECORDS: usize = 5_000_000;

@@ -24,7 +24,7 @@ use holdline_model::{
 };
 
 use tally::Tally;
-pub(crate) use tally::{ClassTally, SimulatedRefusal, SimulationOutcome};
+pub(crate) use tally::{ClassTally, SimulatedRejection, SimulationOutcome};
 
 /// A simulated request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,8 +60,8 @@ impl OfferedRequest {
 
     /// Builds an admission with the fields that limits use. `number` makes it unique.
     fn admit(&self, number: u64) -> Admit {
-        let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
-        let hop = Hop::udp(nowhere, SocketAddr::new(self.source, 0));
+        let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
+        let hop = Hop::udp(unspecified, SocketAddr::new(self.source, 0));
         let target = |trunk: &Name| Target::new(trunk.clone(), hop, String::new());
         Admit {
             tenant: self.tenant.clone(),
@@ -87,7 +87,7 @@ struct SimulatedLimits {
     /// Time of the leader's next tick.
     tick_ms: u64,
     /// Active calls, ordered by end time.
-    up: BinaryHeap<Reverse<(u64, CallId)>>,
+    active: BinaryHeap<Reverse<(u64, CallId)>>,
     calls: u64,
 }
 
@@ -104,25 +104,25 @@ pub(crate) fn simulate(
     table.set(config, START)?;
     table.tick(NODE, START);
     let mut tally = Tally::new(&table, span_ms);
-    let mut world =
-        SimulatedLimits { table, now_ms: 0, tick_ms: TICK_MS, up: BinaryHeap::new(), calls: 0 };
+    let mut limits =
+        SimulatedLimits { table, now_ms: 0, tick_ms: TICK_MS, active: BinaryHeap::new(), calls: 0 };
     for offer in offers {
-        world.pass(offer.at_ms);
-        let verdict = world.ask(&offer);
+        limits.advance(offer.at_ms);
+        let verdict = limits.offer(&offer);
         tally.count(&offer, &verdict);
     }
-    Ok(tally.finish(&world.table))
+    Ok(tally.finish(&limits.table))
 }
 
 impl SimulatedLimits {
     /// Advances to `to_ms`, ending calls and applying the leader's ticks on the way.
-    fn pass(&mut self, to_ms: u64) {
+    fn advance(&mut self, to_ms: u64) {
         while let Some(next) = self.next_event().filter(|next| *next <= to_ms) {
             self.now_ms = self.now_ms.max(next);
-            if let Some(Reverse((end_ms, call))) = self.up.peek().copied()
+            if let Some(Reverse((end_ms, call))) = self.active.peek().copied()
                 && end_ms <= next
             {
-                self.up.pop();
+                self.active.pop();
                 self.table.untrack_call(call);
                 continue;
             }
@@ -140,11 +140,11 @@ impl SimulatedLimits {
     }
 
     fn next_event(&self) -> Option<u64> {
-        let end = self.up.peek().map(|Reverse((end, _))| *end);
+        let end = self.active.peek().map(|Reverse((end, _))| *end);
         Some(end.map_or(self.tick_ms, |end| end.min(self.tick_ms)))
     }
 
-    fn ask(&mut self, offer: &OfferedRequest) -> LimitVerdict {
+    fn offer(&mut self, offer: &OfferedRequest) -> LimitVerdict {
         let at = stamp(self.now_ms);
         if offer.operation != Operation::Invite {
             return self.table.admit_request(NODE, at, &offer.request());
@@ -160,7 +160,7 @@ impl SimulatedLimits {
             record.pass(passage);
             self.table.track_call(&record);
             let end_ms = self.now_ms + passage.hold_ms + offer.hold_ms;
-            self.up.push(Reverse((end_ms, call)));
+            self.active.push(Reverse((end_ms, call)));
         }
         verdict
     }

@@ -20,7 +20,7 @@ pub(crate) struct LoadPattern {
 /// Requests that arrive at a constant rate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Flow {
-    like: OfferedRequest,
+    template: OfferedRequest,
     /// Number of consecutive source addresses that the requests rotate through.
     sources: u32,
     /// Billionths of a request per millisecond.
@@ -48,10 +48,10 @@ pub(crate) enum PatternError {
 /// A flow as the user writes it.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WrittenFlow {
+struct FlowSpec {
     rate: Rate,
     #[serde(rename = "for")]
-    lasts: String,
+    duration: String,
     #[serde(default)]
     from: Option<String>,
     #[serde(default)]
@@ -126,7 +126,7 @@ impl LoadPattern {
 
     /// Returns the end time of the last flow, in milliseconds.
     pub(crate) fn span_ms(&self) -> u64 {
-        self.flows.iter().map(|flow| flow.like.at_ms + flow.for_ms).max().unwrap_or(0)
+        self.flows.iter().map(|flow| flow.template.at_ms + flow.for_ms).max().unwrap_or(0)
     }
 
     /// Returns all requests ordered by time, and by flow for equal times.
@@ -140,8 +140,8 @@ impl LoadPattern {
             if let Some(later) = one.at_ms(number + 1) {
                 next.push(Reverse((later, flow, number + 1)));
             }
-            let source = nth(one.like.source, number % u64::from(one.sources));
-            Some(OfferedRequest { at_ms, source, ..one.like.clone() })
+            let source = nth(one.template.source, number % u64::from(one.sources));
+            Some(OfferedRequest { at_ms, source, ..one.template.clone() })
         })
     }
 }
@@ -156,42 +156,42 @@ impl Flow {
     fn at_ms(&self, number: u64) -> Option<u64> {
         let after = u128::from(number) * BILLION / u128::from(self.rate);
         let after = u64::try_from(after).ok().filter(|after| *after < self.for_ms)?;
-        Some(self.like.at_ms + after)
+        Some(self.template.at_ms + after)
     }
 }
 
 fn read(table: toml::Table) -> Result<Flow, String> {
-    let written: WrittenFlow =
+    let spec: FlowSpec =
         table.try_into().map_err(|error: toml::de::Error| error.message().replace('\n', " "))?;
-    let Rate::Absolute(rate) = written.rate else {
-        return Err(format!("the rate {} is a percentage; use an absolute rate such as 100/s", written.rate));
+    let Rate::Absolute(rate) = spec.rate else {
+        return Err(format!("the rate {} is a percentage; use an absolute rate such as 100/s", spec.rate));
     };
     let span = |key: &str, text: Option<&str>| match text {
         None => Ok(0),
         Some(text) => span_ms(text)
             .ok_or_else(|| format!("{key} is \"{text}\"; expected a duration such as 90s, 5min or 250ms")),
     };
-    let for_ms = span("for", Some(&written.lasts))?;
+    let for_ms = span("for", Some(&spec.duration))?;
     if rate == 0 || for_ms == 0 {
         return Err("the flow has no requests because rate or for is 0".to_owned());
     }
-    let sources = written.sources.unwrap_or(1);
+    let sources = spec.sources.unwrap_or(1);
     if sources == 0 {
         return Err("sources is 0; it must be at least 1".to_owned());
     }
-    let like = OfferedRequest {
-        at_ms: span("from", written.from.as_deref())?,
-        operation: written.operation.unwrap_or(Operation::Invite),
-        pop: written.pop,
-        tenant: written.tenant,
-        trunk: written.trunk,
-        trunk_out: written.trunk_out,
-        source: written.source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
-        caller: written.caller,
-        called: written.called,
-        hold_ms: span("hold", written.hold.as_deref())?,
+    let template = OfferedRequest {
+        at_ms: span("from", spec.from.as_deref())?,
+        operation: spec.operation.unwrap_or(Operation::Invite),
+        pop: spec.pop,
+        tenant: spec.tenant,
+        trunk: spec.trunk,
+        trunk_out: spec.trunk_out,
+        source: spec.source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        caller: spec.caller,
+        called: spec.called,
+        hold_ms: span("hold", spec.hold.as_deref())?,
     };
-    Ok(Flow { like, sources, rate, for_ms })
+    Ok(Flow { template, sources, rate, for_ms })
 }
 
 /// Parses a duration of at most one year, such as `90s`, into milliseconds.

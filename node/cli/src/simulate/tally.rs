@@ -18,15 +18,15 @@ pub(crate) struct SimulationOutcome {
     pub(crate) offered: u64,
     /// Includes delayed and marked requests.
     pub(crate) admitted: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     /// Results per class, parents before children.
     pub(crate) classes: Vec<ClassTally>,
     /// Number of rejections by the name of the limit that caused them.
-    pub(crate) refused_by: BTreeMap<Name, u64>,
+    pub(crate) rejected_by: BTreeMap<Name, u64>,
     /// The first rejected request.
-    pub(crate) first_refused: Option<SimulatedRefusal>,
+    pub(crate) first_rejected: Option<SimulatedRejection>,
     /// The tenants and trunks with the most rejections, in descending order.
-    pub(crate) most_refused: Vec<TenantTally>,
+    pub(crate) most_rejected: Vec<TenantTally>,
     /// Results over time, in [`BINS`] equal intervals.
     pub(crate) bins: Vec<TimeBin>,
 }
@@ -38,7 +38,7 @@ pub(crate) struct ClassTally {
     pub(crate) parent: Option<Name>,
     pub(crate) offered: u64,
     pub(crate) admitted: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     /// Requests that were admitted after a delay.
     pub(crate) delayed: u64,
     pub(crate) longest_delay_ms: u64,
@@ -48,7 +48,7 @@ pub(crate) struct ClassTally {
 
 /// A rejected request and the reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct SimulatedRefusal {
+pub(crate) struct SimulatedRejection {
     pub(crate) at_ms: u64,
     pub(crate) operation: &'static str,
     pub(crate) tenant: Name,
@@ -68,14 +68,14 @@ pub(crate) struct TenantTally {
     pub(crate) tenant: Name,
     pub(crate) trunk: Name,
     pub(crate) offered: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
 }
 
 /// The results of one time interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct TimeBin {
     pub(crate) offered: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
 }
 
 /// Accumulates a [`SimulationOutcome`].
@@ -111,22 +111,22 @@ impl Tally {
     pub(super) fn count(&mut self, offer: &OfferedRequest, verdict: &LimitVerdict) {
         let hold_ms = match verdict {
             LimitVerdict::Admitted(passage) => Some(passage.hold_ms),
-            LimitVerdict::Rejected(refusal) => {
-                self.refused(offer, refusal);
+            LimitVerdict::Rejected(rejection) => {
+                self.rejected(offer, rejection);
                 None
             }
         };
         let outcome = &mut self.outcome;
         outcome.offered += 1;
         outcome.admitted += u64::from(hold_ms.is_some());
-        outcome.refused += u64::from(hold_ms.is_none());
+        outcome.rejected += u64::from(hold_ms.is_none());
         let request = offer.request();
         for leaf in self.plan.classes_of(&request) {
             let mut at = Some(leaf);
             while let Some(class) = at.and_then(|at| outcome.classes.get_mut(at)) {
                 class.offered += 1;
                 class.admitted += u64::from(hold_ms.is_some());
-                class.refused += u64::from(hold_ms.is_none());
+                class.rejected += u64::from(hold_ms.is_none());
                 let held_ms = hold_ms.unwrap_or(0);
                 class.delayed += u64::from(held_ms > 0);
                 class.longest_delay_ms = class.longest_delay_ms.max(held_ms);
@@ -138,23 +138,23 @@ impl Tally {
         share.1 += u64::from(hold_ms.is_none());
         if let Some(bin) = outcome.bins.get_mut(bin_of(offer.at_ms, outcome.span_ms)) {
             bin.offered += 1;
-            bin.refused += u64::from(hold_ms.is_none());
+            bin.rejected += u64::from(hold_ms.is_none());
         }
     }
 
-    fn refused(&mut self, offer: &OfferedRequest, refusal: &LimitRejection) {
-        *self.outcome.refused_by.entry(refusal.class.clone()).or_default() += 1;
-        self.outcome.first_refused.get_or_insert_with(|| SimulatedRefusal {
+    fn rejected(&mut self, offer: &OfferedRequest, rejection: &LimitRejection) {
+        *self.outcome.rejected_by.entry(rejection.class.clone()).or_default() += 1;
+        self.outcome.first_rejected.get_or_insert_with(|| SimulatedRejection {
             at_ms: offer.at_ms,
             operation: offer.operation.as_str(),
             tenant: offer.tenant.clone(),
             trunk: offer.trunk.clone(),
             caller: offer.caller.clone(),
             called: offer.called.clone(),
-            by: refusal.class.clone(),
-            shortage: refusal.shortage.as_str(),
-            status: refusal.status,
-            retry_after_ms: refusal.retry_after_ms,
+            by: rejection.class.clone(),
+            shortage: rejection.shortage.as_str(),
+            status: rejection.status,
+            retry_after_ms: rejection.retry_after_ms,
         });
     }
 
@@ -164,18 +164,18 @@ impl Tally {
         for (class, view) in self.outcome.classes.iter_mut().zip(&table.view().classes) {
             class.marked = view.marked;
         }
-        let shares = self.shares.into_iter().filter(|(_, (_, refused))| *refused > 0);
+        let shares = self.shares.into_iter().filter(|(_, (_, rejected))| *rejected > 0);
         let mut most: Vec<TenantTally> = shares
-            .map(|((tenant, trunk), (offered, refused))| TenantTally {
+            .map(|((tenant, trunk), (offered, rejected))| TenantTally {
                 tenant,
                 trunk,
                 offered,
-                refused,
+                rejected,
             })
             .collect();
-        most.sort_by(|a, b| b.refused.cmp(&a.refused).then_with(|| a.tenant.cmp(&b.tenant)));
+        most.sort_by(|a, b| b.rejected.cmp(&a.rejected).then_with(|| a.tenant.cmp(&b.tenant)));
         most.truncate(SHARES);
-        self.outcome.most_refused = most;
+        self.outcome.most_rejected = most;
         self.outcome
     }
 }

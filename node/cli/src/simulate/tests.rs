@@ -12,7 +12,7 @@ fn config(text: &str) -> LimitConfig {
     toml::from_str(text).unwrap()
 }
 
-fn tried(limits: &str, pattern: &str) -> SimulationOutcome {
+fn run(limits: &str, pattern: &str) -> SimulationOutcome {
     let pattern = LoadPattern::from_line(pattern).unwrap();
     simulate(&config(limits), pattern.span_ms(), pattern.offers()).unwrap()
 }
@@ -25,23 +25,23 @@ const ALL: &str = "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 5\n";
 
 #[test]
 fn overload_is_admitted_up_to_rate_times_duration_plus_burst() {
-    let outcome = tried(ALL, "rate=30/s for=60s");
+    let outcome = run(ALL, "rate=30/s for=60s");
     assert_eq!((outcome.offered, outcome.span_ms), (1_800, 60_000));
     assert!((600..=605).contains(&outcome.admitted), "{}", outcome.admitted);
-    assert_eq!(outcome.refused, outcome.offered - outcome.admitted);
+    assert_eq!(outcome.rejected, outcome.offered - outcome.admitted);
     let bins = |count: fn(&tally::TimeBin) -> u64| outcome.bins.iter().map(count).sum::<u64>();
     assert_eq!(bins(|bin| bin.offered), outcome.offered);
-    assert_eq!(bins(|bin| bin.refused), outcome.refused);
-    let first = outcome.first_refused.unwrap();
+    assert_eq!(bins(|bin| bin.rejected), outcome.rejected);
+    let first = outcome.first_rejected.unwrap();
     assert!((160..=300).contains(&first.at_ms), "the burst is used up: {first:?}");
     assert_eq!((first.by.as_str(), first.shortage, first.status), ("all", "tokens", 503));
 }
 
 #[test]
 fn nothing_is_rejected_below_the_rate_even_after_a_long_idle_period() {
-    let outcome = tried(ALL, "rate=9/s for=60s, rate=5/s from=30h for=1min");
-    assert_eq!((outcome.admitted, outcome.refused), (540 + 300, 0));
-    assert_eq!(outcome.first_refused, None);
+    let outcome = run(ALL, "rate=9/s for=60s, rate=5/s from=30h for=1min");
+    assert_eq!((outcome.admitted, outcome.rejected), (540 + 300, 0));
+    assert_eq!(outcome.first_rejected, None);
 }
 
 #[test]
@@ -51,39 +51,39 @@ fn a_tenant_keeps_its_share_and_the_overloading_tenant_is_reported() {
         [[class]]\nname = \"good\"\nparent = \"all\"\nmatch = { tenant = [\"good\"] }\nassured = \"50%\"\nburst = 5
         [[class]]\nname = \"bad\"\nparent = \"all\"\nmatch = { tenant = [\"bad\"] }\nassured = \"50%\"\nburst = 5";
     let outcome =
-        tried(limits, "tenant=good rate=9/s for=60s, tenant=bad trunk=pbx rate=100/s for=60s");
+        run(limits, "tenant=good rate=9/s for=60s, tenant=bad trunk=pbx rate=100/s for=60s");
     let (good, bad) = (class(&outcome, "good"), class(&outcome, "bad"));
-    assert_eq!((good.offered, good.refused), (540, 0));
-    assert!(bad.refused > 5_000 && bad.admitted >= 600, "{bad:?}");
+    assert_eq!((good.offered, good.rejected), (540, 0));
+    assert!(bad.rejected > 5_000 && bad.admitted >= 600, "{bad:?}");
     assert_eq!(class(&outcome, "all").offered, 540 + 6_000);
-    let worst = &outcome.most_refused[0];
+    let worst = &outcome.most_rejected[0];
     assert_eq!((worst.tenant.as_str(), worst.trunk.as_str()), ("bad", "pbx"));
-    assert_eq!(outcome.most_refused.len(), 1);
+    assert_eq!(outcome.most_rejected.len(), 1);
 }
 
 #[test]
 fn delayed_and_marked_requests_are_counted() {
     let limits = "[[class]]\nname = \"all\"\nassured = \"10/s\"\nburst = 1\naction = \"delay\"\nmax_wait_ms = 500";
-    let outcome = tried(limits, "rate=20/s for=10s");
+    let outcome = run(limits, "rate=20/s for=10s");
     let all = class(&outcome, "all");
-    assert!(all.delayed >= 90 && all.longest_delay_ms <= 500 && all.refused > 0, "{all:?}");
-    let outcome = tried(&format!("{ALL}action = \"mark\""), "rate=30/s for=10s");
+    assert!(all.delayed >= 90 && all.longest_delay_ms <= 500 && all.rejected > 0, "{all:?}");
+    let outcome = run(&format!("{ALL}action = \"mark\""), "rate=30/s for=10s");
     let all = class(&outcome, "all");
-    assert_eq!((all.refused, all.admitted), (0, 300));
+    assert_eq!((all.rejected, all.admitted), (0, 300));
     assert!((190..=200).contains(&all.marked), "{all:?}");
 }
 
 #[test]
 fn a_concurrent_call_limit_counts_active_calls_and_exempts_emergency_calls() {
     let limits = "emergency = [\"112\"]\n[[concurrent]]\nname = \"lines\"\nby = \"trunk_out\"\ncalls = 10";
-    let outcome = tried(
+    let outcome = run(
         limits,
         "trunk_out=c rate=1/s for=60s hold=20s, trunk_out=c called=112 rate=1/s from=30s for=5s hold=1s",
     );
     // Ten of the twenty calls in every twenty seconds are admitted.
-    assert_eq!((outcome.offered, outcome.refused), (65, outcome.refused_by[&Name::from("lines")]));
-    assert!((28..=32).contains(&outcome.refused), "{}", outcome.refused);
-    let first = outcome.first_refused.unwrap();
+    assert_eq!((outcome.offered, outcome.rejected), (65, outcome.rejected_by[&Name::from("lines")]));
+    assert!((28..=32).contains(&outcome.rejected), "{}", outcome.rejected);
+    let first = outcome.first_rejected.unwrap();
     assert_eq!((first.at_ms, first.shortage), (10_000, "calls"));
 }
 
@@ -91,18 +91,18 @@ fn a_concurrent_call_limit_counts_active_calls_and_exempts_emergency_calls() {
 fn each_source_address_has_its_own_bucket() {
     let limits =
         "[[per_key]]\nname = \"per-source\"\nby = \"source\"\nrate = \"1/s\"\nburst = 1\nstatus = 429";
-    let one = tried(limits, "source=192.0.2.1 rate=10/s for=10s");
-    let ten = tried(limits, "source=192.0.2.1 sources=10 rate=10/s for=10s");
+    let one = run(limits, "source=192.0.2.1 rate=10/s for=10s");
+    let ten = run(limits, "source=192.0.2.1 sources=10 rate=10/s for=10s");
     assert_eq!((one.admitted, ten.admitted), (10, 100));
-    assert_eq!(one.first_refused.unwrap().status, 429);
+    assert_eq!(one.first_rejected.unwrap().status, 429);
 }
 
 #[test]
 fn other_operations_use_their_configured_cost() {
     let limits = format!("cost = {{ register = \"0.5\" }}\n{ALL}");
-    let outcome = tried(&limits, "operation=register rate=100/s for=10s");
+    let outcome = run(&limits, "operation=register rate=100/s for=10s");
     assert!((200..=210).contains(&outcome.admitted), "{}", outcome.admitted);
-    assert_eq!(outcome.first_refused.unwrap().operation, "register");
+    assert_eq!(outcome.first_rejected.unwrap().operation, "register");
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn recorded_calls_are_checked_against_the_limits() {
             .unwrap();
     let limits = config("[[concurrent]]\nname = \"one\"\ncalls = 0");
     let outcome = simulate(&limits, calls.span_ms, calls.offers.into_iter()).unwrap();
-    assert_eq!((outcome.offered, outcome.refused), (3, 3));
+    assert_eq!((outcome.offered, outcome.rejected), (3, 3));
 }
 
 #[test]
@@ -222,5 +222,5 @@ fn the_examples_are_the_same_and_can_be_simulated() {
     )
     .unwrap();
     let outcome = simulate(&example, pattern.span_ms(), pattern.offers()).unwrap();
-    assert!(class(&outcome, "trial").refused > 0, "{outcome:?}");
+    assert!(class(&outcome, "trial").rejected > 0, "{outcome:?}");
 }

@@ -28,10 +28,10 @@ fn every_command_shown_in_the_console_parses() {
     let plan = plan.send("version=1&text=%23&comment=-why&confirm_within_s=300");
     let mut html = plan.unwrap().into_body().read_to_string().unwrap();
     let mut read = |page: &str| {
-        let asked = agent
+        let request = agent
             .get(format!("{}/console/live/{page}", served.url))
             .header("authorization", &bearer);
-        let lines = BufReader::new(asked.call().unwrap().into_body().into_reader()).lines();
+        let lines = BufReader::new(request.call().unwrap().into_body().into_reader()).lines();
         html.extend(lines.map(Result::unwrap).find(|line| line.starts_with("data: ")));
     };
     let pages =

@@ -62,14 +62,14 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
     shown(&served, &["deck", "apply", "carrier-a", &sample("az-spreadsheet")]);
     let dollars = sample("us-jurisdiction");
     let apply = |option| holdline(&["deck", "apply", "a", &dollars, option, "--url", &served.url]);
-    for (option, fault) in [
+    for (option, expected) in [
         ("--trunk=a", "would compare its USD with EUR"),
         ("--trunk=carrier-a", "has the deck \"carrier-a\" already"),
         ("--trunk=carier-a", "did you mean \"carrier-a\"?"),
         ("--exchange-rate=0", "makes every call free"),
     ] {
         let (_, error) = apply(option).error();
-        assert!(error.contains(fault), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
     apply("--exchange-rate=0.92").result.unwrap();
     assert!(shown(&served, &["deck", "show", "a"]).contains("exchange rate  0.9200\n"));

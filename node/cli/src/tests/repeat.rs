@@ -6,14 +6,14 @@ use super::*;
 
 #[test]
 fn a_wait_that_times_out_reports_the_unmet_condition() {
-    let well = serve(Fake::populated());
-    assert!(shown(&well, &["status", "--wait"]).starts_with("cluster test is green"));
-    assert!(shown(&well, &["node", "undrain", "2", "--wait"]).contains("is back in service"));
+    let healthy = serve(Fake::populated());
+    assert!(shown(&healthy, &["status", "--wait"]).starts_with("cluster test is green"));
+    assert!(shown(&healthy, &["node", "undrain", "2", "--wait"]).contains("is back in service"));
     // The fake cluster never moves slots.
-    let (code, text) = holdline(&["node", "drain", "2", "--wait=1s", "--url", &well.url]).error();
-    assert!(code == WAITED && text.contains("node 2 owns 2 slots"), "{text}");
+    let (code, text) = holdline(&["node", "drain", "2", "--wait=1s", "--url", &healthy.url]).error();
+    assert!(code == WAIT_TIMEOUT && text.contains("node 2 owns 2 slots"), "{text}");
     let (code, text) = holdline(&["status", "--wait=1s", "--url", "http://127.0.0.1:9"]).error();
-    assert!(code == WAITED && text.contains("no node is reachable"), "{text}");
+    assert!(code == WAIT_TIMEOUT && text.contains("no node is reachable"), "{text}");
 }
 
 #[test]
@@ -21,8 +21,8 @@ fn watch_survives_an_outage_and_rejects_commands_that_make_changes() {
     let watch = |words: &[&str]| {
         let line = Args::command().get_matches_from([&["holdline"], words].concat());
         let mut output = Console::plain(Box::new(Buffer::default()), Box::new(Buffer::default()));
-        let away = ClientError::Unreachable { tried: Vec::new() };
-        let mut ends = vec![CliError::Declined, away.into()];
+        let unreachable = ClientError::Unreachable { tried: Vec::new() };
+        let mut ends = vec![CliError::Declined, unreachable.into()];
         crate::repeat::watch(&line, 1, &mut output, |_| Err(ends.pop().unwrap())).unwrap_err()
     };
     assert!(matches!(watch(&["call", "list"]), CliError::Declined));
@@ -57,8 +57,8 @@ fn completion_and_man_pages_include_subcommands() {
     for shell in ["bash", "zsh", "fish"] {
         assert!(holdline(&["completion", shell]).out.contains("undrain"), "{shell}");
     }
-    let folder = tempfile::tempdir().unwrap();
-    holdline(&["man", folder.path().to_str().unwrap()]).result.unwrap();
-    let page = std::fs::read_to_string(folder.path().join("holdline-node-drain.1")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    holdline(&["man", dir.path().to_str().unwrap()]).result.unwrap();
+    let page = std::fs::read_to_string(dir.path().join("holdline-node-drain.1")).unwrap();
     assert!(page.contains("\\-\\-wait"), "{page}");
 }

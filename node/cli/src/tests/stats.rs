@@ -47,7 +47,7 @@ fn stats_prints_a_table_and_compare_reports_anomalies() {
     );
     let ran = holdline(&["stats", "compare", "--since", "1h", "--url", &served.url]);
     has(&ran.out, &[BROKEN, "40 attempts before the change, 20 after"]);
-    assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
+    assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     has(&shown(&served, &["stats", "compare", "--since", "5m"]), &["too few calls"]);
     has(&holdline(&["stats", "--by", "moon", "--url", &served.url]).error().1, &["group by trunk"]);
 }

@@ -23,7 +23,7 @@ NODE  POP  STATE   SLOTS  PREFERRED  CALLS  LAG  VERSION  SIP
 fn a_red_status_shows_its_reasons_and_sets_the_exit_code() {
     let served = serve(Fake { dead: [NodeId(3)].into(), ..Fake::populated() });
     let ran = holdline(&["status", "--url", &served.url]);
-    assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
+    assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     assert!(ran.out.starts_with("cluster test is red\n"), "{}", ran.out);
     let reason = "  red: 2 slots are owned by nodes that are down, and their calls are waiting for takeover\n";
     assert!(ran.out.contains(reason), "{}", ran.out);
@@ -57,11 +57,11 @@ fn member_list_shows_the_outcome_of_membership_changes() {
 
 #[test]
 fn doctor_reports_a_virtual_ip_conflict() {
-    let (well, ill) = (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
-    let (well, ill) = (serve(well), serve(ill));
-    assert!(shown(&well, &["doctor"]).ends_with(": no problems found\n"));
-    let ran = holdline(&["doctor", "--url", &ill.url]);
-    assert_eq!(ran.result.unwrap(), ExitCode::from(RED));
+    let (healthy, unhealthy) = (Fake::populated(), Fake { addresses_elsewhere: 1, ..Fake::populated() });
+    let (healthy, unhealthy) = (serve(healthy), serve(unhealthy));
+    assert!(shown(&healthy, &["doctor"]).ends_with(": no problems found\n"));
+    let ran = holdline(&["doctor", "--url", &unhealthy.url]);
+    assert_eq!(ran.result.unwrap(), ExitCode::from(UNHEALTHY));
     assert!(ran.out.contains("virtual IPs are also in use on another host"), "{}", ran.out);
 }
 

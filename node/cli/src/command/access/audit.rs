@@ -16,7 +16,7 @@ use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, query_string};
 use crate::command::paged;
 use crate::output::Console;
-use crate::{CliError, ClientError, confirmed, human};
+use crate::{CliError, ClientError, require_confirmation, human};
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -90,7 +90,7 @@ fn export(
         let page = match page(client, &args.filter, &mut after) {
             Err(error)
                 if args.follow
-                    && !matches!(&error, ClientError::Refused(it) if it.status < 429) =>
+                    && !matches!(&error, ClientError::Rejected(it) if it.status < 429) =>
             {
                 output.note(&format!("{error}; retrying"));
                 PageView { items: Vec::new(), next: None }
@@ -123,19 +123,19 @@ fn retention(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = AdminClient::new(target)?;
-    let answer = match command {
+    let response = match command {
         AuditRetentionCommand::Show => client.get(RETENTION, &[])?,
         AuditRetentionCommand::Set { keep, max_mib } => {
-            confirmed(target, output, "Permanently delete the audit entries that fall outside the new retention?")?;
+            require_confirmation(target, output, "Permanently delete the audit entries that fall outside the new retention?")?;
             let query = [("retention_s", keep), ("max_mib", max_mib)]
                 .map(|(key, it)| (key, it.map(|it| it.to_string())));
             client.put(&format!("{RETENTION}{}", query_string(&query)), "")?
         }
     };
     if target.output == OutputFormat::Json {
-        return Ok(output.line(&answer.body)?);
+        return Ok(output.line(&response.body)?);
     }
-    let log: AuditLogView = answer.read()?;
+    let log: AuditLogView = response.read()?;
     let keep = human::long(log.retention_s);
     output.line(&format!(
         "retention: {keep}, up to {} MiB per kind of entry",

@@ -4,7 +4,7 @@ use std::io;
 
 use serde_json::json;
 
-use super::{WHOAMI, described};
+use super::{WHOAMI, describe};
 use crate::CliError;
 use crate::args::access::ContextCommand;
 use crate::args::{ClusterTarget, OutputFormat};
@@ -27,18 +27,18 @@ pub(super) fn login(
         return Err(CredentialsError::NoUrl.into());
     }
     if context.token.is_none() && context.client_cert.is_none() {
-        let typed = match output.asks() {
+        let typed = match output.is_interactive() {
             true => rpassword::prompt_password("Token: ")?,
             false => io::stdin().lines().next().transpose()?.unwrap_or_default(),
         };
         context.token = Some(TokenFile(typed.trim().to_owned()));
     }
-    let who = described(&AdminClient::of(target, context.clone())?.get(WHOAMI, &[])?.read()?);
+    let identity = describe(&AdminClient::of(target, context.clone())?.get(WHOAMI, &[])?.read()?);
     contexts.context.insert(name.to_owned(), context);
     contexts.current = Some(name.to_owned());
     let path = contexts.save()?;
     Ok(output.line(&format!(
-        "logged in as {who}\nswitched to context {name}, saved in {}",
+        "logged in as {identity}\nswitched to context {name}, saved in {}",
         path.display()
     ))?)
 }

@@ -11,9 +11,9 @@ use std::process::ExitCode;
 
 use holdline_admin::view::IdentityView;
 
-pub(crate) use verify::ChainFault;
+pub(crate) use verify::ChainError;
 
-use crate::args::access::AccessArgs;
+use crate::args::access::AccessCommand;
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::AdminClient;
 use crate::output::Console;
@@ -21,33 +21,33 @@ use crate::{CliError, human};
 
 pub(crate) fn run(
     target: &ClusterTarget,
-    command: &AccessArgs,
+    command: &AccessCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     match command {
-        AccessArgs::Login { name } => login::login(target, name, output)?,
-        AccessArgs::Logout { name } => {
+        AccessCommand::Login { name } => login::login(target, name, output)?,
+        AccessCommand::Logout { name } => {
             login::logout(name.as_ref().or(target.trust.context.as_ref()), output)?
         }
-        AccessArgs::Context(command) => login::context(target, command, output)?,
-        AccessArgs::Token(command) => token::run(target, command, output)?,
-        AccessArgs::Audit(command) => audit::run(target, command, output)?,
-        AccessArgs::Whoami => {
-            let answer = AdminClient::new(target)?.get(WHOAMI, &[])?;
+        AccessCommand::Context(command) => login::context(target, command, output)?,
+        AccessCommand::Token(command) => token::run(target, command, output)?,
+        AccessCommand::Audit(command) => audit::run(target, command, output)?,
+        AccessCommand::Whoami => {
+            let response = AdminClient::new(target)?.get(WHOAMI, &[])?;
             match target.output {
-                OutputFormat::Json => output.line(&answer.body)?,
-                OutputFormat::Table => output.line(&described(&answer.read()?))?,
+                OutputFormat::Json => output.line(&response.body)?,
+                OutputFormat::Table => output.line(&describe(&response.read()?))?,
             }
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn described(who: &IdentityView) -> String {
+fn describe(identity: &IdentityView) -> String {
     let tenant =
-        who.tenant.as_ref().map_or_else(|| "all tenants".to_owned(), |it| format!("tenant {it}"));
-    let until = who.expires_at.as_ref().map(|at| format!(", expires {}", human::time(at)));
-    format!("{}: {} for {tenant}{}", who.name, who.role.as_str(), until.unwrap_or_default())
+        identity.tenant.as_ref().map_or_else(|| "all tenants".to_owned(), |it| format!("tenant {it}"));
+    let until = identity.expires_at.as_ref().map(|at| format!(", expires {}", human::time(at)));
+    format!("{}: {} for {tenant}{}", identity.name, identity.role.as_str(), until.unwrap_or_default())
 }
 
 const WHOAMI: &str = "/v1/whoami";

@@ -6,14 +6,14 @@ use std::path::Path;
 use holdline_admin::view::TokenView;
 use serde_json::json;
 
-use super::described;
+use super::describe;
 use crate::args::access::TokenCommand;
 use crate::args::{ClusterTarget, OutputFormat};
 use crate::client::{AdminClient, encoded};
 use crate::command::paged;
 use crate::credentials::{self, CredentialsError};
 use crate::output::Console;
-use crate::{CliError, confirmed, human};
+use crate::{CliError, require_confirmation, human};
 
 pub(super) fn run(
     target: &ClusterTarget,
@@ -21,13 +21,13 @@ pub(super) fn run(
     output: &mut Console,
 ) -> Result<(), CliError> {
     let client = AdminClient::new(target)?;
-    let answer = match command {
+    let response = match command {
         TokenCommand::List => {
             let header = ["NAME", "ROLE", "TENANT", "CREDENTIAL", "EXPIRES", "CREATED", "CREATED BY"];
             return paged::print(target, (PATH, &[]), (&header, &[]), |it| vec![row(it)], output);
         }
         TokenCommand::Revoke { name } => {
-            confirmed(target, output, &format!("Permanently revoke token {name}?"))?;
+            require_confirmation(target, output, &format!("Permanently revoke token {name}?"))?;
             client.delete(&format!("{PATH}/{}", encoded(name)))?;
             if target.output == OutputFormat::Table {
                 output.line(&format!("token {name} revoked"))?;
@@ -43,12 +43,12 @@ pub(super) fn run(
             client.post(&format!("{PATH}/{}/renew?ttl_s={ttl}&rotate={rotate}", encoded(name)))?
         }
     };
-    let token: TokenView = answer.read()?;
+    let token: TokenView = response.read()?;
     match (target.output, &token.secret) {
-        (OutputFormat::Json, _) => output.line(&answer.body)?,
-        (OutputFormat::Table, None) => output.line(&described(&token.identity))?,
+        (OutputFormat::Json, _) => output.line(&response.body)?,
+        (OutputFormat::Table, None) => output.line(&describe(&token.identity))?,
         (OutputFormat::Table, Some(secret)) => {
-            output.note(&format!("{}; save the secret now, it cannot be shown again", described(&token.identity)));
+            output.note(&format!("{}; save the secret now, it cannot be shown again", describe(&token.identity)));
             output.line(secret)?;
         }
     }
@@ -66,12 +66,12 @@ fn first_certificate(path: &Path) -> Result<String, CredentialsError> {
 }
 
 fn row(token: &TokenView) -> Vec<String> {
-    let who = &token.identity;
-    let expires = who.expires_at.as_deref().map_or_else(|| "never".to_owned(), human::time);
+    let identity = &token.identity;
+    let expires = identity.expires_at.as_deref().map_or_else(|| "never".to_owned(), human::time);
     vec![
-        who.name.clone(),
-        who.role.as_str().to_owned(),
-        who.tenant.clone().unwrap_or_else(|| "(all)".to_owned()),
+        identity.name.clone(),
+        identity.role.as_str().to_owned(),
+        identity.tenant.clone().unwrap_or_else(|| "(all)".to_owned()),
         if token.certificate.is_some() { "certificate" } else { "secret" }.to_owned(),
         if token.expired { format!("{expires} (expired)") } else { expires },
         human::time(&token.created_at),

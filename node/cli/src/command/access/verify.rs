@@ -18,7 +18,7 @@ use crate::output::Console;
 
 /// An integrity error in a copy of the audit log.
 #[derive(Debug, thiserror::Error)]
-pub enum ChainFault {
+pub enum ChainError {
     /// A line of an export cannot be parsed.
     #[error("line {0} is not a JSON audit entry")]
     Unreadable(usize),
@@ -62,7 +62,7 @@ pub(super) fn run(
     let log: AuditLogView = client.get(RETENTION, &[])?.read()?;
     // An error on one node must not prevent the others from being verified.
     let mut failed = None;
-    for (url, node) in client.each() {
+    for (url, node) in client.per_node() {
         let checked = begin(url).of_node(&node, &log).and_then(|it| it.finish(target, output));
         if let Some(earlier) = checked.err().and_then(|error| failed.replace(error)) {
             output.error(&earlier.to_string());
@@ -78,9 +78,9 @@ impl ChainCheck<'_> {
             (1..).zip(BufReader::new(File::open(path).map_err(unreadable)?).lines())
         {
             let entry = serde_json::from_str(&line.map_err(unreadable)?);
-            self.push(entry.map_err(|_| self.broken(ChainFault::Unreadable(number)))?)?;
+            self.push(entry.map_err(|_| self.broken(ChainError::Unreadable(number)))?)?;
         }
-        if self.chains.is_empty() { Err(self.broken(ChainFault::Empty)) } else { Ok(self) }
+        if self.chains.is_empty() { Err(self.broken(ChainError::Empty)) } else { Ok(self) }
     }
 
     /// Verifies that a node's entries form unbroken chains from its anchors to the heads in `log`.
@@ -101,13 +101,13 @@ impl ChainCheck<'_> {
         for (chain, later) in log.chains.iter().zip(&later.chains) {
             let head = match self.chains.get(&chain.kind) {
                 Some((first, ..)) if first.seq > later.last_purged_seq && first.previous != later.anchor => {
-                    return Err(self.broken(ChainFault::Gap(later.last_purged_seq, first.seq)));
+                    return Err(self.broken(ChainError::Gap(later.last_purged_seq, first.seq)));
                 }
                 Some((_, last, _)) => &last.hash,
                 None => &later.anchor,
             };
             if *head != chain.head {
-                return Err(self.broken(ChainFault::Head(chain.kind)));
+                return Err(self.broken(ChainError::Head(chain.kind)));
             }
         }
         Ok(self)
@@ -115,12 +115,12 @@ impl ChainCheck<'_> {
 
     fn push(&mut self, entry: AuditEntryView) -> Result<(), CliError> {
         if entry.computed_hash().as_ref() != Some(&entry.hash) {
-            return Err(self.broken(ChainFault::Altered(entry.seq)));
+            return Err(self.broken(ChainError::Altered(entry.seq)));
         }
         self.expected.remove(&entry.hash);
         let (first, count) = match self.chains.remove(&entry.kind) {
             Some((_, last, _)) if last.hash != entry.previous => {
-                return Err(self.broken(ChainFault::Gap(last.seq, entry.seq)));
+                return Err(self.broken(ChainError::Gap(last.seq, entry.seq)));
             }
             Some((first, _, count)) => (first, count),
             None => (entry.clone(), 0),
@@ -131,7 +131,7 @@ impl ChainCheck<'_> {
 
     fn finish(self, target: &ClusterTarget, output: &mut Console) -> Result<(), CliError> {
         if let Some(&hash) = self.expected.first() {
-            return Err(self.broken(ChainFault::Expected(hash.clone())));
+            return Err(self.broken(ChainError::Expected(hash.clone())));
         }
         let entries: u64 = self.chains.values().map(|(.., count)| count).sum();
         if target.output == OutputFormat::Json {
@@ -154,7 +154,7 @@ impl ChainCheck<'_> {
         Ok(())
     }
 
-    fn broken(&self, fault: ChainFault) -> CliError {
-        CliError::Audit { copy: self.copy.clone(), fault }
+    fn broken(&self, error: ChainError) -> CliError {
+        CliError::Audit { copy: self.copy.clone(), error }
     }
 }

@@ -42,7 +42,7 @@ pub(crate) fn run(
         } => {
             let secrets =
                 restore::SavedSecrets::new(old_cluster_key_file.as_deref(), *without_secrets)?;
-            restore::run(file, config, &needed(key)?, &secrets, *generation, output)?;
+            restore::run(file, config, &required_key(key)?, &secrets, *generation, output)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -82,7 +82,7 @@ pub enum BackupCommandError {
     },
     /// The data directory cannot be created.
     #[error("{0}")]
-    Folder(#[from] holdline_storage::DataDirError),
+    DataDir(#[from] holdline_storage::DataDirError),
     /// The state cannot be installed in the data directory.
     #[error("{0}; the data directory is incomplete, so run the restore again")]
     Restore(String),
@@ -94,7 +94,7 @@ fn save(
     key: &KeyArgs,
     output: &mut Console,
 ) -> Result<(), CliError> {
-    let key = needed(key)?;
+    let key = required_key(key)?;
     let is_standard_output = file == Path::new("-");
     if !is_standard_output && file.exists() {
         return Err(BackupCommandError::Exists(file.to_owned()).into());
@@ -111,12 +111,12 @@ fn save(
     let mut progress = ProgressBar::new(header.facts.about_bytes);
     let bytes = if is_standard_output {
         let sink = StandardOutput(output);
-        seal_all(&mut reader, sink, &header, &key, &mut progress).map_err(broken)?.1
+        copy_encrypted(&mut reader, sink, &header, &key, &mut progress).map_err(broken)?.1
     } else {
         let partial = partial_name(file);
         let io = |cause| BackupCommandError::File { path: partial.clone(), cause };
         let sink = BufWriter::new(File::create(&partial).map_err(io)?);
-        let sealed = seal_all(&mut reader, sink, &header, &key, &mut progress);
+        let sealed = copy_encrypted(&mut reader, sink, &header, &key, &mut progress);
         let (sink, bytes) = sealed.map_err(|cause| {
             // Best effort. If the file remains, its name shows that it is incomplete.
             let _ = std::fs::remove_file(&partial);
@@ -141,7 +141,7 @@ fn save(
 
 /// Copies a plaintext backup stream to `sink`, encrypting it. Returns the sink and the number of
 /// bytes written.
-fn seal_all<W: Write>(
+fn copy_encrypted<W: Write>(
     reader: &mut FrameReader<impl io::Read>,
     sink: W,
     header: &BackupHeader,
@@ -164,15 +164,15 @@ fn seal_all<W: Write>(
 }
 
 fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliError> {
-    let key = given(key)?;
+    let key = optional_key(key)?;
     let mut reader = open(file)?;
     if key.is_some() {
-        reader.unlock(key.as_ref()).map_err(|cause| bad(file, cause))?;
+        reader.unlock(key.as_ref()).map_err(|cause| invalid(file, cause))?;
     }
     let header = reader.header().clone();
-    let contents = read_through(&mut reader).map_err(|cause| bad(file, cause))?;
-    for (fact, value) in facts(&header, &contents) {
-        output.line(&format!("{fact:<10} {value}"))?;
+    let contents = read_through(&mut reader).map_err(|cause| invalid(file, cause))?;
+    for (label, value) in fields(&header, &contents) {
+        output.line(&format!("{label:<10} {value}"))?;
     }
     for (table, count) in &contents.tables {
         output.line(&format!("{:<10} {count}", table.as_str()))?;
@@ -183,16 +183,16 @@ fn inspect(file: &Path, key: &KeyArgs, output: &mut Console) -> Result<(), CliEr
     Ok(())
 }
 
-fn facts(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str, String)> {
-    let facts = &header.facts;
+fn fields(header: &BackupHeader, contents: &BackupContents) -> Vec<(&'static str, String)> {
+    let fields = &header.facts;
     let sealed = header.sealed.map_or("no".to_owned(), |sealed| format!("with key {}", sealed.key));
     vec![
-        ("cluster", facts.cluster.clone()),
+        ("cluster", fields.cluster.clone()),
         ("cluster id", header.cluster.to_string()),
         ("format", header.format.to_string()),
-        ("log index", facts.applied_index.to_string()),
-        ("taken at", time::format(facts.at).to_string()),
-        ("taken by", format!("node {}, holdline {}", facts.node, facts.version)),
+        ("log index", fields.applied_index.to_string()),
+        ("taken at", time::format(fields.at).to_string()),
+        ("taken by", format!("node {}, holdline {}", fields.node, fields.version)),
         ("encrypted", sealed),
         ("bytes", contents.bytes.to_string()),
     ]
@@ -203,19 +203,19 @@ fn open(file: &Path) -> Result<FrameReader<BufReader<File>>, CliError> {
     let opened =
         opened.map_err(|cause| BackupCommandError::File { path: file.to_owned(), cause })?;
     let reader = FrameReader::begin(BufReader::with_capacity(1 << 20, opened));
-    reader.map_err(|cause| bad(file, cause).into())
+    reader.map_err(|cause| invalid(file, cause).into())
 }
 
-fn bad(file: &Path, cause: BackupError) -> BackupCommandError {
+fn invalid(file: &Path, cause: BackupError) -> BackupCommandError {
     BackupCommandError::Backup { from: file.display().to_string(), cause }
 }
 
-fn needed(key: &KeyArgs) -> Result<SealKey, CliError> {
-    given(key)?.ok_or_else(|| BackupCommandError::NoKey.into())
+fn required_key(key: &KeyArgs) -> Result<SealKey, CliError> {
+    optional_key(key)?.ok_or_else(|| BackupCommandError::NoKey.into())
 }
 
 /// Reads the key from `--key-file` or the environment, if either is set.
-fn given(args: &KeyArgs) -> Result<Option<SealKey>, CliError> {
+fn optional_key(args: &KeyArgs) -> Result<Option<SealKey>, CliError> {
     let (from, text) = match (&args.key_file, &args.key) {
         (Some(file), _) => {
             let text = holdline_config::read_secret(file);
@@ -228,11 +228,11 @@ fn given(args: &KeyArgs) -> Result<Option<SealKey>, CliError> {
         (None, None) => return Ok(None),
     };
     let key = text.parse::<SealKey>();
-    let bad = |cause: holdline_storage::seal::BadKey| {
+    let invalid = |cause: holdline_storage::seal::BadKey| {
         let cause = cause.to_string();
         BackupCommandError::Key { from, cause }
     };
-    Ok(Some(key.map_err(bad)?))
+    Ok(Some(key.map_err(invalid)?))
 }
 
 fn partial_name(file: &Path) -> PathBuf {

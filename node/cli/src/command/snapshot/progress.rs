@@ -7,14 +7,14 @@ use crate::output::Console;
 /// A progress bar. It is drawn only on a terminal.
 pub(super) struct ProgressBar {
     /// Estimated total in bytes, or 0 if unknown.
-    about: u64,
+    total: u64,
     shown_mebibytes: Option<u64>,
     is_shown: bool,
 }
 
 impl ProgressBar {
-    pub(super) fn new(about: u64) -> Self {
-        Self { about, shown_mebibytes: None, is_shown: std::io::stderr().is_terminal() }
+    pub(super) fn new(total: u64) -> Self {
+        Self { total, shown_mebibytes: None, is_shown: std::io::stderr().is_terminal() }
     }
 
     pub(super) fn show(&mut self, bytes: u64) {
@@ -24,7 +24,7 @@ impl ProgressBar {
         }
         self.shown_mebibytes = Some(mebibytes);
         // There is nowhere to report a failure to write to standard error.
-        let _ = write!(std::io::stderr(), "\r{}", line(bytes, self.about));
+        let _ = write!(std::io::stderr(), "\r{}", line(bytes, self.total));
     }
 
     pub(super) fn end(&self, _output: &mut Console) {
@@ -34,9 +34,9 @@ impl ProgressBar {
     }
 }
 
-fn line(bytes: u64, about: u64) -> String {
+fn line(bytes: u64, total: u64) -> String {
     let mebibytes = bytes >> 20;
-    let Some(percent) = bytes.saturating_mul(100).checked_div(about) else {
+    let Some(percent) = bytes.saturating_mul(100).checked_div(total) else {
         return format!("{mebibytes} MiB");
     };
     // The total is an estimate, so never show 100 %.

@@ -14,7 +14,7 @@ use holdline_storage::data_dir::NewFolder;
 use holdline_storage::seal::SealKey;
 use holdline_storage::{Engine, SnapshotStore, StateStore};
 
-use super::{BackupCommandError, bad, open};
+use super::{BackupCommandError, invalid, open};
 use crate::CliError;
 use crate::output::Console;
 
@@ -35,7 +35,7 @@ impl SavedSecrets {
         Ok(Self::OldKey(ConfigSeal::new(&key.map_err(BackupCommandError::Restore)?)))
     }
 
-    fn reseal(
+    fn reencrypt(
         &self,
         saved: &ConfigVersion,
         seal: &ConfigSeal,
@@ -65,23 +65,23 @@ pub(super) fn run(
     let config = Config::load(config)?;
     // Verify the whole file before touching the data directory.
     let mut reader = open(file)?;
-    reader.unlock(Some(key)).map_err(|cause| bad(file, cause))?;
-    let contents = read_through(&mut reader).map_err(|cause| bad(file, cause))?;
+    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
+    let contents = read_through(&mut reader).map_err(|cause| invalid(file, cause))?;
     let header = reader.header().clone();
     if header.group != GROUP {
         let cause = format!("the backup belongs to Raft group {}", header.group);
         return Err(BackupCommandError::Restore(cause).into());
     }
     let format = Format(u8::try_from(header.format).unwrap_or(u8::MAX));
-    let folder = NewFolder::begin(&config.node.data_dir, &config.identity(), format);
-    let folder = folder.map_err(BackupCommandError::Folder)?;
+    let data_dir = NewFolder::begin(&config.node.data_dir, &config.identity(), format);
+    let data_dir = data_dir.map_err(BackupCommandError::DataDir)?;
     let mut reader = open(file)?;
-    reader.unlock(Some(key)).map_err(|cause| bad(file, cause))?;
-    let opened = bootstrap::open_engine(folder.path(), &config);
+    reader.unlock(Some(key)).map_err(|cause| invalid(file, cause))?;
+    let opened = bootstrap::open_engine(data_dir.path(), &config);
     let (engine, _) = opened.map_err(|cause| BackupCommandError::Restore(cause.to_string()))?;
-    load(&mut reader, engine.as_ref()).map_err(|cause| bad(file, cause))?;
-    let restored = put_in_place(engine, &folder, &header, &config, secrets, generation)?;
-    folder.finish().map_err(BackupCommandError::Folder)?;
+    load(&mut reader, engine.as_ref()).map_err(|cause| invalid(file, cause))?;
+    let restored = install(engine, &data_dir, &header, &config, secrets, generation)?;
+    data_dir.finish().map_err(BackupCommandError::DataDir)?;
     let records: u64 = contents.tables.iter().map(|(_, count)| count).sum();
     let Restored { calls_ended, slots_reassigned, index } = restored;
     output.line(&format!(
@@ -104,9 +104,9 @@ pub(super) fn run(
     Ok(())
 }
 
-fn put_in_place(
+fn install(
     engine: Arc<dyn Engine>,
-    folder: &NewFolder,
+    data_dir: &NewFolder,
     header: &BackupHeader,
     config: &Config,
     secrets: &SavedSecrets,
@@ -114,7 +114,7 @@ fn put_in_place(
 ) -> Result<Restored, BackupCommandError> {
     let failed = |error: &dyn std::error::Error| BackupCommandError::Restore(error.to_string());
     let snapshots =
-        SnapshotStore::open(&folder.snapshots_path()).map_err(|error| failed(&error))?;
+        SnapshotStore::open(&data_dir.snapshots_path()).map_err(|error| failed(&error))?;
     let members: BTreeMap<_, _> = config
         .cluster
         .members
@@ -125,7 +125,7 @@ fn put_in_place(
     let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
     let saved = state.map_err(|error| failed(&error))?.reader().configs();
     let seal = ConfigSeal::new(&config.cluster.key);
-    let configs = saved.iter().map(|it| secrets.reseal(it, &seal)).collect::<Result<_, _>>()?;
+    let configs = saved.iter().map(|it| secrets.reencrypt(it, &seal)).collect::<Result<_, _>>()?;
     let restore = Restore {
         configs,
         engine,

@@ -9,8 +9,8 @@ use holdline_admin::view::{PageView, ResourceView};
 use holdline_config::{ConfigSection, is_secret};
 use toml::Value;
 
-use super::config::{json_text, query, read, told};
-use crate::args::{ClusterTarget, OutputFormat, SectionCommand, ThingArgs, ThingCommand};
+use super::config::{json_text, query, read, print_change};
+use crate::args::{ClusterTarget, OutputFormat, SectionCommand, ResourceArgs, ResourceCommand};
 use crate::client::{AdminClient, encoded};
 use crate::output::Console;
 use crate::{CliError, human};
@@ -26,11 +26,11 @@ pub(super) fn run(
         SectionCommand::List => String::new(),
         SectionCommand::Show { name } => format!("/{}", encoded(name)),
     };
-    let answer = AdminClient::new(target)?.get(&format!("{}{name}", path(section)), &[])?;
+    let response = AdminClient::new(target)?.get(&format!("{}{name}", path(section)), &[])?;
     match command {
-        _ if target.output == OutputFormat::Json => output.line(&answer.body)?,
-        SectionCommand::List => list(&answer.read::<PageView<ResourceView>>()?.items, output)?,
-        _ => show(&answer.read::<ResourceView>()?.config, output)?,
+        _ if target.output == OutputFormat::Json => output.line(&response.body)?,
+        SectionCommand::List => list(&response.read::<PageView<ResourceView>>()?.items, output)?,
+        _ => show(&response.read::<ResourceView>()?.config, output)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -38,22 +38,22 @@ pub(super) fn run(
 pub(super) fn change(
     target: &ClusterTarget,
     section: ConfigSection,
-    command: &ThingCommand,
+    command: &ResourceCommand,
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
-    let (ThingCommand::Add(ThingArgs { name, how, .. })
-    | ThingCommand::Set(ThingArgs { name, how, .. })
-    | ThingCommand::Remove { name, how }) = command;
-    let path = format!("{}/{}?{}", path(section), encoded(name), query(how));
+    let (ResourceCommand::Add(ResourceArgs { name, options, .. })
+    | ResourceCommand::Set(ResourceArgs { name, options, .. })
+    | ResourceCommand::Remove { name, options }) = command;
+    let path = format!("{}/{}?{}", path(section), encoded(name), query(options));
     let client = AdminClient::new(target)?;
-    let answer = match command {
-        ThingCommand::Add(args) => {
+    let response = match command {
+        ResourceCommand::Add(args) => {
             client.put(&format!("{path}&replace=false"), &body(section, &args.keys)?)?
         }
-        ThingCommand::Set(args) => client.patch(&path, &body(section, &args.keys)?)?,
-        ThingCommand::Remove { .. } => client.delete(&path)?,
+        ResourceCommand::Set(args) => client.patch(&path, &body(section, &args.keys)?)?,
+        ResourceCommand::Remove { .. } => client.delete(&path)?,
     };
-    told(target, &answer, how.dry_run, output)?;
+    print_change(target, &response, options.dry_run, output)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -89,17 +89,17 @@ pub(super) fn show(keys: &toml::Table, output: &mut Console) -> std::io::Result<
 }
 
 /// Prints a table with a column for each key that any resource sets.
-fn list(things: &[ResourceView], output: &mut Console) -> std::io::Result<()> {
-    let keys = things.iter().flat_map(|thing| thing.config.keys());
+fn list(items: &[ResourceView], output: &mut Console) -> std::io::Result<()> {
+    let keys = items.iter().flat_map(|item| item.config.keys());
     let keys: BTreeSet<&String> = keys.filter(|key| *key != "name").collect();
     let titles: Vec<String> = keys.iter().map(|key| key.to_uppercase()).collect();
     let header: Vec<&str> =
         std::iter::once("NAME").chain(titles.iter().map(String::as_str)).collect();
-    let row = |thing: &ResourceView| {
-        let cells = keys.iter().map(|key| human::dash(thing.config.get(*key).map(cell)));
-        std::iter::once(thing.name.clone()).chain(cells).collect()
+    let row = |item: &ResourceView| {
+        let cells = keys.iter().map(|key| human::dash(item.config.get(*key).map(cell)));
+        std::iter::once(item.name.clone()).chain(cells).collect()
     };
-    output.table(&header, &[], things.iter().map(row).collect())
+    output.table(&header, &[], items.iter().map(row).collect())
 }
 
 fn cell(value: &Value) -> String {

@@ -9,7 +9,7 @@ use super::config;
 use crate::args::{ClusterTarget, OutputFormat, RetentionCommand, SinkCommand};
 use crate::client::{AdminClient, ClientError, encoded};
 use crate::output::Console;
-use crate::{CliError, confirmed, human};
+use crate::{CliError, require_confirmation, human};
 
 pub(crate) fn retention(
     target: &ClusterTarget,
@@ -17,31 +17,31 @@ pub(crate) fn retention(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
-    if let RetentionCommand::Set { period, how } = command {
+    if let RetentionCommand::Set { period, options } = command {
         let body = serde_json::json!({ "cdrs": period }).to_string();
-        let response = client.put(&format!("/v1/cdrs/retention?{}", config::query(how)), &body)?;
-        config::told(target, &response, how.dry_run, output)?;
+        let response = client.put(&format!("/v1/cdrs/retention?{}", config::query(options)), &body)?;
+        config::print_change(target, &response, options.dry_run, output)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let answer = client.get("/v1/cdrs/retention", &[])?;
+    let response = client.get("/v1/cdrs/retention", &[])?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let keeping: CdrRetentionView = answer.read()?;
-    let kept = match keeping.retention_s {
+    let retention: CdrRetentionView = response.read()?;
+    let kept = match retention.retention_s {
         0 => "forever".to_owned(),
         seconds => format!("{} after the end of the call", human::long(seconds)),
     };
-    for (fact, value) in [
+    for (label, value) in [
         ("retention", kept),
-        ("purged", format!("{} CDRs, all before {}", keeping.purged, keeping.purged_before)),
-        ("blocked by", human::dash(keeping.held_by)),
+        ("purged", format!("{} CDRs, all before {}", retention.purged, retention.purged_before)),
+        ("blocked by", human::dash(retention.held_by)),
     ] {
-        output.line(&format!("{fact:<10} {value}"))?;
+        output.line(&format!("{label:<10} {value}"))?;
     }
-    if !keeping.sinks.is_empty() {
-        output.table(&["SINK", "CURSOR", "COMMITTED"], &[], keeping.sinks.iter().map(row).collect())?;
+    if !retention.sinks.is_empty() {
+        output.table(&["SINK", "CURSOR", "COMMITTED"], &[], retention.sinks.iter().map(row).collect())?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -57,23 +57,23 @@ pub(crate) fn purge(
     let before = holdline_admin::view::time::format(before);
     let path = format!("/v1/cdrs/purge?before={}&force={force}", encoded(&before));
     // Counting is slow, so do it only if the count will be shown.
-    if dry_run || (!target.yes && output.asks()) {
-        let would = client.post(&format!("{path}&dry_run=true"))?;
-        let PurgedView { purged } = would.read()?;
+    if dry_run || (!target.yes && output.is_interactive()) {
+        let preview = client.post(&format!("{path}&dry_run=true"))?;
+        let PurgedView { purged } = preview.read()?;
         if dry_run {
             let text = format!("{purged} CDRs would be purged");
-            output.line(if target.output == OutputFormat::Json { &would.body } else { &text })?;
+            output.line(if target.output == OutputFormat::Json { &preview.body } else { &text })?;
             return Ok(ExitCode::SUCCESS);
         }
-        let what = format!("{purged} CDRs of calls that ended before {before}");
-        confirmed(target, output, &format!("Permanently delete {what}?"))?;
+        let selection = format!("{purged} CDRs of calls that ended before {before}");
+        require_confirmation(target, output, &format!("Permanently delete {selection}?"))?;
     }
-    let answer = client.post(&path)?;
+    let response = client.post(&path)?;
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let PurgedView { purged } = answer.read()?;
+    let PurgedView { purged } = response.read()?;
     output.line(&format!("{purged} CDRs purged"))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -84,22 +84,22 @@ pub(crate) fn sink(
     output: &mut Console,
 ) -> Result<ExitCode, CliError> {
     let client = AdminClient::new(target)?;
-    let answer = match command {
+    let response = match command {
         SinkCommand::Show { name } => client.get(&path(name), &[])?,
         SinkCommand::Commit { name, id } => client.put(&cursor_path(name, id), "")?,
         SinkCommand::Remove { name } => {
             let question = format!("Remove sink {name}? CDRs that it has not consumed can then be purged.");
-            confirmed(target, output, &question)?;
+            require_confirmation(target, output, &question)?;
             client.delete(&path(name))?;
             output.line(&format!("sink {name} removed"))?;
             return Ok(ExitCode::SUCCESS);
         }
     };
     if target.output == OutputFormat::Json {
-        output.line(&answer.body)?;
+        output.line(&response.body)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let sink: CdrSinkView = answer.read()?;
+    let sink: CdrSinkView = response.read()?;
     let at = human::time(&sink.at);
     output.line(&format!("sink {} is at CDR {}, committed {at} UTC", sink.name, sink.cursor))?;
     Ok(ExitCode::SUCCESS)
@@ -108,7 +108,7 @@ pub(crate) fn sink(
 /// Returns a sink's cursor, or `None` if the sink does not exist yet.
 pub(crate) fn cursor(client: &AdminClient, sink: &str) -> Result<Option<String>, ClientError> {
     match client.get(&path(sink), &[]) {
-        Ok(answer) => Ok(Some(answer.read::<CdrSinkView>()?.cursor)),
+        Ok(response) => Ok(Some(response.read::<CdrSinkView>()?.cursor)),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error),
     }
