@@ -434,7 +434,7 @@ pub(super) enum CallCommand {
 
 #[derive(Clone, Debug, ClapArgs)]
 pub(super) struct CallListArgs {
-    /// Only calls in this state: up, inviting, answered, confirmed, finished or any
+    /// Only calls in this state: active, inviting, answered, confirmed, finished or any
     #[arg(long)]
     pub(super) state: Option<String>,
     /// Only calls from or to this trunk

@@ -24,9 +24,7 @@ pub(super) fn seconds(text: &str) -> Result<u64, String> {
 
 /// Parses a date (midnight UTC), an RFC 3339 timestamp, or Unix time in milliseconds.
 pub(super) fn instant(text: &str) -> Result<Millis, &'static str> {
-    let parse = holdline_admin::view::time::parse;
-    parse(text)
-        .or_else(|| parse(&format!("{text}T00:00:00Z")))
+    holdline_admin::view::time::parse(text)
         .ok_or("expected a date or time, such as 2026-12-01 or 2026-12-01T08:00:00Z")
 }
 

@@ -49,7 +49,7 @@ fn name_resource(command: Command, resource: &str) -> Command {
     command.about(about.replace("resource", resource)).mut_args(|arg| {
         match arg.get_help().map(ToString::to_string).filter(|help| help.contains("resource")) {
             Some(_) if resource == "route" => {
-                arg.help("Name of the route. An unnamed route goes by its prefix, or `any` if it has none")
+                arg.help("Name of the route. For an unnamed route, its prefix, or `any` if the prefix is empty")
             }
             Some(help) => arg.help(help.replace("resource", resource)),
             None => arg,

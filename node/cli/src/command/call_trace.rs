@@ -163,10 +163,10 @@ impl LadderDrawing {
             }
             *self.drawn.entry(key).or_default() += 1;
             lines.push(self.line(row));
-            if let Some((hop, message)) =
+            if let Some((flow, message)) =
                 row.flow.as_ref().zip(row.message.as_ref()).filter(|_| self.has_messages)
             {
-                lines.push(format!("\n    {hop}\n    {}\n", message.replace('\n', "\n    ")));
+                lines.push(format!("\n    {flow}\n    {}\n", message.replace('\n', "\n    ")));
             }
         }
         lines

@@ -40,7 +40,7 @@ pub(crate) fn run(
         }
         MemberCommand::Remove { id, successor } => {
             require_confirmation(target, output, &format!("Permanently remove node {id} from the cluster?"))?;
-            let query = successor.map(|query| format!("?successor={query}")).unwrap_or_default();
+            let query = successor.map(|id| format!("?successor={id}")).unwrap_or_default();
             let response = client.delete(&format!("/v1/members/{id}{query}"))?;
             print_change(target, &response, output, |_| format!("node {id} removed"))?;
         }
@@ -91,7 +91,7 @@ fn print_change(
 
 fn votes(votes: &ToleranceView) -> String {
     let ToleranceView { voters, alive, quorum, failure_tolerance } = votes;
-    format!("{voters} voters, {alive} alive, {quorum} needed; {failure_tolerance} more may fail")
+    format!("{voters} voters, {alive} up, quorum {quorum}, failure tolerance {failure_tolerance}")
 }
 
 fn list(
@@ -105,8 +105,8 @@ fn list(
     }
     let view: MembersView = response.read()?;
     output.line(&votes(&view.votes))?;
-    for warnings in &view.warnings {
-        output.line(&format!("  {warnings}"))?;
+    for warning in &view.warnings {
+        output.line(&format!("  {warning}"))?;
     }
     output.line("")?;
     let header =

@@ -21,8 +21,8 @@ pub(crate) fn run(
         return Ok(ExitCode::SUCCESS);
     }
     let view: PopsView = response.read()?;
-    for warnings in &view.warnings {
-        output.line(warnings)?;
+    for warning in &view.warnings {
+        output.line(warning)?;
     }
     let header = ["POP", "NODES", "UP", "VOTERS", "WITNESSES", "LEADER", "RTT"];
     output.table(&header, &[2, 3, 4], view.pops.iter().map(row).collect())?;

@@ -1,4 +1,4 @@
-//! `holdline selftest`: places a loopback call on every node and, if asked to, a real call from
+//! `holdline selftest`: places a loopback call on every node and, with `--callee`, a real call from
 //! every node through every trunk group.
 
 use std::collections::BTreeSet;

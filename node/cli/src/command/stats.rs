@@ -14,7 +14,8 @@ use crate::{CliError, ClientError, UNHEALTHY, human};
 pub(crate) struct StatsArgs {
     #[command(subcommand)]
     command: Option<StatsCommand>,
-    /// A row for each trunk (the default), trunk_in, tenant, destination or pop; several with commas
+    /// Group by trunk (the default), trunk_in, tenant, destination or pop. Separate several with
+    /// commas
     #[arg(long, value_name = "DIMENSION")]
     by: Option<String>,
     #[command(flatten)]
@@ -140,22 +141,22 @@ impl StatsArgs {
         Ok(())
     }
 
-    fn row(&self, name: String, figures: &CallStatsView, now: Option<&StatsRowView>) -> Vec<String> {
+    fn row(&self, name: String, stats: &CallStatsView, current: Option<&StatsRowView>) -> Vec<String> {
         let mut row = vec![name];
-        row.extend(cells(figures));
-        row.push(format!("{:.1}", figures.minutes));
-        row.extend([human::dash(now.map(|it| it.active_calls)), human::dash(figures.calls_peak)]);
+        row.extend(cells(stats));
+        row.push(format!("{:.1}", stats.minutes));
+        row.extend([human::dash(current.map(|it| it.active_calls)), human::dash(stats.calls_peak)]);
         if self.wide {
             row.extend([
-                percent(figures.seer_percent),
-                percent(figures.isa_percent),
-                figures.sdc.to_string(),
-                human::dash(figures.pdd_p99_ms.map(human::duration)),
-                human::dash(now.and_then(|it| it.current_cps)),
-                human::dash(figures.cps_peak),
+                percent(stats.seer_percent),
+                percent(stats.isa_percent),
+                stats.sdc.to_string(),
+                human::dash(stats.pdd_p99_ms.map(human::duration)),
+                human::dash(current.and_then(|it| it.current_cps)),
+                human::dash(stats.cps_peak),
             ]);
         }
-        row.push(failures(figures, if self.wide { usize::MAX } else { 3 }));
+        row.push(failures(stats, if self.wide { usize::MAX } else { 3 }));
         row
     }
 }
@@ -187,21 +188,21 @@ fn describe(found: &StatsComparisonView) -> Vec<String> {
 }
 
 /// Returns the cells for [`COLUMNS`].
-pub(crate) fn cells(figures: &CallStatsView) -> [String; 6] {
+pub(crate) fn cells(stats: &CallStatsView) -> [String; 6] {
     let time = |ms: Option<u64>| human::dash(ms.map(human::duration));
     [
-        figures.attempts.to_string(),
-        percent(figures.asr_percent),
-        percent(figures.ner_percent),
-        time(figures.acd_ms),
-        time(figures.pdd_p50_ms),
-        time(figures.pdd_p95_ms),
+        stats.attempts.to_string(),
+        percent(stats.asr_percent),
+        percent(stats.ner_percent),
+        time(stats.acd_ms),
+        time(stats.pdd_p50_ms),
+        time(stats.pdd_p95_ms),
     ]
 }
 
 /// Formats the most frequent failure codes, such as `12×486 3×503`.
-pub(crate) fn failures(figures: &CallStatsView, most: usize) -> String {
-    let failures = figures.statuses.iter().filter(|it| it.status >= 300).take(most);
+pub(crate) fn failures(stats: &CallStatsView, limit: usize) -> String {
+    let failures = stats.statuses.iter().filter(|it| it.status >= 300).take(limit);
     failures.map(|it| format!("{}×{}", it.count, it.status)).collect::<Vec<_>>().join(" ")
 }
 

@@ -88,21 +88,21 @@ impl MonitorFeed {
                 (AdminClient::of(&self.target, context)?.with_timeout(TIMEOUT), 0)
             }
         };
-        let figures = self.ask_figures(&client, polls);
+        let stats = self.poll_stats(&client, polls);
         // Computing health scans every call, so it is polled less often under load. After an error
         // it is polled at once, to find out whether the node is down.
-        if figures.is_err() || polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
+        if stats.is_err() || polls.is_multiple_of(1 + self.state.health.calls as u64 / 10_000) {
             self.state.health = health(&client)?;
             self.learn_members(&url);
         }
-        self.state.stats = figures.map_err(|error| error.to_string());
+        self.state.stats = stats.map_err(|error| error.to_string());
         let health = &self.state.health;
         let is_with_majority = health.leader.is_some() && health.voters_alive >= health.quorum;
         self.current = is_with_majority.then_some((client, polls + 1));
         Ok(())
     }
 
-    fn ask_figures(&mut self, client: &AdminClient, polls: u64) -> Result<StatsView, ClientError> {
+    fn poll_stats(&mut self, client: &AdminClient, polls: u64) -> Result<StatsView, ClientError> {
         self.state.trunks = client.get("/v1/trunks", &[])?.read::<PageView<_>>()?.items;
         if polls.is_multiple_of(COMPARE_EVERY) {
             let found: StatsComparisonView = client.get("/v1/stats/compare", &[])?.read()?;

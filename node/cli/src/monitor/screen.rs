@@ -91,11 +91,11 @@ fn trunks(state: &MonitorState, area: Rect, scroll: &mut usize) -> Table<'static
     let row = |name: &str, of: Option<&StatsRowView>| {
         let trunk_state =
             state.trunks.iter().find(|it| it.name == name).map_or("", |it| it.state.as_str());
-        let figures = of.map_or_else(CallStatsView::default, |it| it.stats.clone());
+        let call_stats = of.map_or_else(CallStatsView::default, |it| it.stats.clone());
         let mut cells =
             vec![name.to_owned(), trunk_state.to_owned(), of.map_or(0, |it| it.active_calls).to_string()];
-        cells.extend(stats::cells(&figures).into_iter().take(shown));
-        cells.push(stats::failures(&figures, 6));
+        cells.extend(stats::cells(&call_stats).into_iter().take(shown));
+        cells.push(stats::failures(&call_stats, 6));
         (cells, !["", "up"].contains(&trunk_state))
     };
     let used = state.stats.as_ref().map_or(&[][..], |it| &it.rows);

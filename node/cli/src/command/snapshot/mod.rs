@@ -116,8 +116,8 @@ fn save(
         let partial = partial_name(file);
         let io = |cause| BackupCommandError::File { path: partial.clone(), cause };
         let sink = BufWriter::new(File::create(&partial).map_err(io)?);
-        let sealed = copy_encrypted(&mut reader, sink, &header, &key, &mut progress);
-        let (sink, bytes) = sealed.map_err(|cause| {
+        let copied = copy_encrypted(&mut reader, sink, &header, &key, &mut progress);
+        let (sink, bytes) = copied.map_err(|cause| {
             // Best effort. If the file remains, its name shows that it is incomplete.
             let _ = std::fs::remove_file(&partial);
             broken(cause)
