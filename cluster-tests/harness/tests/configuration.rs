@@ -90,7 +90,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     );
     std::fs::write(&file, format!("{text}{more}")).unwrap();
     let planned = done(&mut cluster.operator(&["config", "plan", &path]));
-    assert!(planned.contains("new: route \"77\": trunks carrier-c\n"), "{planned}");
+    assert!(planned.contains("added: route \"77\": trunks carrier-c\n"), "{planned}");
     assert!(!call(&cluster, 2, "771", "too-early").await, "nothing was changed yet");
     let applied =
         done(&mut cluster.operator(&["config", "apply", &path, "--comment", "carrier C"]));
@@ -102,7 +102,7 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     let late = cluster.operator(&["config", "apply", &path, "--if-version", "1"]).output().unwrap();
     let said = String::from_utf8_lossy(&late.stderr).into_owned();
     assert!(!late.status.success() && said.contains("version 2"), "{said}");
-    assert!(said.contains("new: trunk \"carrier-c\""), "{said}");
+    assert!(said.contains("added: trunk \"carrier-c\""), "{said}");
     // A fault names its line, and changes nothing.
     std::fs::write(
         &file,
@@ -123,11 +123,11 @@ async fn a_new_carrier_is_one_command_for_all_nodes_and_can_be_taken_back() {
     in_force(&cluster, 2).await;
     assert!(call(&cluster, 3, "771", "after-all").await);
     let back = done(&mut cluster.operator(&["config", "rollback"]));
-    assert!(back.contains("gone: trunk \"carrier-c\""), "{back}");
+    assert!(back.contains("removed: trunk \"carrier-c\""), "{back}");
     in_force(&cluster, 3).await;
     assert!(!call(&cluster, 1, "771", "taken-back").await);
     let history = done(&mut cluster.operator(&["config", "history"]));
-    assert!(history.contains("carrier C\n  new: route \"77\""), "{history}");
+    assert!(history.contains("carrier C\n  added: route \"77\""), "{history}");
     callee.end().await.unwrap();
     cluster.pass().unwrap();
 }

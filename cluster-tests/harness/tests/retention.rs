@@ -13,7 +13,7 @@ const LOOKS_WITHIN: Duration = Duration::from_secs(15);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_go_when_they_are_old_and_on_every_node_alike() {
     let mut stage = Stage::open(&ClusterOptions::default(), 1).await.unwrap();
-    let minute = serde_json::json!({ "cdrs": "1m" });
+    let minute = serde_json::json!({ "cdrs": "1min" });
     let set = stage.cluster.admin(2).put("/v1/cdrs/retention?force=true", &minute).await.unwrap();
     assert_eq!(set.status, 200, "{}", set.body);
     let old = stage.bring_up(12, 1).await.unwrap();

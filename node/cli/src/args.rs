@@ -409,8 +409,8 @@ pub(super) struct DevArgs {
     /// Number of nodes
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub(super) nodes: u8,
-    /// SIP addresses to route calls to, tried in order
-    #[arg(long, value_name = "ADDRESS", num_args = 1.., default_value = "127.0.0.1:5070")]
+    /// SIP addresses to route calls to, tried in order. The port defaults to 5060
+    #[arg(long, value_name = "ADDRESS", num_args = 1.., value_parser = holdline_config::sip_address, default_value = "127.0.0.1:5070")]
     pub(super) carrier: Vec<SocketAddr>,
 }
 
@@ -463,7 +463,7 @@ pub(super) enum LimitCommand {
         #[command(flatten)]
         options: ApplyArgs,
     },
-    /// Manage concurrent call limits
+    /// Add, change or remove a concurrent call limit
     #[command(subcommand)]
     Concurrent(ResourceCommand),
     /// Refill token buckets

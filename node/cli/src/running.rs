@@ -10,13 +10,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use holdline_admin::token::TOKEN_FILE;
-use holdline_config::{AdminPlace, read_secret};
+use holdline_config::{AdminEndpoint, read_secret};
 use ureq::http::Uri;
 
 /// A node running on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct RunningNode {
-    place: AdminPlace,
+    place: AdminEndpoint,
     /// UID of the node's process.
     user: u32,
 }
@@ -37,7 +37,7 @@ impl RunningNode {
         // The working directory of another user's process is unreadable. It is not needed if the
         // path is absolute.
         let started_in = fs::read_link(dir.join("cwd")).unwrap_or_default();
-        let place = AdminPlace::read(&started_in.join(config))?;
+        let place = AdminEndpoint::read(&started_in.join(config))?;
         Some(Self { place, user: process.metadata().ok()?.uid() })
     }
 
@@ -115,7 +115,7 @@ mod tests {
         holdline_config::files::replace(&path, "0123456789abcdef\n", 0o600).unwrap();
         let me = fs::metadata(dir.path()).unwrap().uid();
         let node = |listen: &str, user| RunningNode {
-            place: AdminPlace {
+            place: AdminEndpoint {
                 listen: listen.parse().unwrap(),
                 data_dir: dir.path().to_owned(),
                 cluster: None,

@@ -1,10 +1,11 @@
-//! The cluster's key: two secrets, which are the same until the key is exchanged for the first time.
+//! The cluster key. It consists of two secrets, which are equal until the first key rotation.
 //!
-//! Nodes prove to each other who they are by the first, the *link*; an exchange (`holdline key rotate
-//! --cluster`) makes a new one. What is said to peers and phones is signed with the second, the *root*:
-//! it stays, so that calls outlive an exchange.
+//! - The *link* secret authenticates nodes to each other. `holdline key rotate --cluster`
+//!   replaces it.
+//! - The *root* secret signs values that are sent to SIP peers. It never changes, so that active
+//!   calls survive a rotation.
 //!
-//! As text the first key of a cluster is 32 bytes in hexadecimal or base64, and a later one
+//! The text form of the first key is 32 bytes in hexadecimal or base64. A rotated key is written as
 //! `NUMBER:LINK:ROOT`.
 
 use std::fmt;
@@ -13,71 +14,72 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use sha2::{Digest, Sha256};
 
-use super::error::ConfigFault;
+use crate::error::{InvalidValue, invalid};
 
-/// The secrets that all members share. Its debug form hides them. Later ones are greater.
+/// The secrets that all nodes share. Keys are ordered by rotation, and `Debug` prints only the ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterKey {
-    /// How often the key was exchanged before.
+    /// The number of rotations so far.
     number: u64,
     link: [u8; 32],
     root: [u8; 32],
 }
 
 impl ClusterKey {
-    /// The first key of a cluster.
+    /// Returns a key that has never been rotated.
     #[must_use]
     pub const fn first(bytes: [u8; 32]) -> Self {
         Self { number: 0, link: bytes, root: bytes }
     }
 
-    /// What the key is exchanged for, made of new random bytes.
+    /// Returns the rotated key, with `random` as its link secret.
     #[must_use]
     pub const fn next(&self, random: [u8; 32]) -> Self {
         Self { number: self.number.saturating_add(1), link: random, root: self.root }
     }
 
-    /// What everything that outlives an exchange is derived from.
+    /// Returns the root secret, from which all keys that must survive a rotation are derived.
     #[must_use]
     pub const fn bytes(&self) -> &[u8; 32] {
         &self.root
     }
 
-    /// What nodes prove to each other who they are by.
+    /// Returns the secret that authenticates nodes to each other.
     #[must_use]
     pub const fn link(&self) -> &[u8; 32] {
         &self.link
     }
 
-    /// Whether both are keys of one cluster, before and after exchanges.
+    /// Returns whether both keys derive from the same first key.
     #[must_use]
-    pub fn is_kin(&self, other: &Self) -> bool {
+    pub fn has_same_root(&self, other: &Self) -> bool {
         self.root == other.root
     }
 
-    /// What it is called where everybody may read: says nothing about the key.
+    /// Returns a fingerprint that is safe to log.
     #[must_use]
     pub fn id(&self) -> String {
         let digest = Sha256::new().chain_update(b"holdline key id v1").chain_update(self.to_text());
         hex::encode(digest.finalize().get(..8).unwrap_or_default())
     }
 
-    /// Reads the first word of a text.
-    pub fn read(text: &str) -> Result<Self, ConfigFault> {
+    /// Parses the first word of `text`.
+    ///
+    /// # Errors
+    /// The word is not a key. The error does not quote it.
+    pub fn read(text: &str) -> Result<Self, InvalidValue> {
         let word = text.split_whitespace().next().unwrap_or_default();
-        let mut parts = word.split(':');
-        match (parts.next(), parts.next(), parts.next(), parts.next()) {
-            (Some(number), Some(link), Some(root), None) => {
-                let number =
-                    number.parse().map_err(|_| bad("it begins with no number".to_owned()))?;
-                Ok(Self { number, link: secret(link)?, root: secret(root)? })
+        match word.split(':').collect::<Vec<_>>()[..] {
+            [first] => decode(first).map(Self::first),
+            [number, link, root] => {
+                let number = number.parse().map_err(|_| bad_key("it does not start with a number"))?;
+                Ok(Self { number, link: decode(link)?, root: decode(root)? })
             }
-            (_, None, ..) => secret(word).map(Self::first),
-            _ => Err(bad("it is neither 32 bytes nor NUMBER:LINK:ROOT".to_owned())),
+            _ => Err(bad_key("it is neither a single value nor NUMBER:LINK:ROOT")),
         }
     }
 
-    /// The same as text, to be kept as a secret.
+    /// Returns the text form, which must be kept secret.
     #[must_use]
     pub fn to_text(self) -> String {
         match self.number {
@@ -93,17 +95,17 @@ impl fmt::Debug for ClusterKey {
     }
 }
 
-fn secret(text: &str) -> Result<[u8; 32], ConfigFault> {
+fn decode(text: &str) -> Result<[u8; 32], InvalidValue> {
     let bytes = match hex::decode(text).ok().filter(|bytes| bytes.len() == 32) {
         Some(bytes) => bytes,
-        None => BASE64.decode(text).map_err(|error| bad(error.to_string()))?,
+        None => BASE64.decode(text).map_err(bad_key)?,
     };
-    let length = bytes.len();
-    <[u8; 32]>::try_from(bytes).map_err(|_| bad(format!("it has {length} bytes")))
+    <[u8; 32]>::try_from(bytes).map_err(|bytes| bad_key(format!("it has {} bytes", bytes.len())))
 }
 
-const fn bad(detail: String) -> ConfigFault {
-    ConfigFault::BadKey { detail }
+fn bad_key(detail: impl fmt::Display) -> InvalidValue {
+    let problem = format!("the key is not 32 bytes in hexadecimal or base64 ({detail})");
+    invalid(problem, "generate one with: openssl rand -hex 32")
 }
 
 #[cfg(test)]
@@ -111,18 +113,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_back_and_keeps_its_root_when_it_is_exchanged() {
+    fn a_key_round_trips_and_keeps_its_root_when_rotated() {
         let first = ClusterKey::first([7; 32]);
-        assert_eq!(first.to_text(), "07".repeat(32), "as it was configured");
+        assert_eq!(first.to_text(), "07".repeat(32));
         let next = first.next([8; 32]);
-        assert!(next > first && next.is_kin(&first) && next.bytes() == first.bytes());
+        assert!(next > first && next.has_same_root(&first) && next.bytes() == first.bytes());
         assert_ne!((next.id(), next.link()), (first.id(), first.link()));
         for key in [first, next] {
             assert_eq!(ClusterKey::read(&format!("{}\n0:another line\n", key.to_text())), Ok(key));
         }
         assert_eq!(ClusterKey::read(&BASE64.encode([7; 32])), Ok(first));
-        for odd in ["", "07", "1:07:07", "x:y", &format!("-1:{0}:{0}", "07".repeat(32))] {
-            assert!(ClusterKey::read(odd).is_err(), "{odd}");
+        for text in ["", "07", "1:07:07", "x:y", &format!("-1:{0}:{0}", "07".repeat(32))] {
+            assert!(ClusterKey::read(text).is_err(), "{text}");
         }
         assert!(!format!("{next:?}").contains("0808"));
     }

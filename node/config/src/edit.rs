@@ -1,214 +1,214 @@
-//! Single things within the text of a configuration: read, added, changed, removed. The rest of the text stays as its
-//! authors wrote it.
+//! Reads, adds, changes and removes single resources, such as a trunk, in the text of the cluster
+//! configuration. The rest of the text keeps its formatting and comments.
 
 use std::collections::BTreeMap;
 
 use toml::Value;
 use toml_edit::{ArrayOfTables, DocumentMut, InlineTable, Item, Table, TableLike, value};
 
-use super::changes;
-use super::error::nearest;
-use super::shared::RawShared;
+use crate::diff;
+use crate::error::nearest;
+use crate::load::CLUSTER_KEYS;
+use crate::reader::ConfigKey;
+use crate::shared::route::ANY;
 
-/// A change of one thing.
+/// The maximum number of nested tables that a dotted key creates.
+const MAX_DEPTH: u8 = 4;
+
+/// A change to one resource.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfigEdit {
-    /// What kind of thing.
     pub section: ConfigSection,
-    /// Its name; of a route without one the prefix, `any` for every number.
+    /// The resource's name. An unnamed route is identified by its prefix, or `any` if that is empty.
     pub name: String,
-    /// What becomes of it.
-    pub change: ThingChange,
+    pub change: ResourceChange,
 }
 
-/// The things that there are several of.
+/// A kind of resource, which is a list of tables in the document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigSection {
-    /// `[[trunk]]`
     Trunk,
-    /// `[[trunk_group]]`
     TrunkGroup,
-    /// `[[route]]`
     Route,
-    /// `[[barring]]`
     Barring,
-    /// `[[tenant]]`
     Tenant,
-    /// `[[domain]]`
     Domain,
-    /// `[[deck]]`
     Deck,
-    /// `[[limits.concurrent]]`
     ConcurrentLimit,
 }
 
-/// What becomes of a thing. The keys are those of its section; with dots those of tables within it.
+/// The operation on a resource.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ThingChange {
-    /// It is added, and must not be there.
-    Add(ThingKeys),
-    /// It has these keys and no others; it is added if it is not there.
-    Put(ThingKeys),
-    /// These keys change.
-    Set(ThingKeys),
-    /// It goes.
+pub enum ResourceChange {
+    /// Creates the resource, which must not exist.
+    Add(Assignments),
+    /// Creates the resource, or replaces all its keys.
+    Put(Assignments),
+    /// Changes only these keys.
+    Set(Assignments),
     Remove,
 }
 
-/// `None`: the default.
-type ThingKeys = BTreeMap<String, Option<Value>>;
+/// Values by dotted key. `None` removes the key, which restores its default.
+type Assignments = BTreeMap<String, Option<Value>>;
 
-/// A thing is not changed.
+/// The reason why an edit cannot be applied.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
-    /// There is none of that name; the nearest.
-    #[error("there is no {0} \"{1}\" in the configuration{meant}",
-        meant = .2.as_ref().map(|name| format!(" (did you mean \"{name}\"?)")).unwrap_or_default())]
+    /// The resource does not exist. The fields are its kind, its name and a similar name.
+    #[error("there is no {0} \"{1}\" in the configuration{hint}",
+        hint = .2.as_ref().map(|name| format!(" (did you mean \"{name}\"?)")).unwrap_or_default())]
     Unknown(&'static str, String, Option<String>),
-    /// There is one of that name.
-    #[error("there is a {0} \"{1}\" in the configuration")]
+    #[error("{0} \"{1}\" already exists")]
     Exists(&'static str, String),
-    /// Its keys give it another name.
-    #[error("these keys would give {0} \"{1}\" another name: add a new one, and remove this")]
+    #[error("{0} \"{1}\" cannot be renamed: add a new one and remove the old one")]
     Renamed(&'static str, String),
-    /// Something else leads to it.
-    #[error("{} \"{name}\" is needed by {}", .section, .by.join(", "))]
-    Needed {
-        /// What kind of thing.
-        section: &'static str,
-        /// Its name.
-        name: String,
-        /// What leads to it.
-        by: Vec<String>,
-    },
-    /// The text is no TOML. The line is not quoted: it may hold a secret.
+    /// Other resources refer to the resource that is to be removed.
+    #[error("{} \"{name}\" is still used by {}", .section, .by.join(", "))]
+    Needed { section: &'static str, name: String, by: Vec<String> },
+    /// The text is not TOML. The message omits the line because it may contain a secret.
     #[error("{}", .0.message())]
     Malformed(#[from] toml_edit::TomlError),
-    /// A value has no form in TOML.
+    /// A value cannot be represented in TOML.
     #[error("{0}")]
     Unwritable(#[from] toml::ser::Error),
 }
 
 impl ConfigSection {
-    /// Its header, and the keys by which others name one of its things.
-    const fn keys(self) -> (&'static str, &'static [&'static str]) {
+    const fn header(self) -> &'static str {
         match self {
-            Self::Trunk => {
-                ("trunk", &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"])
-            }
-            Self::TrunkGroup => ("trunk_group", &["group"]),
-            Self::Route => ("route", &[]),
-            Self::Barring => ("barring", &[]),
-            Self::Tenant => ("tenant", &["tenant", "tenants", "transit", "match.tenant"]),
-            Self::Deck => ("deck", &[]),
-            Self::Domain => ("domain", &[]),
-            Self::ConcurrentLimit => ("limits.concurrent", &[]),
+            Self::Trunk => "trunk",
+            Self::TrunkGroup => "trunk_group",
+            Self::Route => "route",
+            Self::Barring => "barring",
+            Self::Tenant => "tenant",
+            Self::Domain => "domain",
+            Self::Deck => "deck",
+            Self::ConcurrentLimit => "limits.concurrent",
         }
     }
 
-    /// Its things in a text, in their order, with their names.
+    /// Returns the keys by which other resources refer to a resource of this kind.
+    const fn referring_keys(self) -> &'static [&'static str] {
+        match self {
+            Self::Trunk => &["trunks", "members", "from_trunks", "match.trunk", "match.trunk_out"],
+            Self::TrunkGroup => &["group"],
+            Self::Tenant => &["tenant", "tenants", "transit", "match.tenant"],
+            Self::Route | Self::Barring | Self::Domain | Self::Deck | Self::ConcurrentLimit => &[],
+        }
+    }
+
+    /// Returns the documentation of the keys that a resource of this kind accepts.
+    #[must_use]
+    pub fn keys(self) -> &'static [ConfigKey] {
+        ConfigKey::find(&CLUSTER_KEYS, self.header()).map_or(&[], |section| &section.keys)
+    }
+
+    /// Returns the resources of this kind with their names, in document order.
     #[must_use]
     pub fn list(self, text: &str) -> Vec<(String, toml::Table)> {
         let root = Value::Table(text.parse().unwrap_or_default());
-        let all = self.keys().0.split('.').try_fold(&root, |table, key| table.get(key));
-        let all = all.and_then(Value::as_array).into_iter().flatten();
+        let list = self.header().split('.').try_fold(&root, |table, key| table.get(key));
         let named = |table: &toml::Table| {
-            // JSON has no times but texts.
+            // The API returns these tables as JSON, which has no date type.
             let plain = |value: &Value| {
-                value.as_datetime().map_or_else(|| value.clone(), |at| at.to_string().into())
+                value.as_datetime().map_or_else(|| value.clone(), |time| time.to_string().into())
             };
             let keys = table.iter().map(|(key, value)| (key.clone(), plain(value)));
             (identity(|key| table.get(key)?.as_str()).to_owned(), keys.collect())
         };
-        all.filter_map(Value::as_table).map(named).collect()
+        list.and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_table).map(named).collect()
     }
 
-    /// One of them.
+    /// Returns the keys of one resource.
     ///
     /// # Errors
     /// [`EditError::Unknown`].
     pub fn find(self, text: &str, name: &str) -> Result<toml::Table, EditError> {
-        let found = self.list(text).into_iter().find(|thing| thing.0 == name);
-        found.map(|thing| thing.1).ok_or_else(|| self.unknown(text, name))
+        let found = self.list(text).into_iter().find(|resource| resource.0 == name);
+        found.map(|resource| resource.1).ok_or_else(|| self.unknown(text, name))
     }
 
     fn unknown(self, text: &str, name: &str) -> EditError {
+        // The name comes from a request, and the cost of comparing it grows with its length.
         let name: String = name.chars().take(256).collect();
-        let meant = nearest(&name, self.list(text).iter().map(|thing| thing.0.as_str()));
-        EditError::Unknown(self.keys().0, name, meant)
+        let resources = self.list(text);
+        let intended = nearest(&name, resources.iter().map(|it| it.0.as_str())).map(str::to_owned);
+        EditError::Unknown(self.header(), name, intended)
     }
 
-    /// What somebody means by `KEY=TEXT`: the first reading that has the key's type. So `+49` is no number, and `a,b` a
-    /// list where one is needed.
+    /// Converts the `TEXT` of a command-line argument `KEY=TEXT` to the key's type. For example,
+    /// `+49` stays a string, and `a,b` becomes a list if the key takes one. Text that starts with a
+    /// quote, bracket or brace is read as TOML.
     #[must_use]
     pub fn read_value(self, key: &str, text: &str) -> Value {
-        let literal = |text: &str| text.parse::<Value>().ok();
-        let items = || text.split(',').map(str::trim);
-        let member = |name: &str| Value::from(BTreeMap::from([("trunk", name)]));
-        let written = literal(text).filter(|_| text.starts_with(['"', '\'', '[', '{']));
-        let readings = [
-            Some(text.into()),
-            literal(text),
-            Some(items().collect::<Vec<_>>().into()),
-            literal(&format!("[{text}]")),
-            Some(items().map(member).collect::<Vec<_>>().into()),
-        ];
-        let fits = |value: &Value| {
-            let read =
-                toml::from_str::<RawShared>(&format!("[[{}]]\n{key} = {value}", self.keys().0));
-            !read.is_err_and(|error| error.message().starts_with("invalid type"))
+        let as_toml = |text: &str| text.parse::<Value>().ok();
+        if let Some(value) = as_toml(text).filter(|_| text.starts_with(['"', '\'', '[', '{'])) {
+            return value;
+        }
+        let Some(key) = ConfigKey::find(self.keys(), key) else { return text.into() };
+        let item = |text: &str| match key.name {
+            "members" => Value::from(BTreeMap::from([("trunk", text)])),
+            _ => as_toml(text).filter(|_| key.is_literal).unwrap_or_else(|| text.into()),
         };
-        written.or_else(|| readings.into_iter().flatten().find(fits)).unwrap_or_else(|| text.into())
+        match key.is_list {
+            // Quoted strings and inline tables may contain commas themselves.
+            true => as_toml(&format!("[{text}]"))
+                .filter(|_| text.starts_with(['"', '\'', '{']))
+                .unwrap_or_else(|| Value::Array(text.split(',').map(str::trim).map(item).collect())),
+            false => item(text),
+        }
     }
 }
 
 impl ConfigEdit {
-    /// The text with the change made.
+    /// Returns `text` with the change applied. The result is not validated.
     ///
     /// # Errors
-    /// See [`EditError`]. Whether the new text makes sense is not looked at.
+    /// See [`EditError`].
     pub fn apply(&self, text: &str) -> Result<String, EditError> {
-        let (section, name) = (self.section.keys().0, self.name.clone());
+        let (section, name) = (self.section.header(), self.name.clone());
         let mut document: DocumentMut = text.parse()?;
         let (parent, key) = match section.split_once('.') {
             Some((parent, key)) => (subtable(&mut document, parent), key),
             None => (document.as_table_mut(), section),
         };
-        let all = parent.remove(key).and_then(|all| all.into_array_of_tables().ok());
-        let mut all: ArrayOfTables = all.unwrap_or_default();
-        let at = all.iter().position(|table| self.is_it(table));
-        match (&self.change, at.and_then(|at| Some((at, all.get_mut(at)?)))) {
-            (ThingChange::Add(_), Some(_)) => return Err(EditError::Exists(section, name)),
-            (ThingChange::Set(_) | ThingChange::Remove, None) => {
+        let tables = parent.remove(key).and_then(|item| item.into_array_of_tables().ok());
+        let mut tables: ArrayOfTables = tables.unwrap_or_default();
+        let index = tables.iter().position(|table| self.is_target(table));
+        match (&self.change, index.and_then(|index| Some((index, tables.get_mut(index)?)))) {
+            (ResourceChange::Add(_), Some(_)) => return Err(EditError::Exists(section, name)),
+            (ResourceChange::Set(_) | ResourceChange::Remove, None) => {
                 return Err(self.section.unknown(text, &name));
             }
-            (ThingChange::Add(keys) | ThingChange::Put(keys), None) => {
+            (ResourceChange::Add(keys) | ResourceChange::Put(keys), None) => {
                 let mut table = Table::new();
-                self.fill(&mut table, keys)?;
-                // Else tables within the last thing could come to stand behind this one, and so be its.
-                table.set_position(all.iter().filter_map(last_position).max());
-                all.push(table);
+                self.replace(&mut table, keys)?;
+                // Without a position, the subtables of the previous resource could be printed after
+                // the new table and would then belong to it.
+                table.set_position(tables.iter().filter_map(last_position).max());
+                tables.push(table);
             }
-            (ThingChange::Put(keys), Some((_, table))) => self.fill(table, keys)?,
-            (ThingChange::Set(keys), Some((_, table))) => self.set(table, keys)?,
-            (ThingChange::Remove, Some((at, _))) => {
-                let by = self.users(text);
+            (ResourceChange::Put(keys), Some((_, table))) => self.replace(table, keys)?,
+            (ResourceChange::Set(keys), Some((_, table))) => self.set(table, keys)?,
+            (ResourceChange::Remove, Some((index, _))) => {
+                let by = self.referrers(text);
                 if !by.is_empty() {
                     return Err(EditError::Needed { section, name, by });
                 }
-                all.remove(at);
+                tables.remove(index);
             }
         }
-        parent.insert(key, Item::ArrayOfTables(all));
+        parent.insert(key, Item::ArrayOfTables(tables));
         Ok(document.to_string())
     }
 
-    fn is_it(&self, table: &Table) -> bool {
+    fn is_target(&self, table: &Table) -> bool {
         identity(|key| table.get(key)?.as_str()) == self.name
     }
 
-    /// Where the table stands, and what is written above it, stay.
-    fn fill(&self, table: &mut Table, keys: &ThingKeys) -> Result<(), EditError> {
+    /// Replaces all keys. The table keeps its position and the comments above it.
+    fn replace(&self, table: &mut Table, keys: &Assignments) -> Result<(), EditError> {
         table.clear();
         let prefix = if self.name == ANY { "" } else { &self.name };
         let given = keys.get("prefix").and_then(|given| given.as_ref()?.as_str());
@@ -219,26 +219,50 @@ impl ConfigEdit {
         self.set(table, keys)
     }
 
-    fn set(&self, table: &mut Table, keys: &ThingKeys) -> Result<(), EditError> {
-        keys.iter().try_for_each(|(key, to)| set_key(table, key, to.as_ref(), MAX_DEPTH))?;
-        match self.is_it(table) {
+    fn set(&self, table: &mut Table, keys: &Assignments) -> Result<(), EditError> {
+        keys.iter().try_for_each(|(key, new)| set_key(table, key, new.as_ref(), MAX_DEPTH))?;
+        match self.is_target(table) {
             true => Ok(()),
-            false => Err(EditError::Renamed(self.section.keys().0, self.name.clone())),
+            false => Err(EditError::Renamed(self.section.header(), self.name.clone())),
         }
     }
 
-    /// What leads to the thing.
-    fn users(&self, text: &str) -> Vec<String> {
-        let leads = |keys: &changes::Keys| {
-            let mut values = self.section.keys().1.iter().filter_map(|key| keys.get(*key));
-            values.any(|value| names(value, &self.name))
+    /// Returns the titles of the resources that refer to this one.
+    fn referrers(&self, text: &str) -> Vec<String> {
+        let refers = |keys: &diff::Keys| {
+            let mut values = self.section.referring_keys().iter().filter_map(|key| keys.get(*key));
+            values.any(|value| mentions(value, &self.name))
         };
-        changes::things(text).into_iter().filter(|it| leads(&it.1)).map(|it| it.0).collect()
+        diff::resources(text).into_iter().filter(|it| refers(&it.1)).map(|it| it.0).collect()
     }
 }
 
-/// Returns the top-level table `key`, creating it if necessary. An inline table is converted, because it cannot contain
-/// an array of tables.
+/// Returns `text` with the given top-level sections replaced.
+pub(crate) fn replace_sections(text: &str, sections: &toml::Table) -> Result<String, EditError> {
+    let mut document: DocumentMut = text.parse()?;
+    document.retain(|key, _| !sections.contains_key(key));
+    Ok(format!("{}\n\n{}", document.to_string().trim_end(), toml::to_string(sections)?))
+}
+
+/// Gives each deck without `rates` the rates that it has in `before`, together with the currency and
+/// date order that were detected on import.
+pub(crate) fn keep_rates(mut text: String, before: &str) -> Result<String, EditError> {
+    let section = ConfigSection::Deck;
+    let old: BTreeMap<_, _> = section.list(before).into_iter().collect();
+    if old.is_empty() {
+        return Ok(text);
+    }
+    for (name, new) in section.list(&text) {
+        let Some(old) = old.get(&name).filter(|_| !new.contains_key("rates")) else { continue };
+        let kept = ["rates", "currency", "dates"].into_iter().filter(|key| !new.contains_key(*key));
+        let change = ResourceChange::Set(kept.map(|key| (key.to_owned(), old.get(key).cloned())).collect());
+        text = ConfigEdit { section, name, change }.apply(&text)?;
+    }
+    Ok(text)
+}
+
+/// Returns the top-level table `key`, creating it if necessary. An inline table is converted,
+/// because it cannot contain an array of tables.
 fn subtable<'a>(root: &'a mut Table, key: &str) -> &'a mut Table {
     let item = root.entry(key).or_insert(Item::None);
     *item = Item::Table(std::mem::take(item).into_table().unwrap_or_else(|_| {
@@ -249,64 +273,47 @@ fn subtable<'a>(root: &'a mut Table, key: &str) -> &'a mut Table {
     item.as_table_mut().expect("the item was just set to a table")
 }
 
-/// Returns `text` with the given top-level sections replaced. The other sections keep their formatting and comments.
-pub(super) fn replace_sections(text: &str, sections: &toml::Table) -> Result<String, EditError> {
-    let mut document: DocumentMut = text.parse()?;
-    document.retain(|key, _| !sections.contains_key(key));
-    Ok(format!("{}\n\n{}", document.to_string().trim_end(), toml::to_string(sections)?))
-}
-
-/// Where the last of a table and those within it stands in the text.
+/// Returns the highest document position of a table and its subtables.
 fn last_position(table: &Table) -> Option<isize> {
-    let within = table.iter().filter_map(|(_, item)| match item.as_array_of_tables() {
-        Some(all) => all.iter().filter_map(last_position).max(),
+    let subtables = table.iter().filter_map(|(_, item)| match item.as_array_of_tables() {
+        Some(tables) => tables.iter().filter_map(last_position).max(),
         None => item.as_table().and_then(last_position),
     });
-    within.chain(table.position()).max()
+    subtables.chain(table.position()).max()
 }
 
-fn names(value: &Value, name: &str) -> bool {
+/// Returns whether a value, a list item or a trunk group member equals `name`.
+fn mentions(value: &Value, name: &str) -> bool {
     match value {
-        Value::Array(items) => items.iter().any(|item| names(item, name)),
+        Value::Array(items) => items.iter().any(|item| mentions(item, name)),
         other => other.get("trunk").unwrap_or(other).as_str() == Some(name),
     }
 }
 
-/// By what a thing is asked for.
-fn identity<'a>(text_of: impl Fn(&str) -> Option<&'a str>) -> &'a str {
-    text_of("name").or_else(|| text_of("prefix")).filter(|name| !name.is_empty()).unwrap_or(ANY)
+/// Returns the name by which a resource is addressed. `get` looks up one of its keys.
+fn identity<'a>(get: impl Fn(&str) -> Option<&'a str>) -> &'a str {
+    get("name").or_else(|| get("prefix")).filter(|name| !name.is_empty()).unwrap_or(ANY)
 }
 
-fn set_key(
-    table: &mut dyn TableLike,
-    key: &str,
-    to: Option<&Value>,
-    depth: u8,
-) -> Result<(), EditError> {
+fn set_key(table: &mut dyn TableLike, key: &str, new: Option<&Value>, depth: u8) -> Result<(), EditError> {
     if let Some((outer, inner)) = key.split_once('.').filter(|_| depth > 0) {
-        if to.is_some() && !table.get(outer).is_some_and(Item::is_table_like) {
+        if new.is_some() && !table.get(outer).is_some_and(Item::is_table_like) {
             table.insert(outer, value(InlineTable::new()));
         }
-        let within = table.get_mut(outer).and_then(Item::as_table_like_mut);
-        return within.map_or(Ok(()), |within| set_key(within, inner, to, depth - 1));
+        let subtable = table.get_mut(outer).and_then(Item::as_table_like_mut);
+        return subtable.map_or(Ok(()), |subtable| set_key(subtable, inner, new, depth - 1));
     }
-    let Some(to) = to else {
+    let Some(new) = new else {
         table.remove(key);
         return Ok(());
     };
-    let mut to: toml_edit::Value = to.to_string().parse()?;
-    if let Some(known) = table.get_mut(key).and_then(Item::as_value_mut) {
-        // Its comments stay.
-        *to.decor_mut() = known.decor().clone();
-        *known = to;
+    let mut new: toml_edit::Value = new.to_string().parse()?;
+    if let Some(old) = table.get_mut(key).and_then(Item::as_value_mut) {
+        // The decor holds the comments around the value.
+        *new.decor_mut() = old.decor().clone();
+        *old = new;
     } else {
-        table.insert(key, Item::Value(to));
+        table.insert(key, Item::Value(new));
     }
     Ok(())
 }
-
-/// The name of the route for every number.
-pub(super) const ANY: &str = "any";
-
-/// Tables within tables.
-const MAX_DEPTH: u8 = 4;

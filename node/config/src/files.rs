@@ -1,20 +1,20 @@
-//! Small files that are there whole or as they were.
+//! Atomic replacement of small files.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// Writes a file with these permissions, whatever the umask is, in the place of one that may be there; it is durable when this
-/// returns. Blocks on the disk.
+/// Atomically creates or replaces a file with exactly the permissions `mode`, regardless of the
+/// umask. Blocks until the file is durable.
 ///
 /// # Errors
-/// It cannot be written; what was there is still there.
+/// The file cannot be written. An existing file is then unchanged.
 pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".tmp");
     let temporary = PathBuf::from(temporary);
-    // One that was left behind may be readable by others.
+    // A leftover temporary file may have looser permissions, so it must not be reused.
     match fs::remove_file(&temporary) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -24,6 +24,6 @@ pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     fs::rename(&temporary, path)?;
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    let directory = path.parent().filter(|directory| !directory.as_os_str().is_empty());
+    File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }

@@ -17,11 +17,13 @@ use holdline_model::limit::{LimitConfig, LimitRequest, Operation};
 use holdline_model::{ConfigVersion, Millis, SetConfig};
 use holdline_storage::StateReader;
 
-use super::limits::{Quotas, write_time};
-use super::{
-    Config, ConfigEdit, ConfigError, ConfigSeal, EditError, ForeignSecret, SharedConfig, changes,
-    edit, secret,
-};
+use crate::cipher::{SecretCipher, UndecryptableSecret};
+use crate::edit::{self, ConfigEdit, EditError};
+use crate::error::ConfigError;
+use crate::node_file::Config;
+use crate::shared::SharedConfig;
+use crate::shared::limits::{Quotas, format_retention};
+use crate::{diff, secret};
 
 /// The stored versions of the cluster configuration.
 #[derive(Clone, Debug)]
@@ -29,7 +31,7 @@ pub struct ConfigHistory {
     /// The retained versions, oldest first. Empty until the cluster is configured.
     pub versions: Vec<Arc<ConfigVersion>>,
     /// Encrypts and decrypts the secrets in these versions.
-    pub seal: ConfigSeal,
+    pub cipher: SecretCipher,
 }
 
 /// A requested change of the cluster configuration.
@@ -67,13 +69,13 @@ pub struct ConfigPlan {
 pub enum PlanError {
     /// The resulting document is invalid.
     #[error("{0}")]
-    Faulty(#[from] ConfigError),
+    Invalid(#[from] ConfigError),
     /// The edit cannot be applied.
     #[error("{0}")]
     Edit(#[from] EditError),
     /// A secret cannot be decrypted.
     #[error("{0}")]
-    Sealed(#[from] ForeignSecret),
+    Decrypt(#[from] UndecryptableSecret),
     /// The version does not exist or is no longer retained.
     #[error("there is no version {0} of the configuration")]
     UnknownVersion(u64),
@@ -91,7 +93,7 @@ pub enum PlanError {
     /// The change shortens the CDR retention to this many milliseconds and was not forced.
     #[error(
         "CDRs older than {} would be deleted permanently: use --force (force=true) if that is intended",
-        write_time(*.0)
+        format_retention(*.0)
     )]
     LosesRecords(u64),
 }
@@ -108,7 +110,7 @@ impl ConfigHistory {
     /// Reads the history from the local replica. If that is stale, apply rejects the planned command.
     #[must_use]
     pub fn read(config: &Config, state: &StateReader) -> Self {
-        Self { versions: state.configs(), seal: ConfigSeal::new(&config.cluster.key) }
+        Self { versions: state.configs(), cipher: SecretCipher::new(&config.cluster.key) }
     }
 
     /// Returns the active version, or 0 if the cluster has no configuration yet.
@@ -139,7 +141,7 @@ impl ConfigHistory {
     /// # Errors
     /// [`PlanError::UnknownVersion`].
     pub fn diff(&self, from: u64, to: u64) -> Result<Vec<String>, PlanError> {
-        Ok(changes::between(self.text(from)?, self.text(to)?))
+        Ok(diff::between(self.text(from)?, self.text(to)?))
     }
 
     /// Validates a change and describes its effects.
@@ -148,11 +150,11 @@ impl ConfigHistory {
     /// See [`PlanError`].
     pub fn plan(&self, to: &NewConfig, at: Millis) -> Result<ConfigPlan, PlanError> {
         let (path, stored) = (Path::new(NAME), self.text(self.current())?);
-        let before = self.seal.open(stored)?;
+        let before = self.cipher.decrypt(stored)?;
         let text = self.new_text(to, &before)?;
         let (shared, mut warnings) = SharedConfig::from_toml(&text, path)?;
-        let text = self.seal.seal(&text);
-        let changes = changes::between(stored, &text);
+        let text = self.cipher.encrypt(&text);
+        let changes = diff::between(stored, &text);
         let active = self.versions.last().and_then(|_| SharedConfig::from_toml(&before, path).ok());
         let active = active.map(|(active, _)| active);
         let Quotas { limits, cdr_keep_ms } = shared.quotas.clone();
@@ -161,7 +163,7 @@ impl ConfigHistory {
         let shortens_retention =
             self.current() > 0 && cdr_keep_ms != 0 && (active_ms == 0 || cdr_keep_ms < active_ms);
         if shortens_retention {
-            let time = write_time(cdr_keep_ms);
+            let time = format_retention(cdr_keep_ms);
             warnings.push(format!(
                 "CDRs older than {time} will be deleted, and a rollback does not restore them"
             ));
@@ -174,21 +176,20 @@ impl ConfigHistory {
 
     /// Returns the new document. Both it and `before` have their secrets in plaintext.
     fn new_text(&self, to: &NewConfig, before: &str) -> Result<String, PlanError> {
-        let path = Path::new(NAME);
         match to {
             // An edit that created version 1 would prevent `cluster.initial_config` from being applied.
             _ if to.is_partial() && self.versions.is_empty() => Err(PlanError::NotConfigured),
             NewConfig::Text(text) if text.trim().is_empty() => Err(PlanError::Empty),
             NewConfig::Text(text) => {
-                let text = secret::restore_secrets(text, before, path)?;
-                Ok(super::deck::keep_rates(text, before)?)
+                let text = restore_secrets(text, before)?;
+                Ok(edit::keep_rates(text, before)?)
             }
             NewConfig::Edited(edit) => {
-                Ok(secret::restore_secrets(&edit.apply(before)?, before, path)?)
+                Ok(restore_secrets(&edit.apply(before)?, before)?)
             }
             NewConfig::Sections(sections) => Ok(edit::replace_sections(before, sections)?),
             NewConfig::Version(0) => Err(PlanError::UnknownVersion(0)),
-            NewConfig::Version(version) => Ok(self.seal.open(self.text(*version)?)?),
+            NewConfig::Version(version) => Ok(self.cipher.decrypt(self.text(*version)?)?),
         }
     }
 }
@@ -211,13 +212,13 @@ impl ConfigPlan {
             plan.bottleneck(&request).map(|(per_hour, class)| (per_hour, class.clone()))
         };
         let before = self.active.as_ref().and_then(|active| bottleneck(&active.quotas.limits));
-        let least = before.map_or(LEAST_PER_HOUR, |it| it.0.min(LEAST_PER_HOUR));
-        let starved = bottleneck(&self.command.limits).filter(|it| it.0 < least);
+        let minimum = before.map_or(MIN_API_REQUESTS_PER_HOUR, |it| it.0.min(MIN_API_REQUESTS_PER_HOUR));
+        let starved = bottleneck(&self.command.limits).filter(|it| it.0 < minimum);
         let starved = starved.map(|(per_hour, class)| {
             format!("limit class \"{class}\" allows your address {source} only {per_hour} API requests per hour")
         });
         let is_known =
-            |shared: &SharedConfig| shared.sources().iter().any(|block| block.contains(source));
+            |shared: &SharedConfig| shared.sources().iter().any(|prefix| prefix.contains(source));
         // A loopback client is on the node or behind a tunnel, so its real address is unknown.
         let becomes_unknown = !source.is_loopback()
             && !is_known(&self.shared)
@@ -229,8 +230,22 @@ impl ConfigPlan {
     }
 }
 
+/// Fills in the secrets that `text` leaves unchanged. If one does not exist, the error includes all
+/// other errors of the document.
+fn restore_secrets(text: &str, before: &str) -> Result<String, ConfigError> {
+    let (text, mut errors) = secret::restore_secrets(text, before, Path::new(NAME));
+    if errors.is_empty() {
+        return Ok(text);
+    }
+    if let Err(ConfigError::Invalid(more)) = SharedConfig::from_toml(&text, Path::new(NAME)) {
+        errors.extend(more);
+        errors.sort_by_key(|error| error.line);
+    }
+    Err(ConfigError::Invalid(errors))
+}
+
 /// The file name that error messages use for the document.
 const NAME: &str = "configuration";
 
 /// An API rate below this (one request per second) counts as a lockout.
-const LEAST_PER_HOUR: u64 = 3_600;
+const MIN_API_REQUESTS_PER_HOUR: u64 = 3_600;

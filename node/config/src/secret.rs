@@ -1,185 +1,174 @@
-//! Secrets: from files, and within configurations. Never shown, never logged.
+//! Reads secrets from files, and finds, hides and restores the secrets within a document. No
+//! function here puts a secret into an error message.
 
-use std::io::Read;
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::io::Read as _;
 use std::ops::Range;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::error::{ConfigError, ConfigFault};
-use super::locate::ConfigChecker;
+use crate::error::{InvalidValue, LocatedError, invalid};
+use crate::reader::{Reader, Schema};
 
-/// Reads a secret and trims the white space around it.
-pub(super) fn read(path: &Path) -> Result<String, ConfigFault> {
-    let bad = |cause: String| ConfigFault::BadFile { path: path.to_owned(), cause };
-    let file = std::fs::File::open(path).map_err(|error| bad(error.to_string()))?;
-    let mode = file.metadata().map_err(|error| bad(error.to_string()))?.permissions().mode();
-    if mode & READABLE_BY_ALL != 0 {
-        return Err(ConfigFault::SecretExposed { path: path.to_owned(), mode: mode & 0o7777 });
-    }
-    let mut text = String::new();
-    file.take(MAX_BYTES).read_to_string(&mut text).map_err(|error| bad(error.to_string()))?;
-    let text = text.trim();
-    if text.is_empty() {
-        return Err(bad("the file is empty".to_owned()));
-    }
-    Ok(text.to_owned())
-}
+/// The placeholder that is displayed instead of a secret. In a new document it keeps the current
+/// secret.
+pub const UNCHANGED: &str = "<unchanged>";
 
-/// Reads a secret that is not part of a configuration.
-pub fn read_secret(path: &Path) -> Result<String, String> {
-    read(path).map_err(|fault| fault.to_string())
-}
+const SECRET_KEYS: [&str; 5] = ["token", "secret", "password", "ha1_md5", "ha1_sha256"];
 
-/// A secret in a configuration.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct FoundSecret {
-    /// Whose it is: the keys that lead there, and the names of what lies in lists.
-    place: String,
-    /// Where its value stands, quotes included.
-    span: Range<usize>,
-}
+/// The permission bits for users other than the owner and the group.
+pub(crate) const WORLD_ACCESS: u32 = 0o007;
 
-/// Whether a configuration has secrets in itself, not in files that it names.
-pub(super) fn are_in(text: &str) -> bool {
-    !secrets(text).is_empty()
-}
+const MAX_FILE_BYTES: u64 = 4096;
 
-/// The same text, with [`UNCHANGED`] in place of each secret.
-#[must_use]
-pub fn hide_secrets(text: &str) -> String {
-    let hidden = format!("\"{UNCHANGED}\"");
-    replace(text, secrets(text).into_iter().map(|secret| (secret.span, hidden.as_str())))
-}
-
-/// The text with the secrets of `before` where it says [`UNCHANGED`]. `path`: what errors call it.
+/// Reads a secret from a file and trims the surrounding whitespace.
 ///
 /// # Errors
-/// There is no such secret in `before`; with it the other faults of the text.
-pub(super) fn restore_secrets(
-    text: &str,
-    before: &str,
-    path: &Path,
-) -> Result<String, ConfigError> {
-    let known = secrets(before);
-    let mut check = ConfigChecker::new(text, path);
-    let mut restored = Vec::new();
-    for FoundSecret { place, span } in secrets(text) {
-        let said = text.get(span.clone()).unwrap_or_default();
-        if said.trim_matches(['"', '\'']) != UNCHANGED {
-            continue;
-        }
-        match known.iter().find(|known| known.place == place) {
-            Some(known) => {
-                restored.push((span, before.get(known.span.clone()).unwrap_or_default()));
-            }
-            None => check.fault(place, span, ConfigFault::NothingToKeep),
-        }
-    }
-    let text = replace(text, restored.into_iter());
-    let Err(ConfigError::Faults(mut faults)) = check.finish() else { return Ok(text) };
-    if let Err(ConfigError::Faults(more)) = crate::SharedConfig::from_toml(&text, path) {
-        faults.extend(more);
-        faults.sort_by_key(|fault| fault.line);
-    }
-    Err(ConfigError::Faults(faults))
+/// The file is unreadable, empty or world-readable.
+pub fn read_secret(path: &Path) -> Result<String, String> {
+    read_secret_file(path).map_err(|error| error.to_string())
 }
 
-/// A text that was shown, with something of the right form for each [`UNCHANGED`]: to check it without a cluster.
+pub(crate) fn read_secret_file(path: &Path) -> Result<String, InvalidValue> {
+    let file = std::fs::File::open(path).map_err(|error| unreadable(path, error))?;
+    let mode = file.metadata().map_err(|error| unreadable(path, error))?.permissions().mode();
+    if mode & WORLD_ACCESS != 0 {
+        let problem = format!("{} is world-readable (mode {:04o})", path.display(), mode & 0o7777);
+        return Err(invalid(problem, format!("run: chmod 600 {}", path.display())));
+    }
+    let mut text = String::new();
+    file.take(MAX_FILE_BYTES).read_to_string(&mut text).map_err(|error| unreadable(path, error))?;
+    match text.trim() {
+        "" => Err(unreadable(path, "the file is empty")),
+        secret => Ok(secret.to_owned()),
+    }
+}
+
+pub(crate) fn unreadable(path: &Path, cause: impl Display) -> InvalidValue {
+    invalid(format!("{}: {cause}", path.display()), "create the file, or correct the path")
+}
+
+pub(crate) fn check_bearer_token(token: &str) -> Result<(), InvalidValue> {
+    if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        let problem = "the token has a character that is not allowed in an Authorization header";
+        return Err(invalid(problem, "use letters, digits and the characters - . _ ~ + / ="));
+    }
+    Ok(())
+}
+
+/// Returns whether a key, or the last part of a dotted key path, names a secret.
 #[must_use]
-pub fn with_some_secrets(text: &str) -> String {
-    let Ok(text) = rewrite::<std::convert::Infallible>(text, |place, secret| {
-        Ok(if secret.contains(UNCHANGED) {
-            of_digits(place, "0".repeat(64))
-        } else {
-            secret.to_owned()
-        })
+pub fn is_secret(key: &str) -> bool {
+    key.rsplit('.').next().is_some_and(|key| SECRET_KEYS.contains(&key))
+}
+
+/// Returns whether a document has inline secrets, as opposed to naming files that hold them.
+pub(crate) fn contains_secrets(text: &str) -> bool {
+    !find_secrets(text).is_empty()
+}
+
+/// Returns `text` with each secret replaced by [`UNCHANGED`].
+#[must_use]
+pub fn hide_secrets(text: &str) -> String {
+    let Ok(hidden) = rewrite::<Infallible>(text, |_, _| Ok(format!("\"{UNCHANGED}\"")));
+    hidden
+}
+
+/// Replaces each [`UNCHANGED`] by a well-formed dummy, so that a document can be validated without
+/// access to the cluster.
+#[must_use]
+pub fn with_dummy_secrets(text: &str) -> String {
+    let Ok(text) = rewrite::<Infallible>(text, |path, secret| match secret.contains(UNCHANGED) {
+        true => Ok(from_hex_digits(path, "0".repeat(64))),
+        false => Ok(secret.to_owned()),
     });
     text
 }
 
-/// A secret for a place, made of 64 hexadecimal digits.
-pub(super) fn of_digits(place: &str, mut digits: String) -> String {
-    digits.truncate(if place.ends_with("ha1_sha256") { 64 } else { 32 });
+/// Replaces each [`UNCHANGED`] by the secret with the same key path in `before`. Also returns an
+/// error for each placeholder that has no such secret. `file` names the document in errors.
+pub(crate) fn restore_secrets(text: &str, before: &str, file: &Path) -> (String, Vec<LocatedError>) {
+    let (current, reader) = (find_secrets(before), Reader::new(text, file, Schema::default()));
+    let mut restored = text.to_owned();
+    // Replacing from the end keeps the remaining byte ranges valid.
+    for Secret { path, span } in find_secrets(text).into_iter().rev() {
+        if text.get(span.clone()).unwrap_or_default().trim_matches(['"', '\'']) != UNCHANGED {
+            continue;
+        }
+        match current.iter().find(|it| it.path == path).and_then(|it| before.get(it.span.clone())) {
+            Some(secret) => restored.replace_range(span, secret),
+            None => {
+                let problem = format!("there is no current secret for {UNCHANGED} to keep");
+                reader.error(&path, span.start, invalid(problem, "specify the secret"));
+            }
+        }
+    }
+    (restored, reader.into_errors())
+}
+
+/// Turns 64 hexadecimal digits into a quoted secret that is valid for the key at `path`.
+pub(crate) fn from_hex_digits(path: &str, mut digits: String) -> String {
+    digits.truncate(if path.ends_with("ha1_sha256") { 64 } else { 32 });
     format!("\"{digits}\"")
 }
 
-/// Whether a key, with or without those that lead to it, is that of a secret.
-#[must_use]
-pub fn is_secret(key: &str) -> bool {
-    key.rsplit('.').next().is_some_and(|key| NAMES.contains(&key))
-}
-
-/// The text with something else for each secret, made of its place and of it as it is written.
-pub(super) fn rewrite<E>(
+/// Replaces each secret by the result of `replace`, which receives its key path and its value as
+/// written, including the quotes.
+pub(crate) fn rewrite<E>(
     text: &str,
-    other: impl Fn(&str, &str) -> Result<String, E>,
+    replace: impl Fn(&str, &str) -> Result<String, E>,
 ) -> Result<String, E> {
-    let mut parts = Vec::new();
-    for FoundSecret { place, span } in secrets(text) {
-        parts.push((span.clone(), other(&place, text.get(span).unwrap_or_default())?));
+    let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
+    for Secret { path, span } in find_secrets(text) {
+        result.push_str(text.get(copied..span.start).unwrap_or_default());
+        copied = span.end;
+        result.push_str(&replace(&path, text.get(span).unwrap_or_default())?);
     }
-    Ok(replace(text, parts.iter().map(|(span, part)| (span.clone(), part.as_str()))))
+    Ok(result + text.get(copied..).unwrap_or_default())
 }
 
-/// `parts` in the order of the text.
-fn replace<'a>(text: &str, parts: impl Iterator<Item = (Range<usize>, &'a str)>) -> String {
-    let mut whole = String::with_capacity(text.len());
-    let mut done = 0;
-    for (span, part) in parts {
-        whole.push_str(text.get(done..span.start).unwrap_or_default());
-        whole.push_str(part);
-        done = span.end;
-    }
-    whole.push_str(text.get(done..).unwrap_or_default());
-    whole
+struct Secret {
+    /// The key path. List entries are identified by name, as in `trunk "a".credentials.password`.
+    path: String,
+    /// The byte range of the value, including the quotes.
+    span: Range<usize>,
 }
 
-/// Those in a text, in its order, as far as it is TOML.
-fn secrets(text: &str) -> Vec<FoundSecret> {
+/// Returns the secrets in document order. Lines with syntax errors are skipped.
+fn find_secrets(text: &str) -> Vec<Secret> {
     let (table, _) = DeTable::parse_recoverable(text);
     let mut found = Vec::new();
     for (key, value) in table.get_ref() {
-        look(key.get_ref(), key.get_ref(), value, &mut found);
+        collect(key.get_ref(), key.get_ref(), value, &mut found);
     }
     found.sort_by_key(|secret| secret.span.start);
     found
 }
 
-fn look(place: &str, key: &str, value: &Spanned<DeValue<'_>>, found: &mut Vec<FoundSecret>) {
+fn collect(path: &str, key: &str, value: &Spanned<DeValue<'_>>, found: &mut Vec<Secret>) {
     match value.get_ref() {
         DeValue::Table(table) => {
             for (key, value) in table {
-                look(&format!("{place}.{}", key.get_ref()), key.get_ref(), value, found);
+                collect(&format!("{path}.{}", key.get_ref()), key.get_ref(), value, found);
             }
         }
         DeValue::Array(items) => {
             for (index, item) in items.iter().enumerate() {
                 let name = item.get_ref().get("name").and_then(|name| name.get_ref().as_str());
                 let name = name.map_or_else(|| index.to_string(), |name| format!("\"{name}\""));
-                look(&format!("{place} {name}"), key, item, found);
+                collect(&format!("{path} {name}"), key, item, found);
             }
         }
-        _ if NAMES.contains(&key) || place == "cluster.key" => {
-            found.push(FoundSecret { place: place.to_owned(), span: value.span() });
+        _ if SECRET_KEYS.contains(&key) || path == "cluster.key" => {
+            found.push(Secret { path: path.to_owned(), span: value.span() });
         }
         _ => {}
     }
 }
-
-/// What stands where a secret is not shown, and says that it stays when it is sent back.
-pub const UNCHANGED: &str = "<unchanged>";
-
-/// The keys of secrets.
-pub(super) const NAMES: [&str; 5] = ["token", "secret", "password", "ha1_md5", "ha1_sha256"];
-
-/// The permission bits of users who are neither the owner nor in the group.
-pub(super) const READABLE_BY_ALL: u32 = 0o007;
-
-/// No secret is longer.
-const MAX_BYTES: u64 = 4096;
 
 #[cfg(test)]
 mod tests {
@@ -188,35 +177,36 @@ mod tests {
     const TEXT: &str = "# ours\n[[trunk]]\nname = \"a\"\ncredentials = { username = \"u\", password = \"p'1\" }\n\
         [[trunk]]\nname = \"b\"\n[trunk.peer_credentials]\npassword = 'p2' # theirs\n";
 
-    fn restore(text: &str) -> Result<String, String> {
-        restore_secrets(text, TEXT, Path::new("c.toml")).map_err(|error| error.to_string())
+    fn restore(text: &str) -> (String, Vec<LocatedError>) {
+        restore_secrets(text, TEXT, Path::new("c.toml"))
     }
 
     #[test]
-    fn secrets_are_hidden_and_come_back_where_their_owner_is() {
+    fn secrets_are_hidden_and_restored_by_key_path() {
         let hidden = hide_secrets(TEXT);
         assert!(!hidden.contains("p'1") && !hidden.contains("p2"), "{hidden}");
         assert!(hidden.contains("username = \"u\"") && hidden.contains("# theirs"), "{hidden}");
-        assert_eq!(restore(&hidden).unwrap(), TEXT);
+        assert_eq!(restore(&hidden).0, TEXT);
         let changed = hidden.replacen(&format!("\"{UNCHANGED}\""), "\"new\"", 1);
-        assert_eq!(restore(&changed).unwrap(), TEXT.replace("p'1", "new"));
+        assert_eq!(restore(&changed).0, TEXT.replace("p'1", "new"));
         let (first, second) = hidden.split_at(hidden.rfind("[[trunk]]").unwrap());
-        let turned = restore(&format!("{second}{first}")).unwrap();
-        assert!(turned.find("p2") < turned.find("p'1"), "found by their names: {turned}");
+        let (swapped, errors) = restore(&format!("{second}{first}"));
+        assert!(errors.is_empty() && swapped.find("p2").unwrap() < swapped.find("p'1").unwrap());
     }
 
     #[test]
-    fn what_was_not_there_cannot_stay() {
+    fn a_placeholder_without_a_current_secret_is_an_error() {
         let renamed = hide_secrets(TEXT).replace("name = \"b\"", "name = \"c\"");
-        let error = restore(&renamed).unwrap_err();
-        assert!(error.contains("c.toml:8:12: trunk \"c\".peer_credentials.password: "), "{error}");
-        assert!(error.contains("\"address\" is missing"), "and all else: {error}");
+        let errors: Vec<_> = restore(&renamed).1.iter().map(ToString::to_string).collect();
+        let expected = "c.toml:8:12: trunk \"c\".peer_credentials.password: there is no current \
+            secret for <unchanged> to keep; specify the secret";
+        assert_eq!(errors, [expected]);
     }
 
     #[test]
-    fn the_cluster_s_key_is_a_secret_and_a_file_s_name_is_none() {
-        assert!(are_in("[cluster]\nkey = \"0b\"\n"));
-        assert!(!are_in("[cluster]\nkey_file = \"k\"\n[cluster.tls]\nkey = \"k.pem\"\n"));
-        assert!(are_in("[admin]\ntoken = \"t\"\n"));
+    fn the_cluster_key_is_a_secret_but_a_key_file_is_not() {
+        assert!(contains_secrets("[cluster]\nkey = \"0b\"\n"));
+        assert!(!contains_secrets("[cluster]\nkey_file = \"k\"\n[cluster.tls]\nkey = \"k.pem\"\n"));
+        assert!(contains_secrets("[admin]\ntoken = \"t\"\n"));
     }
 }

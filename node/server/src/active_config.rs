@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_config::{Config, ConfigSeal, PlanError, SharedConfig};
+use holdline_config::{Config, SecretCipher, PlanError, SharedConfig};
 use holdline_deck::RateTable;
 use holdline_model::{ConfigVersion, Name};
 use holdline_routing::{Routing, TrunkAddress, WatchedTrunk};
@@ -133,7 +133,7 @@ pub(crate) async fn in_force(
 
 /// What a stored text says.
 fn read(config: &Config, text: &str) -> Result<SharedConfig, PlanError> {
-    let text = ConfigSeal::new(&config.cluster.key).open(text)?;
+    let text = SecretCipher::new(&config.cluster.key).decrypt(text)?;
     Ok(SharedConfig::from_toml(&text, Path::new("configuration"))?.0)
 }
 

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use holdline_model::{Name, NumberPattern};
-use serde::Deserialize;
 
 use crate::CallSummary;
 
@@ -82,8 +81,7 @@ pub struct HepCollector {
 }
 
 /// The transport to a collector.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum HepTransport {
     /// One datagram per message.
     #[default]

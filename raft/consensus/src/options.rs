@@ -10,7 +10,6 @@ use holdline_codec as codec;
 use holdline_model::{ClusterId, GroupId, Millis, NodeId, limits};
 use holdline_rpc::{ClusterSecret, Connect};
 use openraft::{Config, SnapshotPolicy};
-use serde::{Deserialize, Serialize};
 
 use crate::lease::MAX_LEASE;
 use crate::millis;
@@ -105,40 +104,30 @@ impl std::fmt::Debug for WallClock {
 ///
 /// For a cluster that spans PoPs, [`RaftTuning::scaled_to`] scales the election, heartbeat, lease
 /// and connect timeouts to the round-trip time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftTuning {
     /// The interval between the leader's heartbeats.
-    #[serde(rename = "heartbeat_ms", with = "millis")]
     pub heartbeat: Duration,
     /// The minimum election timeout. A follower starts an election after a random time without a
     /// leader, between this and `election_max`.
-    #[serde(rename = "election_min_ms", with = "millis")]
     pub election_min: Duration,
     /// The maximum election timeout. Also how long a leader keeps leading without a quorum
     /// acknowledgement.
-    #[serde(rename = "election_max_ms", with = "millis")]
     pub election_max: Duration,
     /// After losing its quorum, a leader alternates between silence and retries at this interval,
     /// so that a majority that it cannot receive from can elect another leader.
-    #[serde(rename = "quorum_loss_probe_ms", with = "millis")]
     pub quorum_loss_probe: Duration,
     /// The lease duration, counted from when the request was sent.
-    #[serde(rename = "lease_ms", with = "millis")]
     pub lease: Duration,
     /// The interval between lease renewals.
-    #[serde(rename = "lease_renew_ms", with = "millis")]
     pub lease_renew: Duration,
     /// How long the leader waits after a lease expires before it declares the node dead, to allow
     /// for clock drift.
-    #[serde(rename = "lease_margin_ms", with = "millis")]
     pub lease_margin: Duration,
     /// A node whose lease requests do not arrive for this long is declared dead, even if it
     /// responds to probes.
-    #[serde(rename = "lease_request_timeout_ms", with = "millis")]
     pub lease_request_timeout: Duration,
     /// How long a proposal is retried before its outcome is reported as unknown.
-    #[serde(rename = "propose_timeout_ms", with = "millis")]
     pub propose_timeout: Duration,
     /// The maximum number of queued proposals on a node. Further ones are rejected.
     pub propose_queue: NonZeroUsize,
@@ -147,7 +136,6 @@ pub struct RaftTuning {
     /// The interval between writes under load; commands that arrive within it share a log entry.
     /// The effective interval shrinks to zero at low rates. A longer interval saves disk syncs, but
     /// adds up to twice its length to call setup. Zero disables the delay.
-    #[serde(rename = "propose_interval_ms", with = "millis")]
     pub propose_interval: Duration,
     /// The maximum number of batches from followers that the leader processes at once. Further ones
     /// must be retried.
@@ -161,7 +149,6 @@ pub struct RaftTuning {
     /// not need the snapshot.
     pub trailing_logs: u64,
     /// The timeout for sending and installing a snapshot.
-    #[serde(rename = "snapshot_timeout_ms", with = "millis")]
     pub snapshot_timeout: Duration,
     /// The size of a snapshot chunk, in bytes.
     pub snapshot_chunk_bytes: NonZeroUsize,
@@ -173,11 +160,9 @@ pub struct RaftTuning {
     /// The maximum size of the entries in one append. A single larger entry is still sent.
     pub append_bytes: NonZeroUsize,
     /// The timeout for an append with entries. Heartbeats use openraft's shorter timeout.
-    #[serde(rename = "append_timeout_ms", with = "millis")]
     pub append_timeout: Duration,
     /// How long entries are batched for a follower that the quorum does not need. Zero sends them
     /// immediately.
-    #[serde(rename = "non_quorum_delay_ms", with = "millis")]
     pub non_quorum_delay: Duration,
     /// Whether leadership moves to a distant node that has proposed most commands for a while.
     /// Calls on that node then wait for one round trip per commit instead of two.
@@ -185,23 +170,17 @@ pub struct RaftTuning {
     /// The round-trip time from which a node counts as distant. Moving leadership to a nearer node
     /// gains little, and failover is slowest when the failed node is both the leader and the owner
     /// of the calls.
-    #[serde(rename = "leader_affinity_min_rtt_ms", with = "millis")]
     pub leader_affinity_min_rtt: Duration,
     /// How long a node must have proposed most commands. A leader stays in office for at least
     /// three times as long.
-    #[serde(rename = "leader_affinity_delay_ms", with = "millis")]
     pub leader_affinity_delay: Duration,
     /// The timeout for connecting to a node.
-    #[serde(rename = "connect_timeout_ms", with = "millis")]
     pub connect_timeout: Duration,
     /// The interval between HTTP/2 keepalive pings.
-    #[serde(rename = "keepalive_interval_ms", with = "millis")]
     pub keepalive_interval: Duration,
     /// How long to wait for the response to a keepalive ping before closing the connection.
-    #[serde(rename = "keepalive_timeout_ms", with = "millis")]
     pub keepalive_timeout: Duration,
     /// The delay before replication to an unreachable node is retried.
-    #[serde(rename = "reconnect_ms", with = "millis")]
     pub reconnect: Duration,
 }
 

@@ -66,7 +66,7 @@ impl Hysteresis {
             }
             let absent_ms = before.absent_ms.get(&alarm.id).map_or(0, |ms| ms + step_ms);
             self.absent_ms.insert(alarm.id, absent_ms);
-            if absent_ms >= Millis::from(config.end_after).0 && review.end.len() < MAX_CHANGES {
+            if absent_ms >= Millis::from(config.clear_after).0 && review.end.len() < MAX_CHANGES {
                 review.end.push(key.clone());
             }
         }
@@ -85,7 +85,7 @@ impl Hysteresis {
 /// normal during a rolling upgrade.
 fn raise_after_ms(key: &AlarmKey, config: &AlarmsConfig) -> u64 {
     let times = if key.kind == AlarmKind::VersionMismatch.as_str() { 60 } else { 1 };
-    Millis::from(config.begin_after).0 * times
+    Millis::from(config.raise_after).0 * times
 }
 
 /// The most time that one observation can add to a timer. A leader that was paused observed nothing

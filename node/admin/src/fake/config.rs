@@ -1,7 +1,7 @@
 //! The configuration of the fake cluster.
 
 use async_trait::async_trait;
-use holdline_config::{ClusterKey, ConfigHistory, ConfigSeal};
+use holdline_config::{ClusterKey, ConfigHistory, SecretCipher};
 use holdline_model::{Name, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
@@ -11,7 +11,7 @@ impl Fake {
     fn history(&self) -> ConfigHistory {
         ConfigHistory {
             versions: self.configs.lock().iter().cloned().map(Into::into).collect(),
-            seal: ConfigSeal::new(&ClusterKey::first([1; 32])),
+            cipher: SecretCipher::new(&ClusterKey::first([1; 32])),
         }
     }
 }

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, header};
-use holdline_config::{EditError, PlanError, ThingChange};
+use holdline_config::{EditError, PlanError, ResourceChange};
 use holdline_model::limits::MAX_CONFIG_NOTE_BYTES;
 use serde::Deserialize;
 use serde_json::Value;
@@ -157,9 +157,9 @@ impl ChangeRequest {
         if self.only_adds() {
             if if_none_match.as_ref().is_none_or(|tag| tag == "*")
                 && let NewConfig::Edited(edit) = to
-                && let ThingChange::Put(keys) = &mut edit.change
+                && let ResourceChange::Put(keys) = &mut edit.change
             {
-                edit.change = ThingChange::Add(std::mem::take(keys));
+                edit.change = ResourceChange::Add(std::mem::take(keys));
             } else {
                 return Err(BadRequest::problem(
                     "If-None-Match: * and replace=false apply only to a PUT of one resource",

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::State;
-use holdline_config::{ConfigEdit, ConfigSection, PlanError, ThingChange};
+use holdline_config::{ConfigEdit, ConfigSection, PlanError, ResourceChange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -94,7 +94,7 @@ macro_rules! resources {
                 PathParams(name): PathParams<String>,
                 RequestBody(body): RequestBody,
             ) -> Result<Tagged<ConfigChangedView>, Problem> {
-                request.make(edit(SECTION, name, ThingChange::Put(keys(&body)?))).await
+                request.make(edit(SECTION, name, ResourceChange::Put(keys(&body)?))).await
             }
 
             /// Change some of the resource's keys; `null` resets a key to its default
@@ -112,7 +112,7 @@ macro_rules! resources {
                 PathParams(name): PathParams<String>,
                 RequestBody(body): RequestBody,
             ) -> Result<Tagged<ConfigChangedView>, Problem> {
-                request.make(edit(SECTION, name, ThingChange::Set(keys(&body)?))).await
+                request.make(edit(SECTION, name, ResourceChange::Set(keys(&body)?))).await
             }
 
             /// Remove the resource, unless it is still referenced
@@ -128,7 +128,7 @@ macro_rules! resources {
                 request: ChangeRequest,
                 PathParams(name): PathParams<String>,
             ) -> Result<Tagged<ConfigChangedView>, Problem> {
-                request.make(edit(SECTION, name, ThingChange::Remove)).await
+                request.make(edit(SECTION, name, ResourceChange::Remove)).await
             }
         }
     };
@@ -187,7 +187,7 @@ async fn one(
     Ok(tagged(newest.version, ResourceView { name, config }))
 }
 
-const fn edit(section: ConfigSection, name: String, change: ThingChange) -> NewConfig {
+const fn edit(section: ConfigSection, name: String, change: ResourceChange) -> NewConfig {
     NewConfig::Edited(ConfigEdit { section, name, change })
 }
 

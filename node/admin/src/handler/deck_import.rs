@@ -10,7 +10,7 @@ use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::{Extension, Json};
 use futures::StreamExt as _;
-use holdline_config::{ConfigEdit, ConfigSection, ThingChange};
+use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
 use holdline_deck::{DeckLayout, MAX_FILE_BYTES, RateChanges};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -95,7 +95,7 @@ pub(crate) async fn put(
         holdline_metrics::deck_imports_rejected_total().increment(1);
         InvalidDeck::problem(error.to_string(), "nothing was changed; see docs/how-to/import-a-rate-deck.md")
     })?;
-    let change = if is_new { ThingChange::Put } else { ThingChange::Set }(query.keys(&rates));
+    let change = if is_new { ResourceChange::Put } else { ResourceChange::Set }(query.keys(&rates));
     let to =
         NewConfig::Edited(ConfigEdit { section: ConfigSection::Deck, name: name.clone(), change });
     if !request.query.dry_run {

@@ -2,7 +2,7 @@
 
 use axum::Json;
 use axum::extract::State;
-use holdline_config::{ConfigEdit, ConfigSection, ThingChange};
+use holdline_config::{ConfigEdit, ConfigSection, ResourceChange};
 use holdline_deck::{DialPrefix, Jurisdiction};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -62,7 +62,7 @@ pub(crate) async fn remove(
     PathParams(DeckPath { name }): PathParams<DeckPath>,
     request: ChangeRequest,
 ) -> Result<Tagged<ConfigChangedView>, Problem> {
-    let (section, change) = (ConfigSection::Deck, ThingChange::Remove);
+    let (section, change) = (ConfigSection::Deck, ResourceChange::Remove);
     request.make(NewConfig::Edited(ConfigEdit { section, name, change })).await
 }
 

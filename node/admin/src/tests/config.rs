@@ -26,7 +26,7 @@ async fn a_conflicting_change_reports_both_versions_and_their_difference() {
     }
     assert_eq!(only_if(&fake, Method::PUT, ("if-none-match", "*"), &json!({})).await.status, 412);
     let trial = send_empty(&fake, Method::DELETE, &format!("{PATH}?dry_run=true")).await.json();
-    assert!(trial["changes"][0].as_str().unwrap().starts_with("gone: trunk"), "{trial}");
+    assert!(trial["changes"][0].as_str().unwrap().starts_with("removed: trunk"), "{trial}");
     assert_eq!(get(&fake, "/v1/config").await.json()["version"], 2);
 }
 
@@ -43,7 +43,7 @@ async fn a_secret_is_written_and_replaced_and_never_read_back() {
         output += &get(&fake, path).await.body;
     }
     assert!(output.contains("credentials.password is replaced"), "{output}");
-    assert!(!output.contains("hunter") && !output.contains("sealed:"), "{output}");
+    assert!(!output.contains("hunter") && !output.contains("encrypted:"), "{output}");
     let shown = get(&fake, PATH).await.json()["config"].to_string();
     assert_eq!(put(&fake, PATH, &shown).await.json()["changes"], json!([]));
 }

@@ -94,7 +94,7 @@ async fn an_invalid_concurrent_call_limit_is_rejected_and_changes_nothing() {
     put(&fake, "/v1/limits", &LIMITS.to_string()).await;
     for (name, body, status, part) in [
         ("a", "{}", 422, "\"calls\" is missing"),
-        ("a", "{\"calls\": -1}", 422, "invalid value"),
+        ("a", "{\"calls\": -1}", 422, "-1 is out of range"),
         ("a", "{\"calls\": 1, \"byy\": \"tenant\"}", 422, "unknown key \"byy\""),
         ("all", "{\"calls\": 1}", 422, "two limits are named \"all\""),
         ("a", "{\"calls\": 1, \"status\": 486}", 422, "486"),

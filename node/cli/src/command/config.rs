@@ -67,7 +67,7 @@ fn validate(file: &Path, output: &mut Console) -> Result<(), CliError> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     if !text.is_empty() && !is_node_file(&text) {
         let (shared, warnings) =
-            SharedConfig::from_toml(&holdline_config::with_some_secrets(&text), file)?;
+            SharedConfig::from_toml(&holdline_config::with_dummy_secrets(&text), file)?;
         warn(output, &warnings);
         let SharedConfig { trunks, routes, .. } = &shared;
         let (trunks, routes) = (trunks.len(), routes.len());

@@ -177,7 +177,7 @@ const FIRST_HOST: u8 = 11;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdline_config::{Config, FloatingConfig, SharedConfig};
+    use holdline_config::{Config, VirtualIpConfig, SharedConfig};
 
     fn plan(dir: &Path, callees: &[&str]) -> DevPlan {
         let callees = callees.iter().map(|callee| callee.parse().unwrap()).collect();
@@ -200,7 +200,7 @@ mod tests {
             assert_eq!(config.cluster.rpc, node.rpc);
             assert_eq!(config.cluster.key.bytes(), &[0xa1; 32]);
             assert_eq!(config.sip.addresses, [node.sip]);
-            assert_eq!(config.sip.floating, FloatingConfig::Bind);
+            assert_eq!(config.sip.virtual_ip, VirtualIpConfig::Bind);
             assert_eq!(config.admin.listen, node.admin);
             assert_eq!(config.admin.token.as_ref().unwrap().as_str(), "a1".repeat(32));
             assert!(config.node.data_dir.starts_with(dir.path()));

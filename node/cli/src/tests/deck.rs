@@ -63,8 +63,8 @@ fn a_trunk_has_one_deck_and_mixed_currencies_need_an_exchange_rate() {
     let dollars = sample("us-jurisdiction");
     let apply = |option| holdline(&["deck", "apply", "a", &dollars, option, "--url", &served.url]);
     for (option, expected) in [
-        ("--trunk=a", "would compare its USD with EUR"),
-        ("--trunk=carrier-a", "has the deck \"carrier-a\" already"),
+        ("--trunk=a", "would compare prices in USD with prices in EUR"),
+        ("--trunk=carrier-a", "already has the deck \"carrier-a\""),
         ("--trunk=carier-a", "did you mean \"carrier-a\"?"),
         ("--exchange-rate=0", "makes every call free"),
     ] {

@@ -1,5 +1,6 @@
-//! Whatever is sent as a document or as a change of a thing: nothing panics, a refusal says why, no secret is told or
-//! stored in clear, and what is accepted reads the same on every node. `PROPTEST_CASES` makes it longer.
+//! Property tests with random documents and edits: nothing panics, every rejection has a message, no
+//! secret is displayed or stored in plaintext, and an accepted document can be applied again
+//! unchanged. Set `PROPTEST_CASES` for a longer run.
 
 use std::sync::LazyLock;
 
@@ -8,16 +9,17 @@ use proptest::sample::{Index, select};
 
 use super::tests::{apply, history};
 use super::*;
-use crate::{CLUSTER_EXAMPLE, ConfigSection, ThingChange, hide_secrets};
+use crate::load::CLUSTER_KEYS;
+use crate::tests::with_defaults;
+use crate::{CLUSTER_EXAMPLE, ConfigKey, ConfigSection, ResourceChange, hide_secrets};
 
 const SECRET: &str = "correct-horse";
 
-/// The example with its defaults written out, a secret, and no comments.
+/// The example without comments, with a secret and with the defaults of the sections that it omits.
 static START: LazyLock<ConfigHistory> = LazyLock::new(|| {
-    let lines = CLUSTER_EXAMPLE.lines().filter_map(|line| match line.strip_prefix("# ") {
-        Some(rest) => rest.split_once(" = ").filter(|it| !it.0.contains(' ')).map(|_| rest),
-        None => Some(line),
-    });
+    let omitted = CLUSTER_KEYS.iter().filter(|key| !key.is_list && !CLUSTER_EXAMPLE.contains(&format!("[{}", key.name)));
+    let defaults: String = omitted.map(|key| with_defaults(key.name, &key.keys)).collect();
+    let lines = CLUSTER_EXAMPLE.lines().chain(defaults.lines());
     let lines =
         lines.filter_map(|line| line.split('#').next()).map(str::trim).filter(|it| !it.is_empty());
     let secret =
@@ -27,17 +29,19 @@ static START: LazyLock<ConfigHistory> = LazyLock::new(|| {
 
 fn value() -> impl Strategy<Value = String> {
     let known = "0 1 7 -1 65536 9223372036854775807 18446744073709551615 1.5 nan true \"\" \"é\" [] [[]] [1] {} \
-        [{}] {a=1} 1979-05-27 \"<unchanged>\" \"sealed:AA\" ' [ { carrier-a,office 192.0.2.1:5060 acme";
+        [{}] {a=1} 1979-05-27 \"<unchanged>\" \"encrypted:AA\" ' [ { carrier-a,office 192.0.2.1:5060 acme";
     prop_oneof![5 => select(known.split(' ').collect::<Vec<_>>()).prop_map(str::to_owned), 1 => ".{0,8}"]
 }
 
 fn key() -> impl Strategy<Value = String> {
-    let known = CLUSTER_EXAMPLE.lines().filter_map(|it| it.split_once(" = ")?.0.rsplit(' ').next());
-    let known = select(known.collect::<Vec<_>>()).prop_map(str::to_owned);
+    fn names(keys: &[ConfigKey]) -> Vec<&'static str> {
+        keys.iter().flat_map(|key| [vec![key.name], names(&key.keys)].concat()).collect()
+    }
+    let known = select(names(&CLUSTER_KEYS)).prop_map(str::to_owned);
     prop_oneof![known, "probe|tenant|strip|credentials(\\.(password|username|x)){0,2}|[a.\"é]{0,9}"]
 }
 
-fn holds(to: &NewConfig) {
+fn check_change(to: &NewConfig) {
     let mut history = START.clone();
     let plan = match apply(&mut history, to) {
         Ok(plan) => plan,
@@ -51,17 +55,17 @@ fn holds(to: &NewConfig) {
         assert!(plan.changes.len() <= 1, "{:?}", plan.changes);
         assert_eq!(
             edit.section.find(stored, &edit.name).is_err(),
-            edit.change == ThingChange::Remove
+            edit.change == ResourceChange::Remove
         );
     }
 }
 
 proptest! {
     #[test]
-    fn any_document(harms in prop::collection::vec((any::<[Index; 2]>(), 0..9, key(), value()), 1..4)) {
+    fn any_document(mutations in prop::collection::vec((any::<[Index; 2]>(), 0..9, key(), value()), 1..4)) {
         let text = hide_secrets(START.text(1).unwrap());
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
-        for ([at, other], kind, key, value) in harms {
+        for ([at, other], kind, key, value) in mutations {
             let at = at.index(lines.len());
             let line = &lines[at];
             lines[at] = match kind {
@@ -73,7 +77,7 @@ proptest! {
                 _ => format!("{}= {value}", line.split('=').next().unwrap()),
             };
         }
-        holds(&NewConfig::Text(lines.join("\n")));
+        check_change(&NewConfig::Text(lines.join("\n")));
     }
 
     #[test]
@@ -93,11 +97,11 @@ proptest! {
         let read = |(key, text): (String, Option<String>)| (key.clone(), text.map(|it| section.read_value(&key, &it)));
         let keys = keys.into_iter().map(read).collect();
         let change = match kind {
-            0 => ThingChange::Add(keys),
-            1 => ThingChange::Put(keys),
-            2 => ThingChange::Remove,
-            _ => ThingChange::Set(keys),
+            0 => ResourceChange::Add(keys),
+            1 => ResourceChange::Put(keys),
+            2 => ResourceChange::Remove,
+            _ => ResourceChange::Set(keys),
         };
-        holds(&NewConfig::Edited(ConfigEdit { section, name: name.unwrap_or_else(|| known.to_owned()), change }));
+        check_change(&NewConfig::Edited(ConfigEdit { section, name: name.unwrap_or_else(|| known.to_owned()), change }));
     }
 }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{CLUSTER_EXAMPLE, ClusterKey, ConfigSection, ThingChange, hide_secrets};
+use crate::{ClusterKey, ConfigSection, ResourceChange, hide_secrets};
 
 const TEXT: &str = r#"# ours
 [[trunk]]
@@ -29,7 +29,7 @@ group = "g"
 pub(super) fn history(text: &str) -> ConfigHistory {
     let mut history = ConfigHistory {
         versions: Vec::new(),
-        seal: ConfigSeal::new(&ClusterKey::first([1; 32])),
+        cipher: SecretCipher::new(&ClusterKey::first([1; 32])),
     };
     apply(&mut history, &NewConfig::Text(text.to_owned())).unwrap();
     history
@@ -41,7 +41,7 @@ pub(super) fn apply(history: &mut ConfigHistory, to: &NewConfig) -> Result<Confi
     Ok(plan)
 }
 
-/// The text after a command as it is typed.
+/// Returns the document after a command such as `set a address=…`.
 fn edited(section: ConfigSection, line: &str) -> Result<String, String> {
     let mut words = line.split(' ');
     let (verb, name) = (words.next().unwrap(), words.next().unwrap().to_owned());
@@ -49,17 +49,17 @@ fn edited(section: ConfigSection, line: &str) -> Result<String, String> {
     let keys = keys
         .map(|(key, it)| (key.to_owned(), (!it.is_empty()).then(|| section.read_value(key, it))));
     let change = match verb {
-        "add" => ThingChange::Add(keys.collect()),
-        "set" => ThingChange::Set(keys.collect()),
-        _ => ThingChange::Remove,
+        "add" => ResourceChange::Add(keys.collect()),
+        "set" => ResourceChange::Set(keys.collect()),
+        _ => ResourceChange::Remove,
     };
     let mut history = history(TEXT);
     let plan = apply(&mut history, &NewConfig::Edited(ConfigEdit { section, name, change }))?;
-    Ok(history.seal.open(&plan.command.config.text).unwrap())
+    Ok(history.cipher.decrypt(&plan.command.config.text).unwrap())
 }
 
 #[test]
-fn one_thing_changes_and_the_rest_stays_as_it_was_written() {
+fn an_edit_preserves_the_formatting_of_the_rest() {
     let set =
         edited(ConfigSection::Trunk, "set a address=192.0.2.9:5060 credentials.password=1234");
     assert_eq!(set.unwrap(), TEXT.replace(".2.7", ".2.9").replace("hunter2", "1234"));
@@ -74,23 +74,23 @@ fn one_thing_changes_and_the_rest_stays_as_it_was_written() {
 }
 
 #[test]
-fn a_new_thing_takes_no_rules_from_the_one_before() {
+fn a_new_resource_does_not_take_the_subtables_of_the_previous_one() {
     let text = "[[trunk]]\nname = \"a\"\n[[trunk.inbound.callee]]\nstrip = 1\n\
         [[trunk.outbound.callee]]\nstrip = 2\n[[trunk.inbound.caller]]\nstrip = 3\n";
-    let change = ThingChange::Add(std::collections::BTreeMap::new());
+    let change = ResourceChange::Add(std::collections::BTreeMap::new());
     let edit = ConfigEdit { section: ConfigSection::Trunk, name: "b".to_owned(), change };
     assert_eq!(edit.apply(text).unwrap(), format!("{text}\n[[trunk]]\nname = \"b\"\n"));
 }
 
 #[test]
-fn what_is_needed_stays_and_names_are_not_mixed_up() {
+fn invalid_edits_are_rejected() {
     for (section, line, expected) in [
-        (ConfigSection::Trunk, "remove a", "trunk \"a\" is needed by trunk_group \"g\""),
-        (ConfigSection::TrunkGroup, "remove g", "is needed by route \"any\""),
-        (ConfigSection::Tenant, "remove acme", "is needed by trunk \"a\", trunk \"b\""),
+        (ConfigSection::Trunk, "remove a", "trunk \"a\" is still used by trunk_group \"g\""),
+        (ConfigSection::TrunkGroup, "remove g", "is still used by route \"any\""),
+        (ConfigSection::Tenant, "remove acme", "is still used by trunk \"a\", trunk \"b\""),
         (ConfigSection::Tenant, "set acne", "(did you mean \"acme\"?)"),
-        (ConfigSection::Tenant, "add acme", "there is a tenant \"acme\""),
-        (ConfigSection::Trunk, "set b name=c", "another name"),
+        (ConfigSection::Tenant, "add acme", "tenant \"acme\" already exists"),
+        (ConfigSection::Trunk, "set b name=c", "cannot be renamed"),
     ] {
         let error = edited(section, line).unwrap_err();
         assert!(error.contains(expected), "{line}: {error}");
@@ -98,7 +98,7 @@ fn what_is_needed_stays_and_names_are_not_mixed_up() {
 }
 
 #[test]
-fn changes_are_said_in_sentences_without_secrets() {
+fn the_diff_has_one_line_per_resource_and_no_secrets() {
     let mut history = history(TEXT);
     let shown = hide_secrets(history.text(1).unwrap());
     assert_eq!(apply(&mut history, &NewConfig::Text(shown)).unwrap().changes, [""; 0]);
@@ -107,9 +107,9 @@ fn changes_are_said_in_sentences_without_secrets() {
             + "[sip]\nt1_ms = 400\n[[limits.concurrent]]\nname = \"all\"\ncalls = 7\n";
     let expected = [
         "changed: [sip]: t1_ms (not set) → 400",
-        "new: limits.concurrent \"all\": calls 7",
-        "new: route \"+33\": group g",
-        "gone: route \"any\": group g",
+        "added: limits.concurrent \"all\": calls 7",
+        "added: route \"+33\": group g",
+        "removed: route \"any\": group g",
         "changed: trunk \"a\": credentials.password is replaced",
         "changed: trunk \"b\": address 192.0.2.8:5060 → 192.0.2.9:5060",
     ];
@@ -118,15 +118,15 @@ fn changes_are_said_in_sentences_without_secrets() {
 }
 
 #[test]
-fn secrets_are_opened_by_this_cluster_s_keys_alone_and_only_in_their_place() {
-    let sealed = history(TEXT).text(1).unwrap().to_owned();
-    assert!(!sealed.contains("hunter2"));
-    let exchanged = ConfigSeal::new(&ClusterKey::first([1; 32]).next([2; 32]));
-    assert_eq!(exchanged.open(&sealed).unwrap(), TEXT);
-    assert!(exchanged.open(&sealed.replace("name = \"a\"", "name = \"c\"")).is_err());
-    let other = ConfigSeal::new(&ClusterKey::first([2; 32]));
-    assert!(other.open(&sealed).is_err());
-    assert_eq!(hide_secrets(&other.replace(&sealed)), hide_secrets(TEXT));
+fn a_secret_decrypts_only_with_the_cluster_key_and_at_its_own_key_path() {
+    let encrypted = history(TEXT).text(1).unwrap().to_owned();
+    assert!(!encrypted.contains("hunter2"));
+    let rotated = SecretCipher::new(&ClusterKey::first([1; 32]).next([2; 32]));
+    assert_eq!(rotated.decrypt(&encrypted).unwrap(), TEXT);
+    assert!(rotated.decrypt(&encrypted.replace("name = \"a\"", "name = \"c\"")).is_err());
+    let other = SecretCipher::new(&ClusterKey::first([2; 32]));
+    assert!(other.decrypt(&encrypted).is_err());
+    assert_eq!(hide_secrets(&other.replace(&encrypted)), hide_secrets(TEXT));
 }
 
 #[test]
@@ -137,9 +137,9 @@ fn replacing_sections_keeps_the_rest_and_a_document_without_them_resets_them() {
     let first = "[retention]\ncdrs = 'forever'\n[[limits.concurrent]]\nname = 'old'\ncalls = 1\n";
     apply(&mut history, &sections(first)).unwrap();
     let plan = apply(&mut history, &sections("limits.concurrent = [{ name = 'new', calls = 2 }]")).unwrap();
-    assert_eq!(plan.changes, ["new: limits.concurrent \"new\": calls 2", "gone: limits.concurrent \"old\": calls 1"]);
+    assert_eq!(plan.changes, ["added: limits.concurrent \"new\": calls 2", "removed: limits.concurrent \"old\": calls 1"]);
     assert_eq!((plan.command.cdr_keep_ms, plan.shortens_retention), (0, false));
-    assert!(history.seal.open(history.text(3).unwrap()).unwrap().starts_with(TEXT));
+    assert!(history.cipher.decrypt(history.text(3).unwrap()).unwrap().starts_with(TEXT));
     for to in [NewConfig::Text(TEXT.to_owned()), NewConfig::Version(1)] {
         let plan = history.plan(&to, Millis(1)).unwrap();
         assert_eq!((&plan.shared.quotas, plan.shortens_retention), (&defaults, true));
@@ -166,15 +166,15 @@ fn a_concurrent_call_limit_is_edited_in_any_form_of_the_limits_section() {
         let keys = [("calls", "7"), ("match.tenant", "acme")];
         let keys = keys.map(|(key, text)| (key.to_owned(), Some(section.read_value(key, text))));
         let described = "limits.concurrent \"lines\": calls 7; match.tenant acme";
-        assert_eq!(edit(ThingChange::Add(keys.into())), [format!("new: {described}")], "{limits}");
-        assert_eq!(edit(ThingChange::Remove), [format!("gone: {described}")], "{limits}");
+        assert_eq!(edit(ResourceChange::Add(keys.into())), [format!("added: {described}")], "{limits}");
+        assert_eq!(edit(ResourceChange::Remove), [format!("removed: {described}")], "{limits}");
     }
 }
 
 #[test]
 fn only_a_whole_document_can_be_version_1() {
     let mut empty = ConfigHistory { versions: Vec::new(), ..history(TEXT) };
-    let change = ThingChange::Add(std::collections::BTreeMap::new());
+    let change = ResourceChange::Add(std::collections::BTreeMap::new());
     let edit = ConfigEdit { section: ConfigSection::Tenant, name: "a".to_owned(), change };
     for to in [NewConfig::Edited(edit), NewConfig::Sections(toml::Table::new())] {
         assert!(matches!(empty.plan(&to, Millis(1)), Err(PlanError::NotConfigured)));
@@ -186,9 +186,9 @@ fn only_a_whole_document_can_be_version_1() {
 }
 
 #[test]
-fn who_would_be_cut_off_is_told() {
+fn a_plan_reports_that_it_would_lock_the_client_out() {
     let history = history(TEXT);
-    let told = |text: String, source: &str| {
+    let lockouts = |text: String, source: &str| {
         let plan = history.plan(&NewConfig::Text(text), Millis(1)).unwrap();
         plan.lockouts(source.parse().unwrap(), "fra").concat()
     };
@@ -197,66 +197,70 @@ fn who_would_be_cut_off_is_told() {
             "{TEXT}[[limits.class]]\nname = \"x\"\nassured = \"{rate}\"\nburst = 1\nmatch = {{ operation = [\"api\"], source = [\"10.0.0.0/8\"] }}\n"
         )
     };
-    assert!(told(limited("2/min"), "10.0.0.1").contains("120 API requests"));
-    assert_eq!(told(limited("2/min"), "11.0.0.1") + &told(limited("20/s"), "10.0.0.1"), "");
-    assert!(told(TEXT.replace(".2.8", ".2.9"), "192.0.2.8").contains("no longer belong to a trunk"));
-    assert_eq!(told(TEXT.replace(".2.8", ".2.9"), "192.0.2.7"), "");
+    assert!(lockouts(limited("2/min"), "10.0.0.1").contains("120 API requests"));
+    assert_eq!(lockouts(limited("2/min"), "11.0.0.1") + &lockouts(limited("20/s"), "10.0.0.1"), "");
+    assert!(lockouts(TEXT.replace(".2.8", ".2.9"), "192.0.2.8").contains("no longer belong to a trunk"));
+    assert_eq!(lockouts(TEXT.replace(".2.8", ".2.9"), "192.0.2.7"), "");
 }
 
-/// Each line with a mistake says what is to be said of it.
+/// The comment on each invalid line is part of the expected error.
 const MISTAKES: &str = r#"[[trunk]]
 name = "carrier-a"
-adress = "192.0.2.7:5060" # "adress"; did you mean "address"? known here: name, tenant
-probe = "yes" # "yes", expected true or false
-transport = "sctp" # "sctp" is not a transport; write udp, tcp
-credentials = { username = "u", password = 4711 } # a secret is a text in quotes
-[[trunk]] # the key "address" is missing
+adress = "192.0.2.7:5060" # unknown key "adress"; did you mean "address"?
+probe = "yes" # trunk.probe: expected true or false, found a string
+transport = "sctp" # "sctp" is not one of udp, tcp, tls
+credentials = { username = "u", password = 4711 } # password: expected a string in quotes
+[[trunk]] # the required key "address" is missing
 name = "carrier-b"
-redirect = "folow" # `folow`, expected `relay` or `follow`; did you mean "follow"?
-credentials = { username = "u", password = "<unchanged>" } # no secret here
+redirect = "folow" # "folow" is not one of relay, follow; did you mean "follow"?
+credentials = { username = "u", password = "<unchanged>" } # there is no current secret
 [[route]]
-prefix = 49 # `49`, expected a string
+prefix = 49 # route.prefix: expected a string in quotes, found an integer
 trunks = ["carier-a", "carrier-b"] # "carier-a"; did you mean "carrier-a"?
 [[route]]
 prefix = "+33"
-trunks = "carrier-a" # "carrier-a", expected a list
+trunks = "carrier-a" # route.trunks: expected a list in brackets
 [protektion] # did you mean "protection"?
-ban_duration_ms = 5 # 5 is out of range; give a value from 1000 to
+ban_duration_ms = 5 # protection.ban_duration_ms: 5 is out of range; use 1000 to
 [sip]
-t1_ms = -1 # `-1`, expected a whole number
-large_over_tcp = nope # [sip] large_over_tcp
+t1_ms = -1 # -1 is out of range
+tcp_for_large_requests = nope # sip.tcp_for_large_requests: invalid TOML
 [retention]
-cdrs = "3 weeks" # "3 weeks" is no time of a minute or more; write "90d"
-[[limits.class]]
-name = "trial" # the parent "al", which is not defined
+cdrs = "3 moons" # "3 moons" is not a duration of at least one minute
+[[limits.class]] # "al"
+name = "trial"
 parent = "al"
 burst = 1
 "#;
 
 #[test]
-fn all_mistakes_are_named_at_once_and_nothing_else() {
+fn all_errors_are_reported_at_once_without_follow_up_errors() {
     let error = apply(&mut history(TEXT), &NewConfig::Text(MISTAKES.to_owned())).unwrap_err();
     let lines = MISTAKES.lines().zip(1..);
     let expected: Vec<_> =
         lines.filter_map(|(it, line)| Some((line, it.split_once(" # ")?.1))).collect();
     assert_eq!((error.lines().count(), expected.len()), (16, 16), "{error}");
-    for (told, (line, words)) in error.lines().zip(expected) {
+    for (actual, (line, words)) in error.lines().zip(expected) {
         assert!(
-            told.starts_with(&format!("{NAME}:{line}:")) && told.contains(words),
-            "{words}: {told}"
+            actual.starts_with(&format!("{NAME}:{line}:")) && actual.contains(words),
+            "{words}: {actual}"
         );
     }
     assert!(!error.contains("4711"));
 }
 
 #[test]
-fn the_example_is_valid_and_its_comments_show_the_defaults() {
-    let is_setting =
-        |line: &&str| line.split_once(" = ").is_some_and(|(key, _)| !key.contains(' '));
-    let lines =
-        CLUSTER_EXAMPLE.lines().map(|it| it.strip_prefix("# ").filter(is_setting).unwrap_or(it));
-    let full = lines.collect::<Vec<_>>().join("\n");
-    assert!(full.contains("\nt1_ms"));
-    let read = |text: &str| SharedConfig::from_toml(text, Path::new(NAME)).unwrap();
-    assert_eq!(read(&full), (read(CLUSTER_EXAMPLE).0, Vec::new()));
+fn a_command_line_value_gets_the_type_of_its_key() {
+    for (section, key, text, expected) in [
+        (ConfigSection::Route, "prefix", "+49", r#""+49""#),
+        (ConfigSection::Route, "strip", "1", "1"),
+        (ConfigSection::Route, "strip", "many", r#""many""#),
+        (ConfigSection::Route, "callers", "110, +49", r#"["110", "+49"]"#),
+        (ConfigSection::Route, "times", r#""sat,sun","mon""#, r#"["sat,sun", "mon"]"#),
+        (ConfigSection::Trunk, "inbound.callee", "{strip=1},{strip=2}", "[{strip=1}, {strip=2}]"),
+        (ConfigSection::Trunk, "dialog_keepalive.interval_s", "0", "0"),
+        (ConfigSection::Trunk, "no_such_key", "1", r#""1""#),
+    ] {
+        assert_eq!(section.read_value(key, text), expected.parse::<toml::Value>().unwrap(), "{key}");
+    }
 }

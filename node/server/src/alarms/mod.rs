@@ -40,7 +40,7 @@ pub(crate) fn start(
 /// Returns the interval between observations: one second, or less if alarms are configured to be
 /// raised faster.
 fn period(api: &NodeApi) -> Duration {
-    (api.config.borrow().shared.alarms.begin_after / 2).min(Duration::from_secs(1))
+    (api.config.borrow().shared.alarms.raise_after / 2).min(Duration::from_secs(1))
 }
 
 /// Returns the current term if this node believes that it is the leader.

@@ -60,7 +60,7 @@ pub(super) async fn start(
 /// Makes the certificate from the cluster's key, now and when that is exchanged.
 fn follow_key(config: &Config, keyring: &ClusterKeyring, tls: Tls) {
     let addresses = [config.admin.listen.ip(), config.cluster.rpc.ip()];
-    let mut names = config.admin.names.clone();
+    let mut names = config.admin.tls_names.clone();
     names.extend(addresses.iter().filter(|ip| !ip.is_unspecified()).map(ToString::to_string));
     names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
     let path = config.node.data_dir.join(token::CA_FILE);

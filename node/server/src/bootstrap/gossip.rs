@@ -61,7 +61,7 @@ pub(super) async fn start(
         rpc: announcement.rpc,
         admin: announcement.admin,
         version: announcement.version.clone(),
-        reads: config.cluster.format_at_most,
+        reads: config.cluster.max_format,
         load: NodeLoad::default(),
         trunks: BTreeMap::new(),
     };

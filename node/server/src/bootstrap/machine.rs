@@ -17,7 +17,7 @@ use futures::Stream;
 use futures::stream::BoxStream;
 use holdline_admin::ClusterApi;
 use holdline_cluster::gossip::GossipNetwork;
-use holdline_config::{Config, FloatingConfig};
+use holdline_config::{Config, VirtualIpConfig};
 use holdline_model::{GroupId, Transport};
 use holdline_raft::{RaftHandle, Storage};
 use holdline_rpc::Connect;
@@ -239,14 +239,14 @@ impl Machine for RealMachine {
     }
 
     fn check_sip(&self, config: &Config) -> Result<(), NodeError> {
-        match config.sip.floating {
-            FloatingConfig::Bind => {
+        match config.sip.virtual_ip {
+            VirtualIpConfig::Bind => {
                 let udp = config.sip.listeners.iter();
                 let udp = udp.filter(|listener| listener.transport == Transport::Udp);
                 sip_probe::check(&udp.map(|listener| listener.addr).collect::<Vec<_>>())
             }
             // What netlink or a program brings here is not here yet.
-            FloatingConfig::Netlink { .. } | FloatingConfig::Command { .. } => Ok(()),
+            VirtualIpConfig::Netlink { .. } | VirtualIpConfig::Command { .. } => Ok(()),
         }
     }
 

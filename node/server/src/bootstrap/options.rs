@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdline_cluster::forward::ForwardOptions;
-use holdline_config::{ClusterConfig, Config, FloatingConfig};
+use holdline_config::{ClusterConfig, Config, VirtualIpConfig};
 use holdline_model::{GroupId, Millis, NodeId, NodeRole, NodeUp};
 use holdline_raft::{Member, WallClock};
 use holdline_rpc::{ClusterSecret, ActiveFormat};
@@ -70,15 +70,15 @@ pub(super) fn owners(cluster: &ClusterConfig) -> Vec<NodeId> {
     full.map(|member| member.id).collect()
 }
 
-pub(super) fn mover(floating: &FloatingConfig) -> Arc<dyn AddressMover> {
+pub(super) fn mover(floating: &VirtualIpConfig) -> Arc<dyn AddressMover> {
     match floating {
-        FloatingConfig::Bind => Arc::new(Bind),
-        FloatingConfig::Netlink { interface, prefix } => {
+        VirtualIpConfig::Bind => Arc::new(Bind),
+        VirtualIpConfig::Netlink { interface, prefix } => {
             let mut options = NetlinkOptions::new(interface.clone());
             options.prefix = *prefix;
             Arc::new(Netlink::new(options))
         }
-        FloatingConfig::Command { program, args, timeout } => {
+        VirtualIpConfig::Command { program, args, timeout } => {
             let (program, args, timeout) = (program.clone(), args.clone(), *timeout);
             Arc::new(CommandMover::new(CommandOptions { program, args, timeout }))
         }

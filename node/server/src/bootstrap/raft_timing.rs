@@ -48,7 +48,7 @@ impl RaftTiming {
     ) -> Result<Self, NodeError> {
         let raft = &mut config.cluster.raft;
         let configured = raft.longest_round_trip();
-        if !config.cluster.adapts {
+        if !config.cluster.auto_tune {
             return Ok(Self { in_force: configured, adapts: None });
         }
         let folder = &config.node.data_dir;

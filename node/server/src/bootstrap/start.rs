@@ -262,7 +262,7 @@ impl NodeShared<'_> {
         wires: &TrunkChannels,
     ) -> Result<ShardCounts, NodeError> {
         let mut counts = ShardCounts::default();
-        let room = Arc::new(CallRoom::new(self.config().sip.room));
+        let room = Arc::new(CallRoom::new(self.config().sip.capacity));
         let active = Arc::clone(&self.active.borrow());
         let directory: Arc<dyn Directory> =
             Arc::new(StateDirectory { state: self.raft.state(), raft: self.raft.clone() });
@@ -414,7 +414,7 @@ impl NodeShared<'_> {
         let (publish, progress) = watch::channel(OwnershipProgress::default());
         let virtual_ips = VirtualIps::start(
             VirtualIpOptions { leftovers: self.all_addresses(), ..VirtualIpOptions::default() },
-            mover(&self.config().sip.floating),
+            mover(&self.config().sip.virtual_ip),
             self.ports.clone(),
             &self.context.tasks,
             self.halt.clone(),
@@ -490,7 +490,7 @@ impl NodeShared<'_> {
             auto_promote: cluster.auto_promote,
             leader_pops: cluster.leader_pops.clone(),
             config: Arc::new(self.config().clone()),
-            plan: PlanOptions { failback_delay: cluster.hand_back_after },
+            plan: PlanOptions { failback_delay: cluster.failback_delay },
             raft: self.raft.clone(),
             state: self.raft.state(),
             view,

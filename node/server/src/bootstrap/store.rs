@@ -26,7 +26,7 @@ use super::scrub;
 /// Opens the store in the data folder, or makes it.
 pub(super) fn open(config: &Config, group: GroupId) -> Result<(DataDir, Storage), NodeError> {
     let data_dir = DataDir::open(&config.node.data_dir, &config.identity())?;
-    let (has, at_most) = (data_dir.format(), config.cluster.format_at_most);
+    let (has, at_most) = (data_dir.format(), config.cluster.max_format);
     if has > at_most {
         return Err(NodeError::Format { path: data_dir.path().to_owned(), has, at_most });
     }
@@ -62,7 +62,7 @@ fn open_as_it_is(
     let path = data_dir.path().join("SYNCED");
     let mark = SyncMark::open(&path).map_err(|cause| DataDirError::Io { path, cause })?;
     let log = LogStore::open_marked(Arc::clone(&engine), group, LogOptions::default(), mark)?;
-    if let Some(every) = config.storage.scrub_every {
+    if let Some(every) = config.storage.scrub_interval {
         scrub::start(&engine, group, every);
     }
     Ok(Storage { log, state, snapshots, lease: data_dir.lease() })

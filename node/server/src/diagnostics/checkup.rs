@@ -13,7 +13,7 @@ use futures::future::{join, join_all};
 use holdline_admin::ClusterApi as _;
 use holdline_admin::cluster_api::{Checkup, ListenerStatus, TrunkStatus};
 use holdline_admin::view::{FindingView, TrunkView};
-use holdline_config::FloatingConfig;
+use holdline_config::VirtualIpConfig;
 use holdline_model::{Listener, Transport};
 use rustix::net::sockopt::{ip_mtu, ipv6_mtu};
 use rustix::thread::{CapabilitySet, capabilities};
@@ -35,7 +35,7 @@ pub(super) async fn run(api: &NodeApi) -> Checkup {
     findings.extend(ports.into_iter().flatten());
     if takes_calls {
         let addresses = listeners.iter().map(|it| it.listener.addr.ip()).collect();
-        findings.extend(floating(&config.sip.floating, &addresses, config.cluster.rpc.ip()));
+        findings.extend(floating(&config.sip.virtual_ip, &addresses, config.cluster.rpc.ip()));
         let trunks = api.trunks().await.unwrap_or_default();
         let routing = Arc::clone(&api.config.borrow().routing);
         let enabled = trunks.iter().filter(|it| it.disabled_since.is_none());
@@ -80,7 +80,7 @@ async fn port(facts: &ListenerStatus) -> Option<FindingView> {
 }
 
 /// Whether this host could take these addresses over. `own`: where other nodes reach it.
-fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
+fn floating(how: &VirtualIpConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> Vec<FindingView> {
     let mut found = Vec::new();
     let mut say = |detail, next_step| found.push(FindingView::new("virtual_ip", detail, next_step));
     if addresses.len() > 1 && addresses.contains(&own) && !own.is_loopback() {
@@ -92,7 +92,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
         );
     }
     match how {
-        FloatingConfig::Bind => {
+        VirtualIpConfig::Bind => {
             for ip in addresses.iter().filter(|ip| UdpSocket::bind((**ip, 0)).is_err()) {
                 say(
                     format!("this node cannot bind {ip}, so it cannot take over that address's calls"),
@@ -100,7 +100,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
                 );
             }
         }
-        FloatingConfig::Netlink { interface, .. } => {
+        VirtualIpConfig::Netlink { interface, .. } => {
             if nix::net::if_::if_nametoindex(interface.as_str()).is_err() {
                 say(
                     format!("interface {interface}, configured for virtual IPs, does not exist"),
@@ -115,7 +115,7 @@ fn floating(how: &FloatingConfig, addresses: &BTreeSet<IpAddr>, own: IpAddr) -> 
                 );
             }
         }
-        FloatingConfig::Command { program, .. } => {
+        VirtualIpConfig::Command { program, .. } => {
             if let Err(error) = rustix::fs::access(Path::new(program), rustix::fs::Access::EXEC_OK)
             {
                 say(
@@ -212,14 +212,14 @@ mod tests {
     fn each_way_of_floating_is_checked() {
         let (here, far): (IpAddr, IpAddr) = ([127, 0, 0, 1].into(), [203, 0, 113, 9].into());
         let first = |how, own| floating(&how, &[here, far].into(), own).remove(0).detail;
-        assert_eq!(floating(&FloatingConfig::Bind, &[here].into(), here), []);
-        assert!(first(FloatingConfig::Bind, here).starts_with("this node cannot bind 203.0.113.9"));
-        assert!(first(FloatingConfig::Bind, far).contains("cannot fail over"));
-        let netlink = FloatingConfig::Netlink { interface: "none7".into(), prefix: None };
+        assert_eq!(floating(&VirtualIpConfig::Bind, &[here].into(), here), []);
+        assert!(first(VirtualIpConfig::Bind, here).starts_with("this node cannot bind 203.0.113.9"));
+        assert!(first(VirtualIpConfig::Bind, far).contains("cannot fail over"));
+        let netlink = VirtualIpConfig::Netlink { interface: "none7".into(), prefix: None };
         assert!(first(netlink, here).contains("interface none7"));
         let (program, args, timeout) = ("/none".into(), Vec::new(), Duration::ZERO);
         assert!(
-            first(FloatingConfig::Command { program, args, timeout }, here)
+            first(VirtualIpConfig::Command { program, args, timeout }, here)
                 .contains("cannot execute")
         );
     }

@@ -110,7 +110,7 @@ impl Protection {
         let shields = |options| Shields::new(options, HashSeed::new(seed));
         let this = Self {
             me,
-            shields: Mutex::new(config.shield.map(shields)),
+            shields: Mutex::new(config.source_limit.map(shields)),
             nonces,
             bans: ArcSwap::from_pointee(Bans::new(allow.clone(), MAX_BANS)),
             allow: ArcSwap::from_pointee(allow),
@@ -173,8 +173,8 @@ impl Protection {
         self.allow.store(Arc::new(trusted.iter().copied().collect()));
         self.gate.set_retry_after(config.retry_after_s, config.retry_after_s);
         let before = self.config.swap(Arc::new(config.clone()));
-        if before.shield != config.shield {
-            let shields = config.shield.map(|it| Shields::new(it, HashSeed::new(self.seed)));
+        if before.source_limit != config.source_limit {
+            let shields = config.source_limit.map(|it| Shields::new(it, HashSeed::new(self.seed)));
             *self.shields.lock() = shields;
         }
         if before.emergencies != config.emergencies {

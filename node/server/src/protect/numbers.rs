@@ -65,7 +65,7 @@ fn strict() -> Arc<Protection> {
         ..SourceLimitOptions::default()
     };
     let config = ProtectionConfig {
-        shield: Some(shield),
+        source_limit: Some(shield),
         ban_for: Duration::from_secs(60),
         allow: Vec::new(),
         emergencies: (MeterRate::new(1_000_000, 1_000), MeterRate::new(1_000_000, 1_000)),

@@ -41,7 +41,7 @@ impl ClusterKeys {
     /// another cluster's.
     pub(crate) fn resume(configured: ClusterKey, kept: Option<Self>) -> Self {
         let newest = |ring: &Self| ring.taken.last().copied().unwrap_or(ring.spoken);
-        kept.filter(|ring| ring.spoken.is_kin(&configured) && configured <= newest(ring))
+        kept.filter(|ring| ring.spoken.has_same_root(&configured) && configured <= newest(ring))
             .unwrap_or_else(|| Self::new(configured))
     }
 
@@ -86,7 +86,7 @@ impl ClusterKeys {
 
     /// Step 1. Older keys than the one that is spoken never come back.
     pub(crate) fn learn(&mut self, key: ClusterKey) {
-        if key > self.spoken && key.is_kin(&self.spoken) && self.taken.len() < MOST {
+        if key > self.spoken && key.has_same_root(&self.spoken) && self.taken.len() < MOST {
             self.taken.insert(key);
         }
     }

@@ -1,10 +1,8 @@
 //! The settings of a RocksDB engine, with defaults for a node with 2 GiB of memory.
 
-use serde::{Deserialize, Serialize};
 
 /// How much memory and how many files the database may use.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RocksOptions {
     /// Cache of blocks read, in bytes.
     pub block_cache_bytes: usize,

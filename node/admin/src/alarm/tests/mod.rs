@@ -169,13 +169,13 @@ fn the_token_replaces_its_placeholder_in_the_url() {
 #[test]
 fn an_invalid_receiver_is_rejected_without_revealing_its_secret() {
     for (text, expected) in [
-        (HOOK.replace("http:", "ftp:"), "expected http://"),
-        (HOOK.replace("//", "//u:MfKQ@"), "no user or password"),
+        (HOOK.replace("http:", "ftp:"), "use http://"),
+        (HOOK.replace("//", "//u:MfKQ@"), "contains credentials"),
         (HOOK.replace("LaSw", ""), "24 bytes"),
         (format!("{HOOK}token = \"MfKQ\\r\\n\""), "c.toml:5"),
-        (format!("{HOOK}password = \"MfKQ\""), "only together"),
-        (HOOK.repeat(2), "stands twice"),
-        (HOOK.repeat(9), "9 is out of range"),
+        (format!("{HOOK}password = \"MfKQ\""), "requires \"username\""),
+        (HOOK.repeat(2), "appears more than once"),
+        (HOOK.repeat(9), "the list has 9 entries"),
     ] {
         let error = SharedConfig::from_toml(&text, Path::new("c.toml")).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("MfKQ"), "{error}");

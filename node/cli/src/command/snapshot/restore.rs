@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdline_admin::view::time;
-use holdline_config::{ClusterKey, Config, ConfigSeal, read_secret};
+use holdline_config::{ClusterKey, Config, SecretCipher, read_secret};
 use holdline_model::{ConfigVersion, Format, GroupId};
 use holdline_raft::{Member, Restore, Restored, generation_of};
 use holdline_server::bootstrap;
@@ -21,7 +21,7 @@ use crate::output::Console;
 /// How to decrypt the secrets in the backed-up configuration.
 pub(super) enum SavedSecrets {
     SameKey,
-    OldKey(ConfigSeal),
+    OldKey(SecretCipher),
     Lost,
 }
 
@@ -32,25 +32,25 @@ impl SavedSecrets {
         };
         let key =
             read_secret(file).and_then(|text| ClusterKey::read(&text).map_err(|it| it.to_string()));
-        Ok(Self::OldKey(ConfigSeal::new(&key.map_err(BackupCommandError::Restore)?)))
+        Ok(Self::OldKey(SecretCipher::new(&key.map_err(BackupCommandError::Restore)?)))
     }
 
     fn reencrypt(
         &self,
         saved: &ConfigVersion,
-        seal: &ConfigSeal,
+        cipher: &SecretCipher,
     ) -> Result<ConfigVersion, BackupCommandError> {
         let opened = match self {
-            Self::SameKey => seal.open(&saved.text),
-            Self::OldKey(old) => old.open(&saved.text),
-            Self::Lost => Ok(seal.replace(&saved.text)),
+            Self::SameKey => cipher.decrypt(&saved.text),
+            Self::OldKey(old) => old.decrypt(&saved.text),
+            Self::Lost => Ok(cipher.replace(&saved.text)),
         };
         let text = opened.map_err(|cause| {
             BackupCommandError::Restore(format!(
                 "{cause}: pass the old cluster key with --old-cluster-key-file, or restore --without-secrets"
             ))
         })?;
-        Ok(ConfigVersion { text: seal.seal(&text), ..saved.clone() })
+        Ok(ConfigVersion { text: cipher.encrypt(&text), ..saved.clone() })
     }
 }
 
@@ -124,8 +124,8 @@ fn install(
         .collect();
     let state = StateStore::open(Arc::clone(&engine), GROUP, &snapshots);
     let saved = state.map_err(|error| failed(&error))?.reader().configs();
-    let seal = ConfigSeal::new(&config.cluster.key);
-    let configs = saved.iter().map(|it| secrets.reencrypt(it, &seal)).collect::<Result<_, _>>()?;
+    let cipher = SecretCipher::new(&config.cluster.key);
+    let configs = saved.iter().map(|it| secrets.reencrypt(it, &cipher)).collect::<Result<_, _>>()?;
     let restore = Restore {
         configs,
         engine,

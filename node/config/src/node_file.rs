@@ -1,0 +1,165 @@
+//! The node file: the settings of one node, read once at startup.
+
+pub(crate) mod admin;
+pub(crate) mod cluster;
+pub(crate) mod dns;
+pub(crate) mod log;
+pub(crate) mod oidc;
+mod raft;
+pub(crate) mod sip;
+pub(crate) mod storage;
+pub(crate) mod virtual_ip;
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+
+use holdline_call::CallOptions;
+use holdline_model::{Name, NodeId, NodeRole};
+use holdline_storage::FolderIdentity;
+
+use self::cluster::{ClusterConfig, ConfiguredMember, DEFAULT_POP};
+use crate::error::invalid;
+use crate::reader::{Table, keys, missing, ty};
+use crate::shared::SharedConfig;
+
+/// A validated node file.
+#[derive(Clone, Debug)]
+pub struct Config {
+    pub node: NodeConfig,
+    pub cluster: ClusterConfig,
+    pub sip: sip::SipConfig,
+    pub dns: dns::DnsConfig,
+    pub admin: admin::AdminConfig,
+    pub log: log::LogConfig,
+    pub storage: storage::StorageConfig,
+    /// Settings that are valid but probably mistakes. The node logs them at startup.
+    pub warnings: Vec<String>,
+}
+
+/// The `[node]` section.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeConfig {
+    /// 0 if the node joins a cluster and lets the cluster assign its ID.
+    pub id: NodeId,
+    pub pop: Name,
+    pub role: NodeRole,
+    pub data_dir: PathBuf,
+    /// The number of worker threads.
+    pub threads: NonZeroUsize,
+}
+
+impl Config {
+    /// Returns the cluster's call options combined with this node's PoP and capacity.
+    #[must_use]
+    pub fn call_options(&self, shared: &SharedConfig) -> CallOptions {
+        let (pop, max_calls) = (self.node.pop.clone(), self.sip.max_calls);
+        let max_tombstones = shared.calls.max_tombstones.max(max_calls);
+        CallOptions { pop, max_calls, max_tombstones, ..shared.calls.clone() }
+    }
+
+    /// Returns the cluster and node that the data directory must belong to.
+    #[must_use]
+    pub fn identity(&self) -> FolderIdentity {
+        FolderIdentity { cluster: self.cluster.name.clone(), node: self.node.id }
+    }
+
+    /// Returns this node's member entry.
+    #[must_use]
+    pub fn this_member(&self) -> ConfiguredMember {
+        let NodeConfig { id, ref pop, role, .. } = self.node;
+        ConfiguredMember { id, rpc: self.cluster.advertise, pop: pop.clone(), role }
+    }
+}
+
+/// Reads the whole file. `join` overrides `cluster.join` and `cluster.members`.
+pub(crate) fn read(root: &Table<'_>, join: Option<&str>) -> Option<Config> {
+    keys! { root:
+        /// The identity of this node.
+        node: ty::table(read_node), or_empty();
+        /// The cluster that this node belongs to. Set either `members` to form a new cluster or
+        /// `join` to join a running one.
+        cluster: ty::table(|table| cluster::read(table, node.as_ref().map(|it| it.id), join)), or_empty();
+    }
+    let mut node = node;
+    if let (Some(node), Some(cluster)) = (&mut node, &cluster) {
+        apply_member_entry(root, node, &cluster.members);
+    }
+    keys! { root:
+        /// The SIP addresses and call capacity of this node. SIP timers are part of the cluster
+        /// configuration.
+        sip: ty::table(|table| sip::read(table, node.as_ref())), or_empty();
+        /// The DNS resolver and its cache.
+        dns: ty::table(dns::read), or_empty();
+        /// The management API and the web console.
+        admin: ty::table(admin::read), or_empty();
+        /// Logging. Logs are written to standard error.
+        log: ty::table(log::read), or_empty();
+        /// Disk usage, integrity checks and encryption of the data directory.
+        storage: ty::table(storage::read), or_empty();
+    }
+    let (cluster, admin) = (cluster?, admin?);
+    if admin.listen == cluster.rpc {
+        let problem = format!("{} is already used by cluster.rpc", admin.listen);
+        root.error("admin.listen", invalid(problem, "choose another port"));
+    }
+    let warnings = Vec::new();
+    Some(Config { node: node?, cluster, sip: sip?, dns: dns?, admin, log: log?, storage: storage?, warnings })
+}
+
+fn read_node(table: &Table<'_>) -> Option<NodeConfig> {
+    keys! { table:
+        /// The node's ID. It must match an entry of `cluster.members` and must never be reused for
+        /// another node.
+        id: ty::int(1..=ty::MAX), defaults_to("assigned on joining");
+        /// The point of presence (site) of the node.
+        pop: ty::name(), defaults_to("from `cluster.members`, or `\"default\"`");
+        /// A `full` node votes and handles calls. A `witness` votes and stores the Raft log, but
+        /// has no SIP address and owns no calls.
+        role: cluster::role(), defaults_to("from `cluster.members`, or `\"full\"`");
+        /// The directory for the Raft log, state, CDRs and traces. Only this node may use it.
+        data_dir: ty::path(), required();
+        /// The number of worker threads.
+        threads: ty::int(1..=256), defaults_to("half the CPUs");
+    }
+    Some(NodeConfig {
+        id: NodeId(id.unwrap_or(0)),
+        pop: pop.unwrap_or_else(|| DEFAULT_POP.into()),
+        role: role.unwrap_or_default(),
+        data_dir: data_dir.unwrap_or_default(),
+        threads: threads.unwrap_or_else(default_threads),
+    })
+}
+
+/// Uses half the CPUs: more threads mainly add hand-offs between threads, and the disk thread and
+/// the kernel need CPU time too.
+fn default_threads() -> NonZeroUsize {
+    let cpus = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    NonZeroUsize::new(cpus / 2).unwrap_or(NonZeroUsize::MIN)
+}
+
+/// Takes the node's PoP and role from its member entry, which is the same in all node files.
+fn apply_member_entry(root: &Table<'_>, node: &mut NodeConfig, members: &[ConfiguredMember]) {
+    if members.is_empty() {
+        return;
+    }
+    let Some(member) = members.iter().find(|member| member.id == node.id) else {
+        if !root.has("node.id") {
+            root.error("node", missing("id"));
+        } else if node.id != NodeId(0) {
+            let ids: Vec<_> = members.iter().map(|member| member.id.to_string()).collect();
+            let problem = format!("node {} is not in cluster.members ({})", node.id, ids.join(", "));
+            root.error("node.id", invalid(problem, "add it to the list, or correct node.id"));
+        }
+        return;
+    };
+    for (key, own, listed) in [
+        ("node.pop", node.pop.as_str(), member.pop.as_str()),
+        ("node.role", node.role.as_str(), member.role.as_str()),
+    ] {
+        if root.has(key) && own != listed {
+            let problem = format!("{own:?} differs from {listed:?} in cluster.members");
+            root.error(key, invalid(problem, format!("make them equal, or remove {key}")));
+        }
+    }
+    (node.pop, node.role) = (member.pop.clone(), member.role);
+}

@@ -1,0 +1,227 @@
+//! `[cluster]`: the cluster's name, key and members.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use holdline_model::{ClusterId, Format, Name, NodeId, NodeRole, limits};
+use holdline_raft::RaftTuning;
+use holdline_transport::{ClientCertificates, TlsFiles};
+use sha2::{Digest, Sha256};
+
+use crate::cluster_key::ClusterKey;
+use crate::error::{InvalidValue, invalid, is_not};
+use crate::reader::{Table, Type, keys, missing, ty};
+use crate::secret::read_secret_file;
+
+pub(super) const DEFAULT_POP: &str = "default";
+
+/// The `[cluster]` section.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterConfig {
+    /// Empty if the node joins a cluster and learns the name from it.
+    pub name: String,
+    pub key: ClusterKey,
+    /// The founding members, sorted by ID and including this node. Empty if the node joins.
+    pub members: Vec<ConfiguredMember>,
+    /// The nodes through which to join, as `host:port`.
+    pub join: Vec<String>,
+    /// The file that becomes version 1 if the cluster has no configuration yet.
+    pub initial_config: Option<PathBuf>,
+    pub auto_promote: bool,
+    /// The preferred PoPs for the leader, best first.
+    pub leader_pops: Vec<Name>,
+    /// The number of slots of a new cluster. An existing cluster keeps its own number.
+    pub slots: u16,
+    /// The gossip seeds. They may include this node's own address.
+    pub seeds: Vec<SocketAddr>,
+    /// The TCP address on which this node listens for other nodes.
+    pub rpc: SocketAddr,
+    /// The address at which other nodes reach `rpc`.
+    pub advertise: SocketAddr,
+    /// The UDP address for gossip.
+    pub gossip: SocketAddr,
+    /// Certificates that replace the ones derived from the cluster key.
+    pub tls: Option<TlsFiles>,
+    pub raft: RaftTuning,
+    /// No round-trip time is configured, so the Raft timeouts follow the measured one.
+    pub auto_tune: bool,
+    /// The highest format that the cluster may upgrade to.
+    pub max_format: Format,
+    pub failback_delay: Duration,
+}
+
+/// An entry of `cluster.members`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConfiguredMember {
+    pub id: NodeId,
+    /// The address at which other nodes reach the member.
+    pub rpc: SocketAddr,
+    pub pop: Name,
+    pub role: NodeRole,
+}
+
+impl ClusterConfig {
+    /// Returns the ID that distinguishes this cluster's data and messages from another's.
+    #[must_use]
+    pub fn id(&self) -> ClusterId {
+        cluster_id(&self.name)
+    }
+}
+
+/// Derives a cluster ID from the first 8 bytes of a SHA-256 hash of the cluster's name.
+#[must_use]
+pub fn cluster_id(name: &str) -> ClusterId {
+    let digest = Sha256::new().chain_update(b"holdline cluster ").chain_update(name).finalize();
+    ClusterId(u64::from_be_bytes(digest.first_chunk().copied().unwrap_or_default()))
+}
+
+/// `this` is this node's ID. `seed` comes from the command line and overrides `join` and `members`.
+#[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
+pub(super) fn read(table: &Table<'_>, this: Option<NodeId>, seed: Option<&str>) -> Option<ClusterConfig> {
+    let formats = u64::from(Format::OLDEST.0)..=u64::from(Format::newest().0);
+    keys! { table:
+        /// The cluster's name. Nodes and data directories with another name are rejected.
+        name: ty::name(), defaults_to("required with `members`");
+        /// A file with the cluster key: 32 bytes in hexadecimal or base64, the same on all nodes.
+        /// Generate it with `openssl rand -hex 32`. The file must not be world-readable.
+        key_file: ty::file(|path| ClusterKey::read(&read_secret_file(path)?)), defaults_to("required unless `key` is set");
+        /// The cluster key itself, as an alternative to `key_file`.
+        key: ty::text("string", ClusterKey::read);
+        /// The founding members, including this node. Use the same list on all of them, and an odd
+        /// number of members.
+        members: ty::tables(read_member).length(1..=limits::MAX_MEMBERS), or_default();
+        /// The RPC addresses of one or more nodes of a running cluster to join.
+        join: ty::list(ty::text("host:port", parse_seed)).length(1..=limits::MAX_MEMBERS).or_single(), or_default();
+        /// A cluster configuration file that becomes version 1 if the cluster has no configuration
+        /// yet. It is not read after that, or by a node that joins.
+        initial_config: ty::path();
+        /// The TCP address on which this node listens for other nodes. Required with `join`.
+        rpc: ty::listen_address(), defaults_to("from `members`");
+        /// The address at which other nodes reach a node that joins, if it differs from `rpc`.
+        advertise: ty::address(), defaults_to("`rpc`");
+        /// The UDP address for gossip.
+        gossip: ty::address(), defaults_to("the advertised RPC address");
+        /// The gossip addresses to contact at startup.
+        seeds: ty::list(ty::address()), defaults_to("from `members`");
+        /// Promote a node that has joined to voter as soon as it has caught up.
+        auto_promote: ty::boolean(), or(true);
+        /// The preferred PoPs for the Raft leader, best first. Setting this disables
+        /// `raft.leader_affinity`.
+        leader_pops: ty::list(ty::name()), or_default();
+        /// The longest round-trip time between voters. Heartbeat, election and lease timeouts are
+        /// scaled up to fit it.
+        round_trip_ms: ty::millis(0..=1_000), defaults_to("measured");
+        /// The number of slots, the units in which call ownership moves between nodes. It is fixed
+        /// when the cluster is formed.
+        slots: ty::int(1..=limits::MAX_SLOTS.into()), or(limits::DEFAULT_SLOTS);
+        /// How long a restarted node must be up and caught up before its slots fail back to it.
+        failback_delay_ms: ty::timeout(), or(Duration::from_secs(10));
+        /// The highest storage and wire format that the cluster may upgrade to. Pin it during an
+        /// upgrade to keep a rollback possible.
+        max_format: ty::int(formats), defaults_to("the newest format");
+        /// Certificates from your own CA for connections between nodes. Without this table, nodes
+        /// use certificates derived from the cluster key. The files are reloaded when they change.
+        tls: ty::table(read_tls);
+        /// Raft timeouts and limits. The defaults suit nodes in one PoP and rarely need changing.
+        raft: ty::table(super::raft::read), or_default();
+    }
+    let (mut members, mut join, mut raft) = (members, join, raft);
+    table.exactly_one("key_file", "key");
+    if let Some(seed) = seed {
+        members.clear();
+        join = table.check("join", parse_seed(seed)).into_iter().collect();
+    } else {
+        table.exactly_one("members", "join");
+    }
+    let required = if seed.is_some() || table.has("join") { "rpc" } else { "name" };
+    if !table.has(required) {
+        table.error("", missing(required));
+    }
+    check_size(table, members.len(), slots);
+    members.sort_by_key(|member| member.id);
+    if let Some(round_trip) = round_trip_ms {
+        raft = raft.scaled_to(round_trip);
+    }
+    raft.leader_affinity &= leader_pops.is_empty();
+    let listed = members.iter().find(|member| Some(member.id) == this).map(|member| member.rpc);
+    if let Some(rpc) = rpc.filter(|_| !join.is_empty() && !table.has("advertise")) {
+        table.check("rpc", ty::unicast(rpc));
+    }
+    // The placeholders for a missing address or key let the checks of other sections run. A
+    // configuration with errors is never returned.
+    let rpc = rpc.or(listed).unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
+    let advertise = listed.or(advertise).unwrap_or(rpc);
+    Some(ClusterConfig {
+        name: name.unwrap_or_default().to_string(),
+        key: key_file.or(key).unwrap_or(ClusterKey::first([0; 32])),
+        seeds: seeds.unwrap_or_else(|| members.iter().map(|member| member.rpc).collect()),
+        members,
+        join,
+        initial_config,
+        auto_promote,
+        leader_pops,
+        slots,
+        rpc,
+        advertise,
+        gossip: gossip.unwrap_or(advertise),
+        tls,
+        raft,
+        auto_tune: round_trip_ms.is_none(),
+        max_format: max_format.map_or(Format::newest(), Format),
+        failback_delay: failback_delay_ms,
+    })
+}
+
+fn check_size(table: &Table<'_>, members: usize, slots: u16) {
+    if usize::from(slots) < members {
+        let problem = format!("{slots} slots are too few for {members} members");
+        table.error("slots", invalid(problem, format!("use at least {members}; 64 is typical")));
+    }
+    if members > 0 && members.is_multiple_of(2) {
+        table.warn(format!(
+            "cluster.members has {members} members, which tolerate no more failures than {}: use an odd number",
+            members - 1
+        ));
+    }
+}
+
+fn read_member(table: &Table<'_>) -> Option<ConfiguredMember> {
+    keys! { table:
+        /// The member's `node.id`.
+        id: ty::int(1..=ty::MAX), required();
+        /// The address at which other nodes reach the member, over TCP for RPC and UDP for gossip.
+        rpc: ty::address(), required();
+        /// The member's point of presence (site).
+        pop: ty::name(), or(DEFAULT_POP.into());
+        /// The member's role. See `node.role`.
+        role: role(), or(NodeRole::Full);
+    }
+    table.unique("id", id.as_ref());
+    table.unique("rpc", rpc.as_ref());
+    Some(ConfiguredMember { id: NodeId(id?), rpc: rpc?, pop, role })
+}
+
+fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
+    keys! { table:
+        /// The CA certificate that signs the certificates of all nodes, in PEM.
+        ca: ty::path(), required();
+        /// This node's certificate, in PEM. `holdline ca issue` creates one.
+        certificate: ty::path(), required();
+        /// This node's private key, in PEM.
+        key: ty::path(), required();
+    }
+    Some(TlsFiles { certificate: certificate?, key: key?, ca, clients: ClientCertificates::Required })
+}
+
+pub(super) fn role() -> impl Type<Output = NodeRole> {
+    ty::choice([NodeRole::Full, NodeRole::Witness].map(|role| (role.as_str(), role)))
+}
+
+fn parse_seed(text: &str) -> Result<String, InvalidValue> {
+    let (host, port) = text.rsplit_once(':').unwrap_or_default();
+    match port.parse::<u16>() {
+        Ok(1..) if !host.is_empty() => Ok(text.to_owned()),
+        _ => Err(is_not(text, "a host and port", "use the form node1.example.com:7060")),
+    }
+}

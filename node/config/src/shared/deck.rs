@@ -1,0 +1,134 @@
+//! `[[deck]]`: a carrier's rate deck. The configuration refers to the rates, which are stored
+//! separately.
+
+use std::collections::BTreeMap;
+
+use holdline_deck::{Column, DateOrder, DeckLayout, Headings, Price};
+use holdline_model::Name;
+use holdline_model::deck::RatesId;
+use holdline_routing::{Policy, TrunkGroup};
+
+use crate::error::{InvalidValue, invalid};
+use crate::reader::{Table, keys, ty};
+
+const COLUMNS: [(&str, Column, &str); 15] = [
+    ("prefix", Column::Prefix, "The number prefixes, as single codes, lists or ranges. Several columns are concatenated."),
+    ("range_end", Column::RangeEnd, "The last code of a range that starts at the prefix."),
+    ("destination", Column::Destination, "The carrier's name for the destination."),
+    ("rate", Column::Rate, "The price per minute."),
+    ("interstate", Column::Interstate, "The price per minute for interstate calls."),
+    ("intrastate", Column::Intrastate, "The price per minute for intrastate calls."),
+    ("indeterminate", Column::Indeterminate, "The price per minute if the jurisdiction is unknown."),
+    ("connect_fee", Column::ConnectFee, "The fee for each answered call."),
+    ("minimum", Column::Minimum, "The minimum billed duration in seconds."),
+    ("increment", Column::Increment, "The billing increment in seconds, or minimum and increment as in `30/6`."),
+    ("effective", Column::Effective, "The time at which the rate takes effect. Date and time columns are concatenated."),
+    ("expires", Column::Expires, "The time at which the rate expires."),
+    ("status", Column::Status, "A status such as `blocked` or `deleted`."),
+    ("currency", Column::Currency, "The currency of the prices."),
+    ("direction", Column::Direction, "The call direction. Rows marked `inbound` are skipped."),
+];
+
+/// A `[[deck]]` table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeckConfig {
+    pub name: Name,
+    /// The trunks that the deck prices, sorted. A trunk has at most one deck.
+    pub trunks: Vec<Name>,
+    /// `None` until a file is imported. Until then the deck has no effect.
+    pub rates: Option<RatesId>,
+    /// The value of one unit of the deck's currency in the currency used to compare trunks.
+    pub exchange_rate: Option<Price>,
+    /// The format of the carrier's files.
+    pub layout: DeckLayout,
+}
+
+pub(super) fn read(table: &Table<'_>, trunk_names: &[&str]) -> Option<DeckConfig> {
+    let orders = [("day_first", DateOrder::DayFirst), ("month_first", DateOrder::MonthFirst)];
+    keys! { table:
+        /// The deck's name.
+        name: ty::name(), required();
+        /// The trunks whose calls the deck prices. A trunk can have only one deck.
+        trunks: ty::list(ty::reference("trunk", trunk_names)), defaults_to("the trunk with the same name");
+        /// The ID of the imported rates. `holdline deck apply` sets it. If a new document omits it,
+        /// the current rates are kept.
+        rates: ty::verbatim("string", parse_rates);
+        /// The value of one unit of the deck's currency in the currency in which trunks are
+        /// compared, such as `"1.08"`.
+        exchange_rate: ty::parsed::<Price>("string");
+        /// The currency of the prices, as a three-letter code such as `"EUR"`.
+        currency: ty::parsed("string"), defaults_to("detected");
+        /// How to read a date such as 2/1/2027.
+        dates: ty::choice(orders), defaults_to("detected");
+        /// The UTC offset of times that have none, such as `"+01:00"`.
+        utc_offset: ty::parsed("string"), defaults_to("UTC");
+        /// The country code to put before every prefix, for a deck with national prefixes.
+        country_code: ty::int(1..=999);
+        /// The columns of the carrier's files, if they are not detected correctly. Specify a heading,
+        /// a column number starting at `"1"`, or a list of these. `""` means that the file has no
+        /// such column.
+        columns: ty::table(read_columns), or_default();
+    }
+    table.unique("name", name.as_ref());
+    if exchange_rate == Some(Price::default()) {
+        let problem = "an exchange rate of 0 makes every call free";
+        table.error("exchange_rate", invalid(problem, "use a rate such as \"1.08\""));
+    }
+    let name = name?;
+    let namesake = trunk_names.contains(&name.as_str()).then(|| name.clone());
+    let mut trunks = trunks.unwrap_or_else(|| namesake.into_iter().collect());
+    trunks.sort();
+    trunks.dedup();
+    if trunks.is_empty() {
+        table.warn(format!("deck \"{name}\" prices no trunk: set its `trunks`, or use --trunk"));
+    }
+    let layout = DeckLayout { columns, currency, dates, utc_offset, country_code };
+    Some(DeckConfig { name, trunks, rates, exchange_rate, layout })
+}
+
+fn read_columns(table: &Table<'_>) -> Option<BTreeMap<Column, Headings>> {
+    let columns = COLUMNS.into_iter().filter_map(|(key, column, description)| {
+        let headings = table.key(key, ty::parsed("string or list of string"), description);
+        Some((column, headings.defaults_to("detected")?))
+    });
+    Some(columns.collect())
+}
+
+/// Receives the ID verbatim: `RatesId::named_in` searches the raw text of the document and would
+/// miss an ID that is written with escape sequences.
+fn parse_rates(text: &str) -> Result<RatesId, InvalidValue> {
+    text.parse().map_err(|error| invalid(error, "remove the key; `holdline deck apply` sets it"))
+}
+
+/// Reports trunks with two decks, and least-cost groups that would compare different currencies.
+pub(super) fn check_conflicts(root: &Table<'_>, decks: &[DeckConfig], groups: &[TrunkGroup]) {
+    let names = root.names("deck");
+    for (count, deck) in decks.iter().enumerate() {
+        let mut earlier = decks.iter().take(count).filter(|other| other.name != deck.name);
+        if let Some(conflict) = earlier.find_map(|other| deck.conflict(other, groups)) {
+            let index = names.iter().position(|name| *name == deck.name.as_str()).unwrap_or(0);
+            root.error(&format!("deck.{index}"), conflict);
+        }
+    }
+}
+
+impl DeckConfig {
+    fn conflict(&self, other: &Self, groups: &[TrunkGroup]) -> Option<InvalidValue> {
+        if let Some(trunk) = self.trunks.iter().find(|trunk| other.trunks.contains(trunk)) {
+            let problem = format!("trunk \"{trunk}\" already has the deck \"{}\"", other.name);
+            return Some(invalid(problem, "remove it from the `trunks` of one deck"));
+        }
+        let currency =
+            |deck: &Self| deck.layout.currency.clone().filter(|_| deck.exchange_rate.is_none());
+        let (own, others) = currency(self).zip(currency(other)).filter(|(a, b)| a != b)?;
+        let uses = |group: &TrunkGroup, deck: &Self| {
+            group.members.iter().any(|member| deck.trunks.contains(&member.trunk))
+        };
+        let mut groups = groups.iter().filter(|group| group.policy == Policy::LeastCost);
+        let group = groups.find(|group| uses(group, self) && uses(group, other))?;
+        Some(invalid(
+            format!("trunk group \"{}\" would compare prices in {own} with prices in {others}", group.name),
+            format!("set exchange_rate (--exchange-rate) to the value of one {own} in {others}"),
+        ))
+    }
+}

@@ -1,0 +1,49 @@
+//! `[registrar]`: limits and expiry times for registrations.
+
+use holdline_call::RegistrarOptions;
+use holdline_model::limits::{MAX_BINDINGS, MAX_BINDINGS_PER_AOR, MAX_TARGETS};
+
+use crate::reader::{Table, keys, ty};
+
+/// A device that has disappeared should not be called for more than a day.
+const MAX_EXPIRES_S: u64 = 86_400;
+
+pub(super) fn read(table: &Table<'_>) -> Option<RegistrarOptions> {
+    let mut options = RegistrarOptions::default();
+    keys! { table:
+        /// A REGISTER with a shorter expiry is rejected with 423.
+        min_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.min_expires;
+        /// A longer expiry is reduced to this value.
+        max_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.max_expires;
+    }
+    let (min, max) = (options.min_expires, options.max_expires);
+    options.default_expires = options.default_expires.min(max).max(min);
+    keys! { table:
+        /// The expiry for a REGISTER that specifies none. The default is kept between the minimum
+        /// and the maximum.
+        default_expires_s: ty::seconds(1..=MAX_EXPIRES_S) => options.default_expires;
+        /// The maximum number of registered contacts per user.
+        max_bindings_per_user: ty::int(1..=MAX_BINDINGS_PER_AOR as u64) => options.bounds.per_aor;
+        /// What to do when a user exceeds `max_bindings_per_user`: replace the oldest contact, or
+        /// reject the REGISTER.
+        when_full: ty::choice([("replace_oldest", true), ("reject", false)]) => options.bounds.replace_oldest;
+        /// The maximum number of registered contacts in the cluster.
+        max_bindings: ty::int(1..=MAX_BINDINGS) => options.bounds.total;
+        /// The maximum number of a user's contacts that ring in parallel. The others are tried
+        /// afterwards.
+        max_branches: ty::int(1..=MAX_TARGETS as u64) => options.max_branches;
+        /// How long a digest nonce is valid.
+        nonce_lifetime_ms: ty::timeout() => options.nonce_life;
+        /// The maximum number of nonces that each shard tracks. Beyond that, the oldest becomes stale.
+        max_nonces: ty::int(1..=10_000_000) => options.max_nonces;
+        /// The proxies between devices and the cluster, which may list each other in Path headers.
+        /// They are exempt from per-source limits and bans.
+        edge_proxies: ty::list(ty::cidr()) => options.edge_proxies;
+    }
+    table.ordered(("min_expires_s", min), ("max_expires_s", max));
+    if table.is_valid() {
+        table.ordered(("min_expires_s", min), ("default_expires_s", options.default_expires));
+        table.ordered(("default_expires_s", options.default_expires), ("max_expires_s", max));
+    }
+    Some(options)
+}

@@ -1,0 +1,75 @@
+//! `[[route]]`: maps a number prefix to trunks or to a trunk group.
+
+use holdline_model::limits::MAX_TARGETS;
+use holdline_routing::{Route, RuleError, RuleStage};
+
+use super::rules;
+use crate::error::{InvalidValue, is_not};
+use crate::reader::{Table, keys, ty};
+
+/// The name by which commands refer to an unnamed route with an empty prefix.
+pub(crate) const ANY: &str = "any";
+
+const MAX_PREFIX_BYTES: usize = 64;
+
+/// `origins` are the names that `from_trunks` accepts.
+pub(super) fn read(table: &Table<'_>, trunk_names: &[&str], group_names: &[&str], origins: &[&str]) -> Option<Route> {
+    keys! { table:
+        /// The beginning of the called number after the inbound rules, such as `"+49"`. `""` matches
+        /// every number.
+        prefix: ty::text("string", parse_prefix), required();
+        /// The route's name. Routes with the same prefix need different names.
+        name: ty::name(), defaults_to("the prefix, or `any`");
+        /// The trunks to try, in order. Set either this key or `group`.
+        trunks: ty::list(ty::reference("trunk", trunk_names)).length(1..=MAX_TARGETS), or_default();
+        /// The trunk group that receives the calls.
+        group: ty::reference("trunk_group", group_names);
+        /// The number of leading characters to remove from the called number.
+        strip: ty::int(0..=64), or(0);
+        /// Among matching routes with the same prefix, the lowest value wins.
+        priority: ty::int(0..=65_535), or(1);
+        /// Treat these calls as emergency calls: they are never barred, and trunks that are down are
+        /// tried too.
+        emergency: ty::boolean(), or(false);
+    }
+    let when = rules::read_conditions(table, origins);
+    keys! { table:
+        /// Rules for calls on this route, applied after `strip` and before the outbound rules of
+        /// the trunk.
+        rules: rules::ty(RuleStage::Route), or_default();
+    }
+    table.exactly_one("trunks", "group");
+    let route = Route { prefix: prefix?, trunks, group, strip, emergency, name, when, priority, rules };
+    let id = if route.id().is_empty() { ANY } else { route.id() };
+    if !table.is_first("id", id) {
+        let key = if route.name.is_some() { "name" } else { "prefix" };
+        table.error(key, RuleError::SameRoute(id.to_owned()));
+    }
+    Some(route)
+}
+
+/// Warns of routes that can never match because another route always wins.
+pub(super) fn warn_of_shadowed(root: &Table<'_>, routes: &[Route]) {
+    let mut sorted: Vec<&Route> = routes.iter().collect();
+    sorted.sort_by_key(|route| (&route.prefix, route.rank()));
+    for same_prefix in sorted.chunk_by(|a, b| a.prefix == b.prefix) {
+        for (index, route) in same_prefix.iter().enumerate() {
+            let mut earlier = same_prefix.iter().take(index);
+            if let Some(winner) = earlier.find(|it| it.when.count() == 0 || it.when == route.when) {
+                let (route, winner) = (route.id(), winner.id());
+                root.warn(format!("route \"{route}\" is never used: route \"{winner}\" always matches first"));
+            }
+        }
+    }
+}
+
+/// Rejects visual separators: they are removed from called numbers, so they could never match.
+fn parse_prefix(text: &str) -> Result<String, InvalidValue> {
+    let digits = text.strip_prefix('+').unwrap_or(text);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '*' | '#' | '_');
+    if text.len() > MAX_PREFIX_BYTES || !digits.chars().all(is_allowed) {
+        let fix = "use digits with an optional leading +, or \"\" to match every number";
+        return Err(is_not(text, "a number prefix", fix));
+    }
+    Ok(text.to_owned())
+}

@@ -1,0 +1,58 @@
+//! `[[tenant]]` and `[[domain]]`.
+
+use holdline_model::{Aor, Name};
+use holdline_routing::{RuleStage, Rules};
+
+use super::rules;
+use crate::error::{InvalidValue, is_not};
+use crate::reader::{Table, keys, ty};
+
+/// A `[[tenant]]` table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TenantConfig {
+    pub name: Name,
+    pub description: String,
+    /// The rules for calls from the tenant's users. Its trunks have their own.
+    pub inbound: Rules,
+}
+
+/// A `[[domain]]` table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DomainConfig {
+    /// The domain name in lower case.
+    pub name: String,
+    /// The tenant for users that are added without one.
+    pub tenant: Option<Name>,
+}
+
+pub(super) fn read(table: &Table<'_>) -> Option<TenantConfig> {
+    keys! { table:
+        /// The tenant's name, as it appears in CDRs and limits.
+        name: ty::name(), required();
+        /// Free text for operators.
+        description: ty::string(), or_default();
+        /// Rules for calls from the tenant's registered users, applied before routing.
+        inbound: rules::ty(RuleStage::Inbound), or_default();
+    }
+    table.unique("name", name.as_ref());
+    Some(TenantConfig { name: name?, description, inbound })
+}
+
+pub(super) fn read_domain(table: &Table<'_>) -> Option<DomainConfig> {
+    keys! { table:
+        /// The domain part of the users' addresses of record, such as `example.com`.
+        name: ty::text("string", parse_domain), required();
+        /// The tenant for users that are added without one.
+        tenant: ty::name(), defaults_to("`\"default\"`");
+    }
+    table.unique("name", name.as_ref());
+    Some(DomainConfig { name: name?, tenant })
+}
+
+fn parse_domain(text: &str) -> Result<String, InvalidValue> {
+    let domain = text.to_ascii_lowercase();
+    match Aor::new("user", &domain) {
+        Ok(_) => Ok(domain),
+        Err(_) => Err(is_not(text, "a SIP domain", "use a host name or an IP address")),
+    }
+}

@@ -1,0 +1,219 @@
+//! `[[trunk]]`: a SIP peer.
+
+use std::num::NonZeroU16;
+use std::time::Duration;
+
+use holdline_call::USERS;
+use holdline_model::{Name, Transport};
+use holdline_routing::{
+    AliveCheck, Cidr, RedirectPolicy, RuleStage, TrunkAddress, TrunkPolicy, TrunkProxy, Trust,
+};
+use holdline_sip::locate::LocateRequest;
+use holdline_transport::{ClientCertificates, TlsFiles};
+
+use super::rules;
+use super::trunk_auth::{self, AuthMethod};
+use crate::error::{InvalidValue, invalid, is_not};
+use crate::reader::{Table, Type, keys, ty};
+
+const DEFAULT_KEEPALIVE: AliveCheck = AliveCheck {
+    interval: Duration::from_secs(900),
+    failures: NonZeroU16::new(3).expect("it is not zero"),
+};
+
+/// A `[[trunk]]` table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TrunkConfig {
+    pub name: Name,
+    /// The tenant that calls from this trunk belong to.
+    pub tenant: Name,
+    pub address: TrunkAddress,
+    /// The transport for `address` if that is an IP address.
+    pub transport: Transport,
+    pub proxy: Option<TrunkProxy>,
+    /// The source addresses of calls from the trunk. Empty if it sends no calls. `None` stands for
+    /// the addresses that its host name resolves to.
+    pub sources: Option<Vec<Cidr>>,
+    /// Whether the trunk is health-checked with OPTIONS.
+    pub probe: bool,
+    pub policy: TrunkPolicy,
+    pub tls: TrunkTls,
+}
+
+/// The TLS settings of a trunk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TrunkTls {
+    /// The name that the trunk's certificate must have. `None` means its host name or address.
+    pub name: Option<String>,
+    /// The client certificate to present. `None` means the certificate of `[sip.tls]`.
+    pub identity: Option<TlsFiles>,
+}
+
+impl TrunkConfig {
+    /// Returns the next hop for calls to the trunk: its proxy if it has one, otherwise its address.
+    #[must_use]
+    pub fn next(&self) -> (&TrunkAddress, Transport) {
+        match &self.proxy {
+            Some(proxy) => (&proxy.address, proxy.transport),
+            None => (&self.address, self.transport),
+        }
+    }
+}
+
+#[expect(clippy::too_many_lines, reason = "most of it is the list of keys")]
+pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
+    let redirects = [("relay", RedirectPolicy::Relay), ("follow", RedirectPolicy::Follow)];
+    keys! { table:
+        /// The trunk's name, as it appears in routes, CDRs and metrics. `users` is reserved.
+        name: ty::text("name", parse_name), required();
+        /// The tenant that calls from this trunk belong to.
+        tenant: ty::name(), or("default".into());
+        /// The transport to the trunk, or to its proxy if it has one. Each node needs a listener
+        /// for it.
+        transport: ty::transport([Transport::Udp, Transport::Tcp, Transport::Tls]), defaults_to("`\"udp\"`; from DNS for a host name");
+    }
+    // With a proxy, `transport` describes the connection to the proxy and not the trunk's address.
+    let direct_transport = transport.filter(|_| !table.has("proxy"));
+    keys! { table:
+        /// Where calls to the trunk are sent. It is also the host part of the Request-URI.
+        address: sip_address(direct_transport), required();
+        /// An outbound proxy. Calls are sent there with a Route header, and the Request-URI keeps
+        /// `address`.
+        proxy: sip_address(transport);
+        /// The addresses that calls from the trunk come from. Use `[]` for a trunk that sends no
+        /// calls. If the prefixes of two trunks overlap, the longer prefix wins.
+        sources: ty::list(ty::cidr()), defaults_to("the IPs of `proxy` or `address`");
+        /// How calls from the trunk are authenticated. All listed methods must succeed.
+        /// `certificate` needs `sip.tls.verify_client` in the node files.
+        auth: ty::list(ty::choice(AuthMethod::ALL)).non_empty(), defaults_to("`[\"source\"]`");
+        /// The other tenants whose users and trunks this trunk may call. `"*"` allows all. Other
+        /// calls across tenants are rejected with 403.
+        transit: ty::list(ty::text("name", parse_transit)), or_default();
+        /// The trunk's place in the trust domain (RFC 3325). By default its asserted identities
+        /// are accepted and it receives private identities. `false` disables both. `true` also
+        /// sends it the identity of a calling user and lets it refer phones.
+        trusted: ty::boolean(), defaults_to("unset");
+        /// Health-check the trunk with OPTIONS pings, as configured in `[probe]`.
+        probe: ty::boolean(), or(false);
+        /// How to handle a 300, 301 or 302 from the trunk: `relay` it to the caller, or `follow` it
+        /// by routing the call to its contacts.
+        redirect: ty::choice(redirects), or(RedirectPolicy::Relay);
+        /// The name that the trunk's TLS certificate must have.
+        tls_server_name: ty::text("host name", parse_server_name), defaults_to("the host of `proxy` or `address`");
+        /// The client certificate to present to the trunk, in PEM. The file must exist on every
+        /// node.
+        tls_certificate: ty::absolute_path(), defaults_to("`sip.tls.certificate`");
+        /// The private key for `tls_certificate`, in PEM.
+        tls_key: ty::absolute_path(), defaults_to("`sip.tls.key`");
+        /// The credentials for responding to the trunk's digest challenges (401 and 407). Set
+        /// either `password` or the precomputed hashes.
+        credentials: ty::table(trunk_auth::read_credentials);
+        /// The credentials that the trunk must present if `auth` includes `digest`.
+        peer_credentials: ty::table(trunk_auth::read_peer_credentials);
+        /// Sends in-dialog OPTIONS to the trunk during a call, to detect dead calls.
+        dialog_keepalive: ty::table(read_keepalive), or_empty();
+        /// Rules for calls from the trunk, applied before routing. Use them to normalize numbers to
+        /// E.164.
+        inbound: rules::ty(RuleStage::Inbound), or_default();
+        /// Rules for calls to the trunk, applied after the rules of the route.
+        outbound: rules::ty(RuleStage::Outbound), or_default();
+    }
+    table.unique("name", name.as_ref());
+    table.requires("tls_certificate", "tls_key");
+    table.requires("tls_key", "tls_certificate");
+    let mut proof = trunk_auth::combine(table, auth.as_deref(), peer_credentials);
+    let (name, address) = (name?, address?);
+    let (next_host, implied_sources) = match proxy.as_ref().unwrap_or(&address) {
+        TrunkAddress::Socket(next) => {
+            let ip = next.ip().to_canonical();
+            (ip.to_string(), Some(vec![Cidr::host(ip)]))
+        }
+        TrunkAddress::Name(next) => (next.host.to_ascii_lowercase(), None),
+    };
+    if auth.is_some_and(|auth| auth.contains(&AuthMethod::Certificate)) {
+        proof.by_certificate = Some(tls_server_name.clone().unwrap_or(next_host));
+    }
+    let trust = match trusted {
+        None => Trust::Believed,
+        Some(true) => Trust::Inside,
+        Some(false) => Trust::Outside,
+    };
+    let identity = tls_certificate.zip(tls_key).map(|(certificate, key)| TlsFiles {
+        certificate,
+        key,
+        ca: None,
+        clients: ClientCertificates::Ignored,
+    });
+    let alive = dialog_keepalive.filter(|keepalive| !keepalive.interval.is_zero());
+    Some(TrunkConfig {
+        name,
+        tenant,
+        address,
+        transport: direct_transport.unwrap_or_default(),
+        proxy: proxy.map(|address| TrunkProxy { address, transport: transport.unwrap_or_default() }),
+        sources: if table.has("sources") { sources } else { implied_sources },
+        probe,
+        policy: TrunkPolicy { proof, credentials, redirect, alive, trust, transit, inbound, outbound },
+        tls: TrunkTls { name: tls_server_name, identity },
+    })
+}
+
+/// Reports each source that two trunks claim, unless their certificates distinguish them.
+pub(super) fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
+    let (names, mut owners) = (root.names("trunk"), std::collections::HashMap::new());
+    for trunk in trunks {
+        for source in trunk.sources.iter().flatten() {
+            let owner = *owners.entry((source, &trunk.policy.proof.by_certificate)).or_insert(&trunk.name);
+            if *owner != trunk.name {
+                let index = names.iter().position(|name| *name == trunk.name.as_str()).unwrap_or(0);
+                let problem = format!("{source} is a source of both trunk \"{owner}\" and trunk \"{}\"", trunk.name);
+                let fix = "a source address must identify one trunk, so set sources = [] on the other";
+                root.error(&format!("trunk.{index}.sources"), invalid(problem, fix));
+            }
+        }
+    }
+}
+
+fn read_keepalive(table: &Table<'_>) -> Option<AliveCheck> {
+    let mut keepalive = DEFAULT_KEEPALIVE;
+    keys! { table:
+        /// The interval between requests. 0 disables them.
+        interval_s: ty::seconds(10..=86_400).or_zero() => keepalive.interval;
+        /// The number of consecutive requests without a response that ends the call.
+        failures: ty::int(1..=100) => keepalive.failures;
+    }
+    Some(keepalive)
+}
+
+/// An IP address or a host name, each with an optional port. An IP address gets the transport's
+/// default port. A host name does not, because a port would disable the SRV lookup (RFC 3263).
+fn sip_address(transport: Option<Transport>) -> impl Type<Output = TrunkAddress> {
+    ty::text("SIP address", move |text| {
+        match ty::parse_address(text, Some(transport.unwrap_or_default().default_port())) {
+            Ok(address) => ty::unicast(address).map(TrunkAddress::Socket),
+            Err(_) => LocateRequest::name(text, transport).map(TrunkAddress::Name).map_err(|_| {
+                let fix = "use the form 192.0.2.10, 192.0.2.10:5060, sip.example.com or sip.example.com:5060";
+                is_not(text, "a SIP address", fix)
+            }),
+        }
+    })
+}
+
+fn parse_name(text: &str) -> Result<Name, InvalidValue> {
+    if text == USERS {
+        let problem = format!("{text:?} is reserved for the calls of registered users");
+        return Err(invalid(problem, "choose another name"));
+    }
+    ty::parse_name(text)
+}
+
+fn parse_transit(text: &str) -> Result<Name, InvalidValue> {
+    if text == "*" { Ok(text.into()) } else { ty::parse_name(text) }
+}
+
+fn parse_server_name(text: &str) -> Result<String, InvalidValue> {
+    match LocateRequest::name(text, None) {
+        Ok(_) => Ok(text.to_ascii_lowercase()),
+        Err(_) => Err(is_not(text, "a host name", "use the form sip.example.com")),
+    }
+}
