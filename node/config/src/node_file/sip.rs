@@ -143,7 +143,7 @@ fn read_listener(table: &Table<'_>) -> Option<Listener> {
 fn read_tls(table: &Table<'_>) -> Option<TlsFiles> {
     let modes = [
         ("off", ClientCertificates::Ignored),
-        ("optional", ClientCertificates::Asked),
+        ("optional", ClientCertificates::Optional),
         ("required", ClientCertificates::Required),
     ];
     keys! { table:
@@ -170,7 +170,7 @@ fn read_connections(table: &Table<'_>) -> Option<StreamOptions> {
         max_per_source: ty::int(1..=MAX_CONNECTIONS), or(options.max_connections_per_source.min(options.max_connections));
         /// A connection from an unknown source is closed if none of its requests succeeds within
         /// this time.
-        unauthenticated_timeout_ms: ty::timeout() => options.stranger_timeout;
+        unauthenticated_timeout_ms: ty::timeout() => options.unauthenticated_timeout;
         /// The web pages that may open WebSocket connections: origins such as
         /// `https://phone.example.com`, domains including their subdomains, or `*`.
         web_origins: ty::list(ty::string()), defaults_to("the `[[domain]]` names");
