@@ -69,7 +69,8 @@ pub struct ConfigKey {
     pub description: &'static str,
     /// The keys of a table, or of each table in a list. Empty for other types.
     pub keys: Vec<Self>,
-    pub(crate) is_list: bool,
+    /// Whether the value is a list.
+    pub is_list: bool,
     /// The value, or each item of the list, is written without quotes.
     pub(crate) is_literal: bool,
 }

@@ -1,13 +1,13 @@
 //! Completes the derived help text with resource names, keys, examples and exit codes.
 
 use clap::{Command, CommandFactory as _};
-use holdline_config::ConfigSection;
+use holdline_config::{ConfigKey, ConfigSection};
 
 use super::Args;
 use super::examples::EXAMPLES;
 use crate::EXIT_CODES;
 
-/// Commands that manage a kind of resource, with the name and the section of that resource.
+/// Commands that manage a kind of resource, with the resource's name and configuration section.
 const RESOURCES: [(&str, &str, ConfigSection); 7] = [
     ("trunk", "trunk", ConfigSection::Trunk),
     ("group", "trunk group", ConfigSection::TrunkGroup),
@@ -16,7 +16,6 @@ const RESOURCES: [(&str, &str, ConfigSection); 7] = [
     ("barring", "barring rule", ConfigSection::Barring),
     ("domain", "domain", ConfigSection::Domain),
     ("limit concurrent", "concurrent call limit", ConfigSection::ConcurrentLimit),
-    ("limit concurrent", "concurrent call limit"),
 ];
 
 /// Returns the command tree with its complete help text.
@@ -34,8 +33,11 @@ fn complete(mut command: Command, parents: &str) -> Command {
     let mut after_help = Vec::new();
     if let Some((_, resource, section)) = RESOURCES.iter().find(|it| it.0 == parents.trim_end()) {
         command = name_resource(command, resource);
-        if matches!(command.get_name(), "add" | "set") {
-            after_help.push(list_keys(*section));
+        if command.get_arguments().any(|arg| arg.get_id() == "keys") {
+            // The name is a positional argument, not a setting.
+            let keys = section.keys().iter().filter(|key| key.name != "name");
+            let lines: Vec<_> = keys.flat_map(|key| describe_key(key, "")).collect();
+            after_help.push(format!("Keys:\n{}", lines.join("\n")));
         }
     }
     let examples: Vec<_> = EXAMPLES
@@ -52,6 +54,26 @@ fn complete(mut command: Command, parents: &str) -> Command {
     command.mut_subcommands(|subcommand| complete(subcommand, &path))
 }
 
+/// Returns the help lines of a key and of the keys nested in it. `prefix` is the dotted path of
+/// the enclosing table.
+fn describe_key(key: &ConfigKey, prefix: &str) -> Vec<String> {
+    let name = format!("{prefix}{}", key.name);
+    let default = match key.default.as_str() {
+        "required" => "; required".to_owned(),
+        "none" | "" => String::new(),
+        default => format!("; default: {default}"),
+    };
+    let mut lines = vec![
+        format!("  {name} ({}{default})", key.type_name).replace('`', ""),
+        format!("      {}", key.description.trim()),
+    ];
+    // A dotted key cannot address an item of a list.
+    if !key.is_list {
+        lines.extend(key.keys.iter().flat_map(|nested| describe_key(nested, &format!("{name}."))));
+    }
+    lines
+}
+
 /// Replaces the word "resource" in the help text that all kinds of resource share.
 fn name_resource(command: Command, resource: &str) -> Command {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
@@ -64,27 +86,4 @@ fn name_resource(command: Command, resource: &str) -> Command {
             None => arg,
         }
     })
-}
-
-/// Lists the keys that `KEY=VALUE` accepts, each with the first sentence of its description.
-fn list_keys(section: ConfigSection) -> String {
-    let lines = section.keys().iter().filter(|key| key.name != "name").map(|key| {
-        let is_table = !key.keys.is_empty() && key.name != "members";
-        let name = format!("{}{}", key.name, if is_table { ".*" } else { "" });
-        let summary = key.description.split(". ").next().unwrap_or_default().trim_end_matches('.');
-        format!("\n  {name:<20}{summary}")
-    });
-    format!("Keys (details in docs/reference/configuration.md):{}", lines.collect::<String>())
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_help_of_trunk_add_lists_the_keys_of_a_trunk() {
-        let command = super::command();
-        let add = command.find_subcommand("trunk").and_then(|it| it.find_subcommand("add"));
-        let help = add.and_then(|add| add.get_after_help()).unwrap().to_string();
-        assert!(help.contains("\n  address             Where calls to the trunk are sent\n"), "{help}");
-        assert!(help.contains("\n  credentials.* "), "{help}");
-    }
 }

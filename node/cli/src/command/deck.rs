@@ -111,8 +111,8 @@ fn lookup(target: &ClusterTarget, args: &LookupArgs) -> Result<PageView<DeckRate
 
 fn show_file(file: &DeckFileView, output: &mut Console) -> Result<(), CliError> {
     for (column, headings) in &file.columns {
-        let options = if file.explicit_columns.contains(column) { "explicit:" } else { "detected:" };
-        output.line(&format!("{options} {column} is in column \"{}\"", headings.join("\" + \"")))?;
+        let origin = if file.explicit_columns.contains(column) { "explicit:" } else { "detected:" };
+        output.line(&format!("{origin} {column} is in column \"{}\"", headings.join("\" + \"")))?;
     }
     for guess in &file.guesses {
         output.line(&format!("detected: {guess}"))?;

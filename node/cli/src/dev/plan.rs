@@ -119,7 +119,7 @@ impl DevPlan {
              [node]\nid = {id}\ndata_dir = \"node-{id}\"\n\n\
              [cluster]\nname = \"dev\"\nkey_file = \"{KEY_FILE}\"\n\
              initial_config = \"{CLUSTER_FILE}\"\nmembers = [\n{members}]\n\n\
-             [sip]\naddresses = [\"{sip}\"]\nfloating = \"bind\"\n\n\
+             [sip]\naddresses = [\"{sip}\"]\nvirtual_ip = \"bind\"\n\n\
              [admin]\nlisten = \"{admin}\"\ntoken_file = \"{TOKEN_FILE}\"\n\n\
              [log]\nformat = \"text\"\nlevel = \"info\"\n"
         )

@@ -147,6 +147,25 @@ fn shared_subcommands_name_their_resource() {
 }
 
 #[test]
+fn commands_that_take_settings_list_their_keys() {
+    let mut helps = BTreeMap::new();
+    for (path, mut command) in commands() {
+        let takes_keys = own_arguments(&command).any(|arg| value_name(arg) == Some("KEY=VALUE"));
+        let help = command.render_help().to_string();
+        assert_eq!(help.contains("\nKeys:\n  "), takes_keys, "{path}");
+        helps.insert(path, help);
+    }
+    for (path, line) in [
+        ("holdline trunk add", "\n  address (SIP address; required)\n"),
+        ("holdline trunk set", "\n  credentials.password ("),
+        ("holdline route add", "\n  trunks ("),
+        ("holdline limit concurrent add", "\n  match.tenant ("),
+    ] {
+        assert!(helps[path].contains(line), "{line:?} is not in\n{}", helps[path]);
+    }
+}
+
+#[test]
 fn every_example_parses_and_appears_in_the_help_of_its_command() {
     for (_, line) in EXAMPLES {
         let line = format!("holdline {line}");

@@ -57,6 +57,10 @@ fn section(path: &str, command: &Command) -> String {
     text += &format!("\n```text\n{usage}\n```\n");
     text += &table(path, own_arguments(command));
     let after_help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    if after_help.starts_with("Keys:") {
+        text += "\nThe keys are listed by `--help` and in the \
+                 [configuration reference](configuration.md).\n";
+    }
     if let Some((_, examples)) = after_help.split_once("Examples:\n") {
         let lines: Vec<_> = examples.lines().map(str::trim_start).collect();
         text += &format!("\n```sh\n{}\n```\n", lines.join("\n"));
