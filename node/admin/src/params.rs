@@ -139,7 +139,7 @@ pub(super) fn number(name: &str, text: Option<&str>) -> Result<Option<NumberPatt
     text.map(|text| parse(name, text, "%2B4930* (encode + as %2B)")).transpose()
 }
 
-/// Parses a duration such as `30m` into milliseconds.
+/// Parses a duration such as `30m` or `1h30m` into milliseconds.
 pub(super) fn duration_ms(name: &str, text: &str) -> Result<u64, Problem> {
     time::seconds(text).map(|seconds| seconds.saturating_mul(1_000)).ok_or_else(|| {
         let detail = format!("invalid duration \"{}\" in {name}", shortened(text));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdline_model::{Format, Listener, Millis, Name, NodeId, NodeRecord, NodeRole, Roster};
 use holdline_routing::TrunkHealth;
 use holdline_sip::locate::Location;
-use holdline_transport::CertificateFacts;
+use holdline_transport::CertificateInfo;
 
 /// A node's own status, available without any I/O.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -239,7 +239,7 @@ pub struct NodeCertificate {
     /// The trunk that it is presented to; `None` for the listeners' default certificate.
     pub trunk: Option<String>,
     /// The parsed contents.
-    pub contents: CertificateFacts,
+    pub contents: CertificateInfo,
 }
 
 /// A trunk's status as seen by one node.

@@ -174,7 +174,7 @@ pub(crate) async fn silence(
 ) -> Result<(StatusCode, Json<SilenceView>), Problem> {
     let duration_s = query.duration_s.unwrap_or(3_600);
     if !(1..=MAX_S).contains(&duration_s) {
-        let detail = format!("for_s {duration_s} is out of range");
+        let detail = format!("duration_s {duration_s} is out of range");
         return Err(BadRequest::problem(detail, format!("use 1 to {MAX_S} seconds")));
     }
     if let Some(word) = query.kind.as_deref().filter(|it| AlarmKind::from_name(it).is_none()) {

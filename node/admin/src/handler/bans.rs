@@ -79,7 +79,7 @@ pub(crate) async fn add(
     let block = path.block()?;
     let duration_s = query.duration_s.unwrap_or(DEFAULT_S);
     if !(1..=MAX_S).contains(&duration_s) {
-        let detail = format!("for_s {duration_s} is out of range");
+        let detail = format!("duration_s {duration_s} is out of range");
         return Err(BadRequest::problem(detail, format!("use 1 to {MAX_S} seconds")));
     }
     let scope = match query.scope {

@@ -36,13 +36,13 @@ async fn cdrs_are_found_by_numbers_and_call_id() {
 #[tokio::test]
 async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
     let fake = Fake::populated().shared();
-    let keep_s = async || get(&fake, "/v1/cdrs/retention").await.json()["retention_s"].clone();
+    let retention_s = async || get(&fake, "/v1/cdrs/retention").await.json()["retention_s"].clone();
     let shown = get(&fake, "/v1/cdrs/retention").await.json();
     assert_eq!((&shown["held_by"], &shown["purged"]), (&json!("billing"), &json!(0)));
-    assert_eq!(keep_s().await, 7_776_000);
+    assert_eq!(retention_s().await, 7_776_000);
     let set = put(&fake, "/v1/cdrs/retention?version=1", r#"{"cdrs": "forever"}"#).await.json();
     assert_eq!(set["changes"], json!(["changed: [retention]: cdrs (not set) → forever"]));
-    assert_eq!((&set["version"], keep_s().await), (&json!(2), json!(0)));
+    assert_eq!((&set["version"], retention_s().await), (&json!(2), json!(0)));
     for (query, body, status) in [
         ("version=1", r#"{"cdrs": "100d"}"#, 409),
         ("force=true", r#"{"cdrs": "59s"}"#, 422),
@@ -52,7 +52,7 @@ async fn setting_the_retention_creates_a_version_that_can_be_rolled_back() {
         assert_eq!(response.status, status, "{}", response.body);
     }
     let back = put(&fake, "/v1/config?force=true", r#"{"rollback_to": 1}"#).await.json();
-    assert_eq!((&back["version"], keep_s().await), (&json!(3), json!(7_776_000)));
+    assert_eq!((&back["version"], retention_s().await), (&json!(3), json!(7_776_000)));
 }
 
 #[tokio::test]
