@@ -32,7 +32,7 @@ pub(crate) async fn leave_traces(
     };
     api.change_access(AccessCommand::PutToken { token, replaces: None }).await?;
     let at = api.now();
-    for state in [AttemptState::Begun, AttemptState::Released] {
+    for state in [AttemptState::InProgress, AttemptState::Released] {
         let record = IdempotencyRecord { attempt: at.0, fingerprint: digest, at, state };
         api.change_access(AccessCommand::Attempt { key: digest, record }).await?;
     }

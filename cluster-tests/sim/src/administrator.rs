@@ -59,7 +59,7 @@ impl Administrator {
             lost.map(|it| format!("configuration: version {} is lost", it.0)).collect();
         let cap = state
             .limits(|table| table.settings().config.concurrent.first().map(|it| u64::from(it.calls)))?;
-        let hours = state.cdr_keeping().keep_ms / 3_600_000;
+        let hours = state.cdr_retention().keep_ms / 3_600_000;
         if !kept
             .last()
             .filter(|it| it.text.contains(MARKED))

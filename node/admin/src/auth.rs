@@ -34,7 +34,7 @@ pub(crate) enum ChannelSecurity {
     /// TLS, or plain HTTP from the local host.
     Private,
     /// TLS with a client certificate.
-    Certified { fingerprint: Sha256Hash, not_after: Millis },
+    CertifiedNode { fingerprint: Sha256Hash, not_after: Millis },
 }
 
 /// The credential that a request presents.
@@ -102,7 +102,7 @@ fn credential(options: &AdminOptions, request: &Request) -> Result<Credential, P
             ));
         }
         (_, Some(authorization)) => authorization.to_str().unwrap_or_default(),
-        (Some(ChannelSecurity::Certified { fingerprint, not_after }), None) => {
+        (Some(ChannelSecurity::CertifiedNode { fingerprint, not_after }), None) => {
             if not_after <= options.api.now() {
                 return Err(unauthorized("the client certificate has expired"));
             }

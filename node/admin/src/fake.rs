@@ -22,9 +22,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use holdline_model::{
-    Admit, AnswerState, Aor, Binding, CallId, CallRecord, Cause, Cdr, CdrId, CdrKeeping, CdrSink,
+    Admit, AnswerState, Aor, Binding, CallId, CallRecord, Cause, Cdr, CdrId, CdrRetention, CdrSink,
     Cidr, ConfigVersion, CseqShift, Dialog, Disposition, EndState, Epoch, Format, Ha1, HangupBy,
-    Hop, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord, NodeRole,
+    Flow, Incarnation, Listener, LocationRecord, Millis, Name, NodeId, NodeRecord, NodeRole,
     OwnerSpan, Phase, Roster, SlotId, SlotRecord, Step, Target, TransferReason, Transport,
     UserRecord,
 };
@@ -55,7 +55,7 @@ pub struct Fake {
     pub cdrs: BTreeMap<CdrId, Cdr>,
     /// Simulates a purge up to this CDR after the first page has been read.
     pub overtaken_to: Option<CdrId>,
-    pub keeping: Mutex<CdrKeeping>,
+    pub retention: Mutex<CdrRetention>,
     /// The number of purges performed.
     pub purges: AtomicUsize,
     /// The bytes streamed as a backup.
@@ -99,7 +99,7 @@ impl Fake {
             fake.cdrs.insert(record.id, record);
         }
         let (name, cursor) = ("billing".into(), CdrId { index: 4700, position: 0 });
-        fake.keeping.lock().sinks.push(CdrSink { name, cursor, at: START });
+        fake.retention.lock().sinks.push(CdrSink { name, cursor, at: START });
         let text = config::TEXT.to_owned();
         let (author, comment) = ("ops".to_owned(), "the first".to_owned());
         let confirm_by = Some(START.plus_ms(60_000));
@@ -445,7 +445,7 @@ fn location(aor: &Aor) -> LocationRecord {
         reg_id: None,
         call_id: "r".to_owned(),
         cseq: 1,
-        hop: Hop::udp(([127, 0, 0, 11], 5060).into(), ([192, 0, 2, 9], 5060).into()),
+        flow: Flow::udp(([127, 0, 0, 11], 5060).into(), ([192, 0, 2, 9], 5060).into()),
         at: START,
         granted_s: 60,
         until: START.plus_ms(90_000),
@@ -487,9 +487,9 @@ pub fn call(n: u16) -> CallRecord {
         5 => Phase::Finished,
         _ => Phase::Confirmed,
     };
-    let hop = |port| Hop::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, 1], port).into());
+    let flow = |port| Flow::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, 1], port).into());
     let target = |trunk: &str, port| {
-        Target::new(trunk.into(), hop(port), format!("sip:4969{n}@127.0.0.1:{port}"))
+        Target::new(trunk.into(), flow(port), format!("sip:4969{n}@127.0.0.1:{port}"))
     };
     let admit = Admit {
         tenant: Name::from(if n.is_multiple_of(2) { "acme" } else { "default" }),
@@ -499,7 +499,7 @@ pub fn call(n: u16) -> CallRecord {
         call_id: format!("call-{n}@office"),
         targets: vec![target("carrier-a", 5070), target("carrier-b", 5071)],
         answer_by: at.plus_ms(180_000),
-        ..Admit::blank(hop(6060))
+        ..Admit::blank(flow(6060))
     };
     CallRecord {
         admit_epoch: Epoch(1),
@@ -521,7 +521,7 @@ fn answer(at: Millis) -> AnswerState {
         remote_cseq: 1,
         remote_target: "sip:peer@127.0.0.1:6060".to_owned(),
         route_set: Vec::new(),
-        hop: Hop::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, 1], 6060).into()),
+        flow: Flow::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, 1], 6060).into()),
     };
     AnswerState {
         at,

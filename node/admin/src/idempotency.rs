@@ -47,7 +47,7 @@ pub(super) async fn check(
             .map_err(|it| Unavailable::problem(it.to_string(), "retry"))?,
         fingerprint: hash(&head.uri.to_string(), &body),
         at: options.api.now(),
-        state: AttemptState::Begun,
+        state: AttemptState::InProgress,
     };
     let (request, within) =
         (Request::from_parts(head, body.into()), options.limits.request_timeout);
@@ -79,7 +79,7 @@ async fn once(
         return replay(first, &claim);
     }
     let claimed = async {
-        commit(AttemptState::Begun).await?;
+        commit(AttemptState::InProgress).await?;
         holder().await?.ok_or_else(|| Problem::from(ClusterApiError::Overloaded))
     };
     let (response, state) = match claimed.await {
@@ -107,7 +107,7 @@ async fn buffer_response(response: Response) -> Result<(Response, AttemptState),
     let fields = head.headers.iter();
     let fields = fields.filter_map(|(name, it)| Some((name.to_string(), it.to_str().ok()?.into())));
     let state =
-        AttemptState::Answered { status: head.status.into(), headers: fields.collect(), body };
+        AttemptState::Completed { status: head.status.into(), headers: fields.collect(), body };
     Ok((Response::from_parts(head, bytes.into()), state))
 }
 
@@ -118,7 +118,7 @@ fn replay(first: IdempotencyRecord, again: &IdempotencyRecord) -> Result<Respons
         let detail = format!("this Idempotency-Key was used at {at} for a different path or body");
         return Err(KeyReused::problem(detail, "use a new key for each request"));
     }
-    let AttemptState::Answered { status, headers, body } = first.state else {
+    let AttemptState::Completed { status, headers, body } = first.state else {
         count("in_use");
         return Err(RequestInProgress::problem(
             format!("this request started at {at} and has no response yet"),

@@ -179,7 +179,7 @@ async fn secure(
     let certified = stream.get_ref().1.peer_certificates().and_then(|chain| {
         let own = chain.first()?;
         let not_after = Millis::from(CertificateInfo::read(own)?.not_after);
-        Some(ChannelSecurity::Certified { fingerprint: Sha256::digest(own).into(), not_after })
+        Some(ChannelSecurity::CertifiedNode { fingerprint: Sha256::digest(own).into(), not_after })
     });
     Ok((Either::Right(Box::new(stream)), certified.unwrap_or(ChannelSecurity::Private)))
 }

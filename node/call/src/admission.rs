@@ -8,7 +8,7 @@ use bytes::Bytes;
 use holdline_model::hash::mix;
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, Epoch, Hop, Millis, Name, SlotId, Target, mutant,
+    Admit, CallId, Epoch, Flow, Millis, Name, SlotId, Target, mutant,
 };
 use holdline_routing::{
     CallOrigin, InboundCall, Routing, Rules, ScreenedCall, TrunkChoice, TrunkRequest, is_number,
@@ -79,7 +79,7 @@ impl CallEngine {
         let targets = if numbers.screened.refusal.is_some() {
             Some(Vec::new())
         } else if let Some(target) = &call.named.target {
-            Some(self.env.reached_from(request.hop, vec![target.clone()]))
+            Some(self.env.reached_from(request.flow, vec![target.clone()]))
         } else {
             match self.locate(now, dialled) {
                 LocatedUri::Foreign => self.by_trunks(now, request, &call.caller, &mut numbers),
@@ -164,20 +164,20 @@ impl CallEngine {
         caller: &Caller,
         numbers: &mut CallNumbers,
     ) -> Option<Vec<Target>> {
-        let ReceivedRequest { hop, message } = request;
+        let ReceivedRequest { flow, message } = request;
         let uri = numbers.screened.uri.as_deref().or(message.request_uri()).unwrap_or_default();
         let ask = TrunkRequest {
             uri,
             call_id: message.call_id(),
-            source: hop.peer.ip(),
-            local: hop.local,
+            source: flow.peer.ip(),
+            local: flow.local,
             from: self.env.routing.trunk(&caller.trunk),
             is_emergency: numbers.screened.is_emergency,
             origin: caller.origin(now, &self.env.options.pop, &numbers.caller),
         };
         self.selector.explain(&self.env.routing, &*self.env.names, &ask, &mut self.steps);
         match self.selector.choose(&self.env.routing, &*self.env.names, &ask) {
-            TrunkChoice::Targets(targets) => Some(self.env.reached_from(*hop, targets)),
+            TrunkChoice::Targets(targets) => Some(self.env.reached_from(*flow, targets)),
             TrunkChoice::NoRoute => Some(Vec::new()),
             TrunkChoice::Refused(cause) => {
                 numbers.screened.refusal = Some(cause);
@@ -235,11 +235,11 @@ impl CallEngine {
         caller: Caller,
         places: CallPlaces<'_>,
     ) -> Option<Call> {
-        let ReceivedRequest { hop, message } = request;
+        let ReceivedRequest { flow, message } = request;
         let CallPlaces { reached, mut targets, otherwise, numbers } = places;
         let CallNumbers { caller: calling, screened } = numbers;
         // The entry that forms the cluster creates both the key and the slots.
-        let Some(key) = self.registrar.directory.token_key() else {
+        let Some(key) = self.registrar.directory.identifier_key() else {
             self.dropped(DropReason::NotOwner);
             return None;
         };
@@ -267,19 +267,19 @@ impl CallEngine {
             from_tag: message.from().tag.unwrap_or_default().to_owned(),
             cseq: message.cseq().number,
             branch: message.top_via().branch.unwrap_or_default().to_owned(),
-            hop,
+            flow,
             invite: message.bytes().clone(),
             targets,
             answer_by: now + self.env.options.answer_timeout,
             demand: Demand {
                 pop: self.env.options.pop.clone(),
                 caller: calling,
-                emergency_throttled: self.is_emergency_throttled(dialled, &called, hop),
+                emergency_throttled: self.is_emergency_throttled(dialled, &called, flow),
                 called,
             },
             timer: self.env.options.session_timer,
-            advertised: self.env.listeners.advertised(hop.local),
-            seal: key.seal(id),
+            advertised: self.env.listeners.advertised(flow.local),
+            signing_key: key.for_call(id),
             redirect: otherwise,
             terms: None,
         };
@@ -294,11 +294,11 @@ impl CallEngine {
     }
 
     /// Returns whether this is an emergency call above the rate at which those bypass limits.
-    fn is_emergency_throttled(&self, dialled: &str, number: &str, hop: Hop) -> bool {
+    fn is_emergency_throttled(&self, dialled: &str, number: &str, flow: Flow) -> bool {
         // Limits compare the normalized number, so every spelling of it must count here too.
         let is_emergency = self.env.emergency.matches(dialled)
             || self.env.emergency.matches(&["tel:", number].concat());
-        is_emergency && !self.env.emergency.passes_limits(hop.peer.ip())
+        is_emergency && !self.env.emergency.passes_limits(flow.peer.ip())
     }
 
     /// What Retry-After says when no trunk is usable: until one is, if that is known.
@@ -320,7 +320,7 @@ impl CallEngine {
 fn one_by_one_if_reliable(invite: &Message, mut targets: Vec<Target>) -> Vec<Target> {
     if invite.require().iter().any(|option| option.eq_ignore_ascii_case("100rel")) {
         for target in &mut targets {
-            target.together = false;
+            target.parallel = false;
         }
     }
     targets

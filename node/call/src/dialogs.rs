@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::hash::{fnv1a, fnv1a_extend};
-use holdline_model::{CallRecord, CseqShift, Dialog, Hop, NewTarget, Target, Transport, limits};
+use holdline_model::{CallRecord, CseqShift, Dialog, Flow, NewTarget, Target, Transport, limits};
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Address, Identity, Message, Uri};
 
@@ -25,7 +25,7 @@ pub(crate) fn caller_tag(record: &CallRecord, attempt: u16, answer: &Message) ->
     let theirs = answer.to().tag.unwrap_or_default();
     let hash = fnv1a_extend(fnv1a(&attempt.to_be_bytes()), theirs.as_bytes());
     // Half of it tells the few callees of a call apart.
-    record.tokens().dialog_tag(hash >> 32)
+    record.identifiers().dialog_tag(hash >> 32)
 }
 
 /// The dialog with the caller that a target's answer makes: we are its UAS (section 12.1.1).
@@ -39,9 +39,9 @@ pub(crate) fn caller(
     let route_set: Vec<String> = invite.record_routes().into_iter().map(str::to_owned).collect();
     let mut remote_target = invite.contact_uri().unwrap_or(invite.from().uri).to_owned();
     let reach = PeerReach::of(&record.admission.trunk, places);
-    let mut hop = request_hop(&route_set, &remote_target, record.admission.hop, reach);
+    let mut flow = request_flow(&route_set, &remote_target, record.admission.flow, reach);
     if let Some(target) = record.session.as_ref().and_then(|state| state.caller_target.as_ref()) {
-        (remote_target, hop) = (target.uri.clone(), target.hop);
+        (remote_target, flow) = (target.uri.clone(), target.flow);
     }
     Dialog {
         call_id: record.admission.call_id.clone(),
@@ -52,7 +52,7 @@ pub(crate) fn caller(
         remote_cseq: invite.cseq().number,
         remote_target,
         route_set,
-        hop,
+        flow,
     }
 }
 
@@ -72,13 +72,13 @@ pub(crate) fn callee(
     route_set.reverse();
     let remote_target = answer.contact_uri().unwrap_or(&target.uri).to_owned();
     let reach = PeerReach::of(&target.trunk, places);
-    let hop = request_hop(&route_set, &remote_target, target.hop, reach);
+    let flow = request_flow(&route_set, &remote_target, target.flow, reach);
     let cseq = messages::invite_cseq(attempt);
     // Requests may have gone through in the early dialog; those of our own come after them.
     let had_dialog = record.early_of(attempt).is_some_and(|early| !early.response.is_empty());
     let ahead = if had_dialog || record.session.is_some() { limits::CSEQ_AHEAD } else { 0 };
     Some(Dialog {
-        call_id: record.tokens().callee_call_id(),
+        call_id: record.identifiers().callee_call_id(),
         local,
         remote: answer.to().text().into_owned(),
         local_cseq: cseq.saturating_add(ahead),
@@ -86,23 +86,23 @@ pub(crate) fn callee(
         remote_cseq: 0,
         remote_target,
         route_set,
-        hop,
+        flow,
     })
 }
 
-/// Where a peer wants its requests from now on, as its Contact in a message that came over `hop` says;
+/// Where a peer wants its requests from now on, as its Contact in a message that came over `flow` says;
 /// `None` if nothing changes.
 pub(crate) fn new_target(
     dialog: &Dialog,
     message: &Message,
-    hop: Hop,
+    flow: Flow,
     reach: PeerReach<'_>,
 ) -> Option<NewTarget> {
     let uri = message.contact_uri()?;
-    let hop = if reach.is_stolen(dialog.hop, hop) { dialog.hop } else { hop };
-    let hop = request_hop(&dialog.route_set, uri, hop, reach);
-    let changes = uri != dialog.remote_target || hop != dialog.hop;
-    changes.then(|| NewTarget { uri: uri.to_owned(), hop })
+    let flow = if reach.is_stolen(dialog.flow, flow) { dialog.flow } else { flow };
+    let flow = request_flow(&dialog.route_set, uri, flow, reach);
+    let changes = uri != dialog.remote_target || flow != dialog.flow;
+    changes.then(|| NewTarget { uri: uri.to_owned(), flow })
 }
 
 /// Our From towards a target, with our tag: what rules have made for it, else the usual one. Once the call is confirmed
@@ -117,7 +117,7 @@ pub(crate) fn callee_from(
         (None, Some(invite)) => usual_from(record, invite),
         (None, None) => return record.answer.as_ref().map(|state| state.callee.local.clone()),
     };
-    Some(from + ";tag=" + &record.tokens().callee_tag())
+    Some(from + ";tag=" + &record.identifiers().callee_tag())
 }
 
 /// The caller's identity without a tag, unless the caller withholds it from a user of ours.
@@ -143,8 +143,8 @@ fn at_ours<'a>(record: &CallRecord, uri: &'a str) -> Cow<'a, str> {
     let parsed = Uri::parse(uri).ok().filter(|uri| uri.host_ip().is_some());
     let Some(Uri { scheme, user, params, .. }) = parsed else { return Cow::Borrowed(uri) };
     // The first target's for all, so that nothing depends on how far the call has come.
-    let hop = record.targets.first().map_or(record.admission.hop, |target| target.hop);
-    let ours = match record.seen(hop).local.ip().to_canonical() {
+    let flow = record.targets.first().map_or(record.admission.flow, |target| target.flow);
+    let ours = match record.as_advertised(flow).local.ip().to_canonical() {
         IpAddr::V4(ip) => ip.to_string(),
         IpAddr::V6(ip) => format!("[{ip}]"),
     };
@@ -245,49 +245,49 @@ pub(crate) fn as_request_uri(uri: &str) -> &str {
     without.unwrap_or(uri)
 }
 
-/// How requests within a dialog go, whose messages come over `hop`: to the first route, or to the
+/// How requests within a dialog go, whose messages come over `flow`: to the first route, or to the
 /// remote target if there are no routes. If that is a name, to where it leads over the leg's transport, as far
 /// as that is known (RFC 3263); the first address is taken, so that whoever owns the call then goes by the same.
 ///
 /// Where it came from is used instead if the next hop is not known, or not the peer's to name ([`PeerReach`]), if it
 /// lies behind the address translator that the messages come through, and if messages come over a connection
 /// from the same host: that connection is used again (RFC 5923 in spirit).
-pub(crate) fn request_hop(
+pub(crate) fn request_flow(
     route_set: &[String],
     remote_target: &str,
-    hop: Hop,
+    flow: Flow,
     reach: PeerReach<'_>,
-) -> Hop {
-    let next = next_hop(route_set, remote_target, hop);
-    let next = next.or_else(|| located(route_set, remote_target, hop, reach.places?.names));
-    let Some(next) = next else { return hop };
-    let same_host = next.ip().to_canonical() == hop.peer.ip().to_canonical();
-    let is_translated = is_private(next.ip()) && !is_private(hop.peer.ip()) && !same_host;
-    let is_connected = same_host && hop.transport.is_reliable();
-    if is_translated || is_connected || !reach.allows(next, hop) { hop } else { hop.to(next) }
+) -> Flow {
+    let next = next_hop(route_set, remote_target, flow);
+    let next = next.or_else(|| located(route_set, remote_target, flow, reach.places?.names));
+    let Some(next) = next else { return flow };
+    let same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
+    let is_translated = is_private(next.ip()) && !is_private(flow.peer.ip()) && !same_host;
+    let is_connected = same_host && flow.transport.is_reliable();
+    if is_translated || is_connected || !reach.allows(next, flow) { flow } else { flow.to(next) }
 }
 
 /// The address of the first route, or of the remote target if there are no routes.
-fn next_hop(route_set: &[String], remote_target: &str, hop: Hop) -> Option<SocketAddr> {
+fn next_hop(route_set: &[String], remote_target: &str, flow: Flow) -> Option<SocketAddr> {
     let uri = match route_set.first() {
         Some(route) => route_uri(route)?,
         None => Uri::parse(remote_target).ok()?,
     };
-    Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(hop.transport.default_port())))
+    Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(flow.transport.default_port())))
 }
 
 /// Where it leads if it is a name.
 fn located(
     route_set: &[String],
     remote_target: &str,
-    hop: Hop,
+    flow: Flow,
     names: &dyn Names,
 ) -> Option<SocketAddr> {
-    let location = names.location(&asked(route_set, remote_target, hop.transport)?)?;
+    let location = names.location(&asked(route_set, remote_target, flow.transport)?)?;
     let mut places = location.places();
     let place = places.find(|place| {
-        let same_family = place.address.is_ipv4() == hop.local.is_ipv4();
-        place.transport == hop.transport && same_family
+        let same_family = place.address.is_ipv4() == flow.local.is_ipv4();
+        place.transport == flow.transport && same_family
     });
     place.map(|place| place.address)
 }
@@ -333,13 +333,13 @@ mod tests {
             remote_cseq: 1,
             remote_target: remote_target.to_owned(),
             route_set: route_set.iter().map(|route| (*route).to_owned()).collect(),
-            hop: over(Transport::Udp, "192.0.2.1:5060"),
+            flow: over(Transport::Udp, "192.0.2.1:5060"),
         }
     }
 
-    fn over(transport: Transport, peer: &str) -> Hop {
+    fn over(transport: Transport, peer: &str) -> Flow {
         let local = "192.0.2.2:5060".parse().unwrap();
-        Hop { transport, local, peer: peer.parse().unwrap() }
+        Flow { transport, local, peer: peer.parse().unwrap() }
     }
 
     #[test]
@@ -378,8 +378,8 @@ mod tests {
     fn the_next_hop_is_the_first_route_else_the_remote_target_else_the_source() {
         let next = |routes: &[&str], target: &str| {
             let routes: Vec<String> = routes.iter().map(|route| (*route).to_owned()).collect();
-            let hop = over(Transport::Udp, "192.0.2.1:999");
-            request_hop(&routes, target, hop, TRUNK).peer.to_string()
+            let flow = over(Transport::Udp, "192.0.2.1:999");
+            request_flow(&routes, target, flow, TRUNK).peer.to_string()
         };
         assert_eq!(next(&["<sip:192.0.2.5:5070;lr>"], "sip:a@192.0.2.9"), "192.0.2.5:5070");
         assert_eq!(next(&[], "sip:a@192.0.2.9"), "192.0.2.9:5060");
@@ -397,21 +397,21 @@ mod tests {
             (Transport::Tls, "192.0.2.1:999", "sip:a@100.64.1.2", "192.0.2.1:999"),
             (Transport::Wss, "192.0.2.1:999", "sip:a@df7jal23ls0d.invalid", "192.0.2.1:999"),
         ] {
-            let hop = request_hop(&[], target, over(transport, source), TRUNK);
-            assert_eq!(hop.peer.to_string(), peer);
+            let flow = request_flow(&[], target, over(transport, source), TRUNK);
+            assert_eq!(flow.peer.to_string(), peer);
         }
     }
 
     #[test]
     fn a_connection_is_used_again_for_the_host_that_it_comes_from_and_for_no_other() {
         let next = |target: &str| {
-            let hop = over(Transport::Tcp, "192.0.2.1:999");
-            request_hop(&[], target, hop, TRUNK).peer.to_string()
+            let flow = over(Transport::Tcp, "192.0.2.1:999");
+            request_flow(&[], target, flow, TRUNK).peer.to_string()
         };
         assert_eq!(next("sip:a@192.0.2.1:5060;transport=tcp"), "192.0.2.1:999");
         assert_eq!(next("sip:a@192.0.2.9;transport=tcp"), "192.0.2.9:5060");
         let tls = over(Transport::Tls, "192.0.2.1:999");
-        assert_eq!(request_hop(&[], "sips:a@192.0.2.9", tls, TRUNK).peer.port(), 5061);
+        assert_eq!(request_flow(&[], "sips:a@192.0.2.9", tls, TRUNK).peer.port(), 5061);
     }
 
     #[derive(Debug)]
@@ -430,11 +430,11 @@ mod tests {
 
     #[test]
     fn a_name_leads_where_it_is_known_to_lead_else_back() {
-        let hop = over(Transport::Udp, "192.0.2.1:999");
+        let flow = over(Transport::Udp, "192.0.2.1:999");
         let next = |routes: &[&str], target: &str, leads| {
             let routes: Vec<String> = routes.iter().map(|route| (*route).to_owned()).collect();
             let places = Some(TrunkPlaces { routing: &Routing::default(), names: &Leads(leads) });
-            request_hop(&routes, target, hop, PeerReach { places, ..TRUNK }).peer.to_string()
+            request_flow(&routes, target, flow, PeerReach { places, ..TRUNK }).peer.to_string()
         };
         assert_eq!(next(&[], "sip:b@A.test", "192.0.2.9:5060"), "192.0.2.9:5060");
         assert_eq!(next(&["<sip:a.test;lr>"], "sip:b@h", "192.0.2.9:5062"), "192.0.2.9:5062");

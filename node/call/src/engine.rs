@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use holdline_guard::{Meter, MeterRate};
 use holdline_model::{
-    CallId, CallRecord, CallToken, Epoch, Hop, Millis, Name, Rejection, Reply, SlotId, Step,
-    TokenKind, mutant,
+    CallId, CallRecord, CallIdentifier, Epoch, Flow, Millis, Name, Rejection, Reply, SlotId, Step,
+    IdentifierKind, mutant,
 };
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::{Message, Method, ParseError, ParseErrorKind, Via};
@@ -186,8 +186,8 @@ impl CallEngine {
             {
                 self.dropped(DropReason::Suspended);
             }
-            Input::Sip { hop, message, slot } => self.sip(now, hop, message, slot),
-            Input::Malformed { hop, error } => self.malformed(now, hop, &error),
+            Input::Sip { flow, message, slot } => self.sip(now, flow, message, slot),
+            Input::Malformed { flow, error } => self.malformed(now, flow, &error),
             Input::Unsent { message } => self.unsent(now, &message),
             Input::Unreachable { branch } => self.unreachable(now, &branch),
             Input::Decided { call, step, outcome } => match &mut self.silence {
@@ -216,8 +216,8 @@ impl CallEngine {
 
     /// The trunk whose is what comes over a connection.
     #[must_use]
-    pub fn trunk(&self, hop: Hop) -> Option<&Name> {
-        self.env.source(hop).map(|trunk| &trunk.name)
+    pub fn trunk(&self, flow: Flow) -> Option<&Name> {
+        self.env.source(flow).map(|trunk| &trunk.name)
     }
 
     /// The record of a call as last committed, if the call is known here.
@@ -230,7 +230,7 @@ impl CallEngine {
     #[must_use]
     pub fn expects(&self, answer: &Message) -> bool {
         let branch = answer.top_via().branch.unwrap_or_default();
-        let token = CallToken::from_branch(branch.as_bytes());
+        let token = CallIdentifier::from_branch(branch.as_bytes());
         token.is_some_and(|token| self.calls.contains(token.call))
     }
 
@@ -346,8 +346,8 @@ impl CallEngine {
         step: Step,
         outcome: Result<Reply, Undecided>,
     ) {
-        if let Ok(Reply::Rejected(Rejection::StaleEpoch { slot, named, .. })) = &outcome {
-            self.deposed(*slot, *named);
+        if let Ok(Reply::Rejected(Rejection::StaleEpoch { slot, proposed, .. })) = &outcome {
+            self.deposed(*slot, *proposed);
             return;
         }
         if !self.with_call(now, call, |call, ctx| call.decided(ctx, step, outcome)) {
@@ -358,9 +358,9 @@ impl CallEngine {
     /// We own the slot no longer, and learn it from a rejection before [`Input::Lost`] comes. From now
     /// on nothing is said for any of its calls: to a request for a call that we have forgotten, a
     /// 481 would end it at the far end, though the new owner has it.
-    pub(crate) fn deposed(&mut self, slot: SlotId, named: Epoch) {
+    pub(crate) fn deposed(&mut self, slot: SlotId, proposed: Epoch) {
         match self.slots.get(&slot) {
-            Some(ours) if *ours == named => {
+            Some(ours) if *ours == proposed => {
                 self.dropped(DropReason::Deposed);
                 self.lost(slot);
             }
@@ -395,22 +395,22 @@ impl CallEngine {
         }
     }
 
-    fn sip(&mut self, now: Millis, hop: Hop, message: Message, slot: SlotId) {
+    fn sip(&mut self, now: Millis, flow: Flow, message: Message, slot: SlotId) {
         if !self.slots.contains_key(&slot) {
             self.dropped(DropReason::NotOwner);
             return;
         }
         let is_long = message.bytes().len() > self.env.options.max_user_message_bytes;
-        if is_long && self.env.source(hop).is_none() {
-            self.too_long(ReceivedRequest { hop, message });
+        if is_long && self.env.source(flow).is_none() {
+            self.too_long(ReceivedRequest { flow, message });
             return;
         }
         if !message.is_request() {
-            self.response(now, hop, message);
+            self.response(now, flow, message);
             return;
         }
         self.event(Event::Request { method: messages::label(message.method()) });
-        let request = ReceivedRequest { hop, message };
+        let request = ReceivedRequest { flow, message };
         match request.message.to().tag {
             _ if *request.message.method() == Method::Cancel
                 && (request.message.to().tag.is_none()
@@ -419,8 +419,8 @@ impl CallEngine {
                 self.cancel(now, request);
             }
             None => self.out_of_dialog(now, request, slot, false),
-            Some(tag) => match CallToken::from_tag(tag.as_bytes()) {
-                Some(CallToken { kind: TokenKind::Stateless, .. })
+            Some(tag) => match CallIdentifier::from_tag(tag.as_bytes()) {
+                Some(CallIdentifier { kind: IdentifierKind::Stateless, .. })
                     if *request.message.method() == Method::Ack =>
                 {
                     // The ACK of a refusal that kept no state (RFC 3261 section 8.2.7).
@@ -428,7 +428,7 @@ impl CallEngine {
                 token => {
                     let call = token.map(|token| token.call);
                     let known = call.and_then(|call| self.calls.get(call));
-                    let tokens = known.map(|call| call.record().tokens());
+                    let tokens = known.map(|call| call.record().identifiers());
                     if tokens.zip(token).is_some_and(|(tokens, token)| !tokens.has(&token)) {
                         self.dropped(DropReason::Forged);
                         return;
@@ -447,10 +447,10 @@ impl CallEngine {
         }
     }
 
-    fn response(&mut self, now: Millis, hop: Hop, message: Message) {
+    fn response(&mut self, now: Millis, flow: Flow, message: Message) {
         let branch = message.top_via().branch.map(str::to_owned).unwrap_or_default();
         let suffix = branch.split_once('.').map_or("", |(_, suffix)| suffix);
-        let call = match self.answered(hop, &message, &branch) {
+        let call = match self.answered(flow, &message, &branch) {
             Ok(call) => call,
             Err(reason) => {
                 self.dropped(reason);
@@ -470,7 +470,7 @@ impl CallEngine {
             call.has_two_tenants |= is_foreign;
             ctx.heard(&message);
             call.redirected(redirected);
-            call.response(ctx, hop, message, suffix);
+            call.response(ctx, flow, message, suffix);
             CallFate::Keep
         });
     }
@@ -478,7 +478,7 @@ impl CallEngine {
     /// Of a request of ours it is known that it did not leave.
     fn unsent(&mut self, now: Millis, message: &Message) {
         let branch = message.top_via().branch.map(str::to_owned).unwrap_or_default();
-        let token = CallToken::from_branch(branch.as_bytes()).filter(|_| message.is_request());
+        let token = CallIdentifier::from_branch(branch.as_bytes()).filter(|_| message.is_request());
         let suffix = branch.split_once('.').map_or("", |(_, suffix)| suffix);
         if let Some(token) = token {
             self.remember_without_tcp(now, token.call, suffix);
@@ -490,7 +490,7 @@ impl CallEngine {
     }
 
     fn unreachable(&mut self, now: Millis, branch: &str) {
-        let token = CallToken::from_branch(branch.as_bytes());
+        let token = CallIdentifier::from_branch(branch.as_bytes());
         let suffix = branch.split_once('.').map_or("", |(_, suffix)| suffix);
         if let Some(token) = token {
             self.with_call(now, token.call, |call, ctx| {
@@ -520,25 +520,25 @@ impl CallEngine {
         }
     }
 
-    fn malformed(&mut self, now: Millis, hop: Hop, error: &ParseError) {
+    fn malformed(&mut self, now: Millis, flow: Flow, error: &ParseError) {
         if matches!(error.kind, ParseErrorKind::KeepAlive | ParseErrorKind::Empty) {
             return;
         }
         let may_tell = self.unreadable.take(now.0.saturating_mul(1_000_000), UNREADABLE);
-        if let Some(trunk) = self.env.source(hop).filter(|_| may_tell) {
+        if let Some(trunk) = self.env.source(flow).filter(|_| may_tell) {
             let (trunk, why) = (trunk.name.clone(), error.explanation.to_string());
             self.event(Event::Unreadable { trunk, why });
         }
-        let Some(bytes) = messages::malformed(error, hop) else {
+        let Some(bytes) = messages::malformed(error, flow) else {
             self.dropped(DropReason::Unanswerable);
             return;
         };
         let top = error.answerable.as_ref().and_then(|known| known.vias.first());
         let via = top.and_then(|top| Via::parse(top).ok());
-        let to = via.map_or(hop, |via| messages::via_hop(&via, hop));
+        let to = via.map_or(flow, |via| messages::via_flow(&via, flow));
         let method =
             error.answerable.as_ref().map_or("OTHER", |known| messages::label(&known.method));
-        self.event(Event::Refused { reason: Refusal::Malformed, method, hop });
+        self.event(Event::Refused { reason: Refusal::Malformed, method, flow });
         let status = error.kind.status();
         self.ctx(Millis::default()).respond(to, method, status, bytes);
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use holdline_model::{Hop, Millis, Target, Transport};
+use holdline_model::{Flow, Millis, Target, Transport};
 use holdline_routing::{
     Certificates, Listeners, Names, NoCertificates, NoNames, Routing, Sender, Trunk,
 };
@@ -50,25 +50,25 @@ impl Environment {
     }
 
     /// The trunk that what comes over a connection belongs to.
-    pub(crate) fn source(&self, hop: Hop) -> Option<&Trunk> {
-        self.routing.source(&self.sender(hop), &*self.names)
+    pub(crate) fn source(&self, flow: Flow) -> Option<&Trunk> {
+        self.routing.source(&self.sender(flow), &*self.names)
     }
 
     /// Who sends what comes over a connection.
-    pub(crate) fn sender(&self, hop: Hop) -> Sender {
-        let secure = hop.transport.is_secure();
-        let identities = if secure { self.certificates.identities(hop) } else { None };
-        let is_browser = matches!(hop.transport, Transport::Ws | Transport::Wss);
-        Sender { address: hop.peer.ip(), identities, is_browser }
+    pub(crate) fn sender(&self, flow: Flow) -> Sender {
+        let secure = flow.transport.is_secure();
+        let identities = if secure { self.certificates.identities(flow) } else { None };
+        let is_browser = matches!(flow.transport, Transport::Ws | Transport::Wss);
+        Sender { address: flow.peer.ip(), identities, is_browser }
     }
 
     /// The targets with the addresses of ours that they are reached from; without one a target is
     /// passed over.
-    pub(crate) fn reached_from(&self, hop: Hop, targets: Vec<Target>) -> Vec<Target> {
+    pub(crate) fn reached_from(&self, flow: Flow, targets: Vec<Target>) -> Vec<Target> {
         let reached = targets.into_iter().filter_map(|target| {
-            let Hop { transport, peer, .. } = target.hop;
-            let local = self.listeners.address_for(hop.local, transport, peer)?;
-            Some(Target { hop: Hop { transport, local, peer }, ..target })
+            let Flow { transport, peer, .. } = target.flow;
+            let local = self.listeners.address_for(flow.local, transport, peer)?;
+            Some(Target { flow: Flow { transport, local, peer }, ..target })
         });
         reached.collect()
     }

@@ -4,8 +4,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use holdline_model::limit::{Operation, Shortage};
-use holdline_model::{CallId, CdrId, Disposition, HangupBy, Hop, Name};
+use holdline_model::limit::{Operation, LimitReason};
+use holdline_model::{CallId, CdrId, Disposition, HangupBy, Flow, Name};
 
 use holdline_routing::CallOutcome;
 
@@ -43,7 +43,7 @@ pub enum Event {
         /// The class, set of buckets or cap.
         class: Name,
         /// What it is short of.
-        shortage: Shortage,
+        shortage: LimitReason,
         /// The status of the answer.
         status: u16,
     },
@@ -110,7 +110,7 @@ pub enum Event {
         /// Its method; `OTHER` for one that we do not know.
         method: &'static str,
         /// Over what it came, for whoever tells the operator who is refused.
-        hop: Hop,
+        flow: Flow,
     },
     /// A trunk's message could not be read: a call may hang on it.
     Unreadable {

@@ -28,7 +28,7 @@ impl CallEngine {
             let heard_by = targets.iter().map(|target| self.env.routing.trust(&target.trunk));
             let to = heard_by.min().unwrap_or_default();
             // Whoever comes to help has to know who calls.
-            let to = if is_emergency { Trust::Inside } else { to };
+            let to = if is_emergency { Trust::Internal } else { to };
             TrustBoundary { from: self.env.routing.trust(from), to, is_withheld: false }
         })
     }
@@ -36,8 +36,8 @@ impl CallEngine {
     /// Whether a target that a redirection leads to may get the INVITE as it was kept for those before it.
     pub(crate) fn may_hear_invite(&self, record: &CallRecord, target: &Target) -> bool {
         let is_told =
-            |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Outside;
-        self.env.routing.trust(&target.trunk) != Trust::Outside
+            |target: &Target| self.env.routing.trust_in(record, &target.trunk) != Trust::Untrusted;
+        self.env.routing.trust(&target.trunk) != Trust::Untrusted
             || !record.targets.iter().all(is_told)
             || Message::parse(record.invite.clone()).is_ok_and(|invite| !is_withheld(&invite))
     }
@@ -50,7 +50,7 @@ impl CallEngine {
         target: &Target,
         invite: &Message,
     ) -> Option<String> {
-        let is_inside = self.env.routing.trust(&target.trunk) == Trust::Inside;
+        let is_inside = self.env.routing.trust(&target.trunk) == Trust::Internal;
         let aor = self.registrar.local_aor(invite.from().uri)?;
         let is_told = is_inside && from.as_str() == USERS;
         is_told.then(|| format!("P-Asserted-Identity: <sip:{}>", aor.as_str()))
@@ -63,9 +63,9 @@ impl CallEngine {
         side: Side,
         request: ReceivedRequest,
     ) -> Option<ReceivedRequest> {
-        let ReceivedRequest { hop, message } = request;
+        let ReceivedRequest { flow, message } = request;
         let message = self.clean_between(self.calls.get(call)?, side, message)?;
-        Some(ReceivedRequest { hop, message })
+        Some(ReceivedRequest { flow, message })
     }
 
     /// An answer to a request of ours; `suffix`: that of its branch.
@@ -92,7 +92,7 @@ impl CallEngine {
         let trust = |side| {
             record
                 .trunk(side)
-                .map_or(Trust::Outside, |name| self.env.routing.trust_in(record, name))
+                .map_or(Trust::Untrusted, |name| self.env.routing.trust_in(record, name))
         };
         cleaned(message, || {
             let callee = record.answer.as_ref().map(|answer| &answer.callee);

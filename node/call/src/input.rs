@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{CallId, CallRecord, Epoch, Hop, Reply, SlotId, Step};
+use holdline_model::{CallId, CallRecord, Epoch, Flow, Reply, SlotId, Step};
 use holdline_sip::message::{Message, ParseError};
 
 use holdline_routing::TrunksView;
@@ -17,7 +17,7 @@ pub enum Input {
     /// A message arrived.
     Sip {
         /// How it came.
-        hop: Hop,
+        flow: Flow,
         /// The message.
         message: Message,
         /// The slot that the dispatcher found for it.
@@ -26,7 +26,7 @@ pub enum Input {
     /// Bytes arrived that are not a message we can act on.
     Malformed {
         /// How it came.
-        hop: Hop,
+        flow: Flow,
         /// What is wrong with it.
         error: ParseError,
     },

@@ -27,14 +27,14 @@ impl CallEngine {
     /// credentials; were it counted, whoever forges sources would have everybody's calls refused.
     #[must_use]
     pub fn new_call<'a>(&'a self, now: Millis, input: &'a Input) -> Option<NewCall<'a>> {
-        let Input::Sip { hop, message, .. } = input else { return None };
+        let Input::Sip { flow, message, .. } = input else { return None };
         let is_invite = message.is_request() && *message.method() == Method::Invite;
         if !is_invite || message.to().tag.is_some() {
             return None;
         }
-        let tenant = match self.env.source(*hop) {
+        let tenant = match self.env.source(*flow) {
             Some(trunk) => trunk.tenant.clone(),
-            None if self.registrar.was_heard_at(now, hop.peer.ip(), message) => {
+            None if self.registrar.was_heard_at(now, flow.peer.ip(), message) => {
                 self.registrar.tenant_of(message.from().uri).unwrap_or_default()
             }
             None => return None,

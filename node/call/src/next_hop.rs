@@ -1,6 +1,6 @@
 //! The name to which requests within a dialog will go.
 
-use holdline_model::Hop;
+use holdline_model::Flow;
 use holdline_sip::locate::LocateRequest;
 use holdline_sip::message::{Message, Method};
 
@@ -10,7 +10,7 @@ use crate::dialogs;
 /// does so by a name: it is to be found out before the 2xx is handled, with which the dialog is
 /// committed.
 #[must_use]
-pub fn next_hop_name(message: &Message, hop: Hop) -> Option<LocateRequest> {
+pub fn next_hop_name(message: &Message, flow: Flow) -> Option<LocateRequest> {
     let method = if message.is_request() { message.method() } else { message.cseq().method };
     if !matches!(method, Method::Invite | Method::Update) {
         return None;
@@ -24,7 +24,7 @@ pub fn next_hop_name(message: &Message, hop: Hop) -> Option<LocateRequest> {
     if !message.is_request() {
         route_set.reverse();
     }
-    dialogs::asked(&route_set, target, hop.transport)
+    dialogs::asked(&route_set, target, flow.transport)
 }
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn what_makes_a_dialog_says_where_requests_will_go() {
-        let hop = Hop::udp("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
+        let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
         let name = |start: &str, cseq: &str, more: &str| {
             let text = format!(
                 "{start}\r\nVia: SIP/2.0/UDP 192.0.2.7;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
@@ -41,7 +41,7 @@ mod tests {
                  Content-Length: 0\r\n\r\n"
             );
             let message = Message::parse(text.into_bytes().into()).unwrap();
-            next_hop_name(&message, hop).map(|asked| asked.host)
+            next_hop_name(&message, flow).map(|asked| asked.host)
         };
         let contact = "Contact: <sip:b@peer.test>\r\n";
         let routed = format!("{contact}Record-Route: <sip:one.test;lr>, <sip:two.test;lr>\r\n");

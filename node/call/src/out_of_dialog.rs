@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use holdline_model::limit::Operation;
-use holdline_model::{CallToken, Epoch, Millis, Name, SlotId, TokenKind};
+use holdline_model::{CallIdentifier, Epoch, Millis, Name, SlotId, IdentifierKind};
 use holdline_sip::digest::NonceUse;
 use holdline_sip::message::{Message, Method};
 
@@ -105,22 +105,22 @@ impl CallEngine {
         request: &ReceivedRequest,
         slot: SlotId,
     ) {
-        if self.env.source(request.hop).is_none() || self.allows_from(now, slot, operation, request)
+        if self.env.source(request.flow).is_none() || self.allows_from(now, slot, operation, request)
         {
             self.refuse(request, Refuse::NotAllowed, Refusal::Method);
         }
     }
 
     fn options(&mut self, now: Millis, request: &ReceivedRequest, slot: SlotId) {
-        if self.env.source(request.hop).is_none() {
+        if self.env.source(request.flow).is_none() {
             self.refuse(request, Refuse::Forbidden, Refusal::UnknownSource);
             return;
         }
         if !self.allows_from(now, slot, Operation::Options, request) {
             return;
         }
-        let bytes = messages::options(&request.message, request.hop);
-        let to = messages::reply_hop(&request.message, request.hop);
+        let bytes = messages::options(&request.message, request.flow);
+        let to = messages::reply_flow(&request.message, request.flow);
         self.ctx(Millis::default()).respond(to, "OPTIONS", 200, bytes);
     }
 
@@ -129,7 +129,7 @@ impl CallEngine {
         if let Some(id) = self.calls.find(&request.message) {
             if self.transaction_of(&request).is_some() {
                 self.with_call(now, id, |call, ctx| {
-                    call.invite_again(ctx, request.hop);
+                    call.invite_again(ctx, request.flow);
                     CallFate::Keep
                 });
             } else if self.is_begun_anew(id, &request) {
@@ -203,7 +203,7 @@ impl CallEngine {
             return Identified::Answered;
         };
         let routing = Arc::clone(&self.env.routing);
-        if let Some(trunk) = routing.source(&self.env.sender(request.hop), &*self.env.names) {
+        if let Some(trunk) = routing.source(&self.env.sender(request.flow), &*self.env.names) {
             let Some(secret) = &trunk.policy.proof.by_digest else {
                 let (tenant, trunk) = (trunk.tenant.clone(), trunk.name.clone());
                 return Identified::Caller(Caller { tenant, trunk });
@@ -344,8 +344,8 @@ impl From<Option<Caller>> for Identified {
 /// Whether an INVITE is one of ours that comes back for the same number: it would go round until its hops are used up
 /// (RFC 3261 section 16.3, RFC 5393). For another number it is a new call (a spiral).
 fn is_loop(invite: &Message) -> bool {
-    let token = CallToken::from_tag(invite.call_id().as_bytes());
-    let is_ours = token.is_some_and(|token| token.kind == TokenKind::CalleeCallId);
+    let token = CallIdentifier::from_tag(invite.call_id().as_bytes());
+    let is_ours = token.is_some_and(|token| token.kind == IdentifierKind::CalleeCallId);
     let dialled = invite.request_uri().map(Routing::number);
     // Our To is what was dialled.
     is_ours && dialled == Some(Routing::number(invite.to().uri))

@@ -1,7 +1,7 @@
 //! What an engine asks for.
 
 use bytes::Bytes;
-use holdline_model::{CallCommand, Hop, Register};
+use holdline_model::{CallCommand, Flow, Register};
 
 use crate::Event;
 
@@ -11,7 +11,7 @@ pub enum Output {
     /// A message to send.
     Send {
         /// How it goes. If that is a connection and it is gone, the message says where else it goes.
-        hop: Hop,
+        flow: Flow,
         /// The message.
         bytes: Bytes,
     },

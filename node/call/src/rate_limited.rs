@@ -68,7 +68,7 @@ impl CallEngine {
             pop: &self.env.options.pop,
             tenant,
             trunk,
-            source: request.hop.peer.ip(),
+            source: request.flow.peer.ip(),
             caller: &caller,
             called: &called,
         };
@@ -78,7 +78,7 @@ impl CallEngine {
             Allowed::Wait(throttled) => {
                 let until = self.held.patience.unwrap_or(now.plus_ms(HOLD_MS));
                 if now < until && self.held.all.len() < MAX_HELD {
-                    let request = ReceivedRequest { hop: request.hop, message: message.clone() };
+                    let request = ReceivedRequest { flow: request.flow, message: message.clone() };
                     self.held.all.push(HeldRequest { until, slot, request });
                     self.held.look_at.get_or_insert(now.plus_ms(LOOK_EVERY_MS));
                     return false;
@@ -100,7 +100,7 @@ impl CallEngine {
         operation: Operation,
         request: &ReceivedRequest,
     ) -> bool {
-        let trunk = self.env.source(request.hop);
+        let trunk = self.env.source(request.flow);
         let (tenant, trunk) =
             trunk.map(|trunk| (trunk.tenant.clone(), trunk.name.clone())).unwrap_or_default();
         self.allows(now, slot, operation, (&tenant, &trunk), request)

@@ -8,7 +8,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{Hop, Millis, Name};
+use holdline_model::{Flow, Millis, Name};
 
 use crate::CallEngine;
 use crate::registrar::{LocatedUri, USERS};
@@ -67,15 +67,15 @@ impl<'a> PeerReach<'a> {
         Self { party: party.as_str(), places }
     }
 
-    /// Whether requests within a dialog, whose messages come over `hop`, may go to `next`.
-    pub(crate) fn allows(&self, next: SocketAddr, hop: Hop) -> bool {
-        let is_same_host = next.ip().to_canonical() == hop.peer.ip().to_canonical();
+    /// Whether requests within a dialog, whose messages come over `flow`, may go to `next`.
+    pub(crate) fn allows(&self, next: SocketAddr, flow: Flow) -> bool {
+        let is_same_host = next.ip().to_canonical() == flow.peer.ip().to_canonical();
         if self.party == USERS {
             let is_a_trunk = self.places.is_some_and(|places| places.is_a_trunk(next.ip()));
-            return is_same_host && next != hop.local && (next == hop.peer || !is_a_trunk);
+            return is_same_host && next != flow.local && (next == flow.peer || !is_a_trunk);
         }
         let is_reached = |places: TrunkPlaces<'_>| places.is_reached(self.party, next.ip());
-        if is_same_host || next == hop.local || self.places.is_some_and(is_reached) {
+        if is_same_host || next == flow.local || self.places.is_some_and(is_reached) {
             return true;
         }
         let is_anothers = |places: TrunkPlaces<'_>| places.is_anothers(self.party, next.ip());
@@ -84,7 +84,7 @@ impl<'a> PeerReach<'a> {
 
     /// Whether a message that moves its sender's end of a dialog from `before` to `now` comes from another
     /// trunk's host: over UDP anybody can say so.
-    pub(crate) fn is_stolen(&self, before: Hop, now: Hop) -> bool {
+    pub(crate) fn is_stolen(&self, before: Flow, now: Flow) -> bool {
         let ip = now.peer.ip();
         let is_anothers = |places: TrunkPlaces<'_>| places.is_anothers(self.party, ip);
         ip != before.peer.ip() && self.places.is_some_and(is_anothers)
@@ -152,8 +152,8 @@ mod tests {
         let routing = routing();
         let places = Some(TrunkPlaces { routing: &routing, names: &NoNames });
         let allows = |party: &str, from: &str, next: &str, places| {
-            let hop = Hop::udp("192.0.2.1:5060".parse().unwrap(), from.parse().unwrap());
-            PeerReach { party, places }.allows(next.parse().unwrap(), hop)
+            let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), from.parse().unwrap());
+            PeerReach { party, places }.allows(next.parse().unwrap(), flow)
         };
         for (party, from, next, is_allowed) in [
             (USERS, "192.0.2.7:999", "192.0.2.7:5060", true),

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use holdline_model::hash::mix;
 use holdline_model::{
-    Admission, CallId, CallRecord, HangupBy, Hop, Millis, Name, Phase, Target, Transport,
+    Admission, CallId, CallRecord, HangupBy, Flow, Millis, Name, Phase, Target, Transport,
     limits,
 };
 use holdline_sip::message::{Address, Builder, HeaderName, Message, Method, Uri};
@@ -134,7 +134,7 @@ impl CallEngine {
             }
             if is_same {
                 found.retain(|target| {
-                    let is_it = |other: &Target| other.hop == target.hop && other.uri == target.uri;
+                    let is_it = |other: &Target| other.flow == target.flow && other.uri == target.uri;
                     self.may_hear_invite(record, target)
                         && !record.targets.iter().chain(&targets).any(is_it)
                 });
@@ -157,7 +157,7 @@ impl CallEngine {
     /// A further target of a call, with the header fields that an admission gives its own.
     fn further(&mut self, rewriter: Rewriter<'_>, mut target: Target) -> Option<Target> {
         let Rewriter { record, invite, .. } = rewriter;
-        target.together = false;
+        target.parallel = false;
         target.fields.extend(session_timer::fields(&self.env.options, invite));
         target.fields.extend(self.asserted(&record.admission.trunk, &target, invite));
         rewriter.target(target, &mut self.steps)
@@ -167,10 +167,10 @@ impl CallEngine {
     /// routes may have shortened.
     fn is_same_number(&self, uri: &str, record: &CallRecord, from: &Target) -> bool {
         let [new, dialled, asked] = [uri, &record.admission.to, &from.uri].map(Routing::number);
-        let Admission { hop, trunk, to, .. } = &record.admission;
+        let Admission { flow, trunk, to, .. } = &record.admission;
         let user = |uri: &str| self.registrar.local_aor(uri);
         let names_user = !is_number(uri) && user(uri) != user(to);
-        let is_at_trunk = || self.trunk_of(*hop, uri, trunk).is_some();
+        let is_at_trunk = || self.trunk_of(*flow, uri, trunk).is_some();
         (new == dialled || (new == asked && is_at_trunk())) && !names_user
     }
 
@@ -206,29 +206,29 @@ impl CallEngine {
         if numbers.screened.refusal.is_some() {
             return Vec::new();
         }
-        let hop = record.admission.hop;
+        let flow = record.admission.flow;
         let from = &record.admission.trunk;
         let ask = TrunkRequest {
             uri,
             call_id: &record.admission.call_id,
-            source: hop.peer.ip(),
-            local: hop.local,
+            source: flow.peer.ip(),
+            local: flow.local,
             from: self.env.routing.trunk(from),
             is_emergency: numbers.screened.is_emergency,
             origin: caller.origin(now, &self.env.options.pop, &numbers.caller),
         };
-        let named = self.trunk_of(hop, uri, from);
+        let named = self.trunk_of(flow, uri, from);
         if let Some(target) = named.clone().filter(|_| is_same) {
             let ask = TrunkRequest { uri: &record.admission.to, ..ask };
             let target = self.env.routing.redirected_to(target, &ask);
-            return self.env.reached_from(hop, target.into_iter().collect());
+            return self.env.reached_from(flow, target.into_iter().collect());
         }
         match self.locate(now, uri) {
             LocatedUri::Targets(targets) if self.reaches_user(from, uri) => return targets,
             LocatedUri::Targets(_) => return Vec::new(),
             LocatedUri::Unknown if is_number(uri) => {}
             LocatedUri::Foreign if named.is_some() => {}
-            LocatedUri::Foreign if is_ours(hop, uri) || is_ours(record.seen(hop), uri) => {}
+            LocatedUri::Foreign if is_ours(flow, uri) || is_ours(record.as_advertised(flow), uri) => {}
             LocatedUri::Foreign
             | LocatedUri::Unknown
             | LocatedUri::Absent
@@ -241,7 +241,7 @@ impl CallEngine {
                 // The one that the contact names comes first, if the routes lead there at all.
                 let named = named.map(|target| target.trunk);
                 targets.sort_by_key(|target| named.as_ref() != Some(&target.trunk));
-                self.env.reached_from(hop, targets)
+                self.env.reached_from(flow, targets)
             }
             TrunkChoice::NoRoute
             | TrunkChoice::Refused(_)
@@ -257,7 +257,7 @@ impl CallEngine {
         let epoch = self.slots.get(&ended.slot).copied();
         let call = self.calls.get(ended).filter(|_| !self.calls.contains(id));
         let Some((call, epoch)) = call.zip(epoch) else { return };
-        let (record, hop) = (call.record().clone(), call.caller_hop());
+        let (record, flow) = (call.record().clone(), call.caller_flow());
         let Some((invite, redirection)) = of_tombstone(&record) else {
             self.dropped(DropReason::BadRecord);
             return;
@@ -284,7 +284,7 @@ impl CallEngine {
         let caller = Caller { tenant: admission.tenant.clone(), trunk: admission.trunk.clone() };
         let caller = self.caller_now(&caller.trunk, &caller.tenant).unwrap_or(caller);
         let numbers = self.screen(now, &caller, &message, &uri, Some(Rules::NONE));
-        let request = ReceivedRequest { hop, message };
+        let request = ReceivedRequest { flow, message };
         let otherwise = otherwise.map(|rest| rest.bytes().clone());
         let places = CallPlaces { reached: None, targets, otherwise, numbers };
         if let Some(call) = self.admission(now, (id, epoch), request, caller, places) {
@@ -293,7 +293,7 @@ impl CallEngine {
     }
 
     /// The trunk whose address a URI names, if calls that come from `from` reach it.
-    fn trunk_of(&self, hop: Hop, uri: &str, from: &Name) -> Option<Target> {
+    fn trunk_of(&self, flow: Flow, uri: &str, from: &Name) -> Option<Target> {
         let parsed = Uri::parse(uri).ok().filter(Uri::is_sip)?;
         let transport = match parsed.param("transport") {
             Some(name) => Transport::parse(name)?,
@@ -308,8 +308,8 @@ impl CallEngine {
         if self.selector.is_disabled(&trunk.name) || !is_reached {
             return None;
         }
-        let hop = Hop { transport, local: hop.local, peer: address };
-        Some(Target::new(trunk.name.clone(), hop, as_request_uri(uri).to_owned()))
+        let flow = Flow { transport, local: flow.local, peer: address };
+        Some(Target::new(trunk.name.clone(), flow, as_request_uri(uri).to_owned()))
     }
 }
 
@@ -341,10 +341,10 @@ fn invite_to(uri: &str, invite: &Message) -> Option<Message> {
 }
 
 /// A number that is to be routed: in a `tel:` URI, or at our own address.
-fn is_ours(hop: Hop, uri: &str) -> bool {
+fn is_ours(flow: Flow, uri: &str) -> bool {
     let Ok(parsed) = Uri::parse(uri) else { return false };
-    let port = parsed.port.unwrap_or(hop.transport.default_port());
-    let is_here = parsed.host_ip() == Some(hop.local.ip()) && port == hop.local.port();
+    let port = parsed.port.unwrap_or(flow.transport.default_port());
+    let is_here = parsed.host_ip() == Some(flow.local.ip()) && port == flow.local.port();
     parsed.scheme.eq_ignore_ascii_case("tel") || (parsed.is_sip() && is_here)
 }
 

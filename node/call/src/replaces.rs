@@ -11,7 +11,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::{CallId, CallRecord, CallToken, Dialog, Phase, Side, TokenKind};
+use holdline_model::{CallId, CallRecord, CallIdentifier, Dialog, Phase, Side, IdentifierKind};
 use holdline_sip::digest::fingerprint;
 use holdline_sip::message::{Address, Uri};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
@@ -62,12 +62,12 @@ impl<'a> DialogName<'a> {
     /// of a name that was handed over.
     pub(crate) fn call(&self) -> Option<(CallId, Side)> {
         let of = |text: &str| {
-            let token = CallToken::from_tag(text.as_bytes())?;
+            let token = CallIdentifier::from_tag(text.as_bytes())?;
             match token.kind {
-                TokenKind::CallerTag => Some((token.call, Side::Caller)),
-                TokenKind::CalleeTag => Some((token.call, Side::Callee)),
-                TokenKind::HandedOver(side) => Some((token.call, side)),
-                TokenKind::CalleeCallId | TokenKind::Branch | TokenKind::Stateless => None,
+                IdentifierKind::CallerTag => Some((token.call, Side::Caller)),
+                IdentifierKind::CalleeTag => Some((token.call, Side::Callee)),
+                IdentifierKind::HandedOver(side) => Some((token.call, side)),
+                IdentifierKind::CalleeCallId | IdentifierKind::Branch | IdentifierKind::Stateless => None,
             }
         };
         if self.is_handed_over() {
@@ -78,8 +78,8 @@ impl<'a> DialogName<'a> {
 
     /// Whether the name was made here, of one that somebody with this dialog gave in a REFER.
     pub(crate) fn is_handed_over(&self) -> bool {
-        let token = CallToken::from_tag(self.call_id.as_bytes());
-        token.is_some_and(|token| matches!(token.kind, TokenKind::HandedOver(_)))
+        let token = CallIdentifier::from_tag(self.call_id.as_bytes());
+        token.is_some_and(|token| matches!(token.kind, IdentifierKind::HandedOver(_)))
     }
 
     /// The name to hand over; `None` if it is no dialog of ours.
@@ -87,11 +87,11 @@ impl<'a> DialogName<'a> {
     /// It gives none of the dialog's identifiers away, and can be made only by whoever knows all three.
     fn handed_over(&self) -> Option<String> {
         let (call, side) = self.call().filter(|_| !self.is_handed_over())?;
-        let is_ours = CallToken::from_tag(self.to_tag.as_bytes()).is_some();
+        let is_ours = CallIdentifier::from_tag(self.to_tag.as_bytes()).is_some();
         let (ours, theirs) =
             if is_ours { (self.to_tag, self.from_tag) } else { (self.from_tag, self.to_tag) };
         let (call_id, [to_tag, from_tag]) =
-            (CallToken::handed_over(call, side), proof_of(self.call_id, ours, theirs));
+            (CallIdentifier::handed_over(call, side), proof_of(self.call_id, ours, theirs));
         let early = if self.is_early_only { ";early-only" } else { "" };
         Some(format!("{call_id};to-tag={to_tag};from-tag={from_tag}{early}"))
     }

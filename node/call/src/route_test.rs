@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdline_model::{CallRecord, Cause, Epoch, Hop, Millis, Name, SlotId, Target};
+use holdline_model::{CallRecord, Cause, Epoch, Flow, Millis, Name, SlotId, Target};
 use holdline_routing::{Steps, TrunksView};
 use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
@@ -56,18 +56,18 @@ pub struct RouteExplanation {
 struct Uncounted(Arc<dyn Emergency>);
 
 impl CallEngine {
-    /// Decides as for a call that came over `hop` and has proved whose it is. This uses the engine up: make one for it.
+    /// Decides as for a call that came over `flow` and has proved whose it is. This uses the engine up: make one for it.
     #[must_use]
     pub fn test_route(
         mut self,
         now: Millis,
-        hop: Hop,
+        flow: Flow,
         view: &TrunksView,
         call: &TestedCall,
     ) -> RouteExplanation {
         let mut found =
             RouteExplanation { version: self.env.routing.version(), ..RouteExplanation::default() };
-        let Some(message) = call.invite(hop) else {
+        let Some(message) = call.invite(flow) else {
             found.refusal = Some(Cause { status: 400, text: "the INVITE cannot be parsed".into() });
             return found;
         };
@@ -88,7 +88,7 @@ impl CallEngine {
             });
         }
         let (slot, request, caller) =
-            (SlotId(0), ReceivedRequest { hop, message }, Caller { tenant, trunk });
+            (SlotId(0), ReceivedRequest { flow, message }, Caller { tenant, trunk });
         self.slots.insert(slot, Epoch(1));
         let named = NamedDialogs::default();
         self.place(call.at.unwrap_or(now), IdentifiedCall { request, slot, caller, named }, true);
@@ -138,16 +138,16 @@ impl TestedCall {
     /// At the end of a URI this stands for the address of ours that the call comes to.
     pub const HERE: &str = "@here.invalid";
 
-    fn invite(&self, hop: Hop) -> Option<Message> {
+    fn invite(&self, flow: Flow) -> Option<Message> {
         let [from, to] =
-            [&self.from, &self.to].map(|uri| uri.replace(Self::HERE, &format!("@{}", hop.local)));
+            [&self.from, &self.to].map(|uri| uri.replace(Self::HERE, &format!("@{}", flow.local)));
         let builder = Builder::request(&Method::Invite, &to)
-            .header(HeaderName::Via, format!("SIP/2.0/UDP {};branch=z9hG4bKtest", hop.peer))
+            .header(HeaderName::Via, format!("SIP/2.0/UDP {};branch=z9hG4bKtest", flow.peer))
             .header(HeaderName::From, format!("<{from}>;tag=test"))
             .header(HeaderName::To, format!("<{to}>"))
             .header(HeaderName::CallId, "route-test")
             .header(HeaderName::CSeq, "1 INVITE")
-            .header(HeaderName::Contact, format!("<sip:{}>", hop.peer));
+            .header(HeaderName::Contact, format!("<sip:{}>", flow.peer));
         let builder =
             self.headers.iter().fold(builder, |all, (name, value)| all.header_named(name, value));
         Message::parse(builder.finish()).ok()
@@ -169,7 +169,7 @@ fn headers(record: &CallRecord, attempt: u16) -> Option<Vec<String>> {
     use HeaderName as H;
     let received = Message::parse(record.invite.clone()).ok()?;
     let ours = Message::parse(messages::invite(record, &received, attempt)?).ok()?;
-    let tag = format!(";tag={}", record.tokens().callee_tag());
+    let tag = format!(";tag={}", record.identifiers().callee_tag());
     let fields = ours
         .headers()
         .filter(|it| !matches!(it.name, H::Via | H::CallId | H::CSeq | H::ContentLength));

@@ -49,7 +49,7 @@ impl CallEngine {
         admit.terms = Some(Arc::new(CallTerms {
             decision: decision(routing, route, admit, invite, screened),
             max_duration: longest.into_iter().chain(self.env.options.max_call_duration).min(),
-            refusal,
+            rejection: refusal,
             trunks: trunks(routing, admit),
         }));
     }
@@ -57,7 +57,7 @@ impl CallEngine {
 
 /// Why a call was admitted without targets.
 pub(crate) fn refusal(record: &CallRecord) -> (Cause, Refusal) {
-    match record.terms().and_then(|terms| terms.refusal.clone()) {
+    match record.terms().and_then(|terms| terms.rejection.clone()) {
         Some(cause) if cause.status == 513 => (cause, Refusal::TooLong),
         Some(cause) => (cause, Refusal::Barred),
         None => (EndReason::NoRoute.cause(404), Refusal::NoRoute),

@@ -8,7 +8,7 @@ use std::mem::replace;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{Hop, Millis, SlotId, Target};
+use holdline_model::{Flow, Millis, SlotId, Target};
 use holdline_routing::Routing;
 use holdline_sip::message::Message;
 
@@ -22,7 +22,7 @@ use crate::{CallEngine, DropReason, USERS};
 #[derive(Clone, Debug)]
 pub struct TestInvite {
     /// From the user agent to an address of ours.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The INVITE.
     pub message: Message,
     /// The slot of its Call-ID at that address.
@@ -47,8 +47,8 @@ impl CallEngine {
             self.dropped(DropReason::Suspended);
             return;
         }
-        let TestInvite { hop, message, slot, routing, is_loopback } = invite;
-        let back = || Target::new(USERS.into(), hop, format!("sip:loopback@{}", hop.peer));
+        let TestInvite { flow, message, slot, routing, is_loopback } = invite;
+        let back = || Target::new(USERS.into(), flow, format!("sip:loopback@{}", flow.peer));
         let named = NamedDialogs { target: is_loopback.then(back), ..NamedDialogs::default() };
         let caller = Caller { tenant: TestInvite::TENANT.into(), trunk: USERS.into() };
         let routing = routing.with_max_duration(caller.tenant.clone(), TestInvite::LONGEST);
@@ -56,7 +56,7 @@ impl CallEngine {
             replace(&mut self.env.routing, Arc::new(routing)),
             replace(&mut self.env.options.answer_timeout, TestInvite::LONGEST),
         );
-        let request = ReceivedRequest { hop, message };
+        let request = ReceivedRequest { flow, message };
         self.place(now, IdentifiedCall { request, slot, caller, named }, true);
         (self.env.routing, self.env.options.answer_timeout) = in_force;
     }

@@ -128,7 +128,7 @@ fn replaced(
         Side::Callee => &record.admission.to,
     };
     let routes = dialog.route_set.clone();
-    let target = Target::new(trunk, dialog.hop, dialog.remote_target.clone());
+    let target = Target::new(trunk, dialog.flow, dialog.remote_target.clone());
     let target = Target { routes, fields, ..target };
     Some((target, number.clone()))
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use holdline_model::{
-    Admit, CallId, CallRecord, Epoch, Hop, Millis, Step, Target, Transport, limits,
+    Admit, CallId, CallRecord, Epoch, Flow, Millis, Step, Target, Transport, limits,
 };
 use holdline_sip::message::Message;
 
@@ -56,22 +56,22 @@ impl<'a> LargeRequests<'a> {
 
     /// The same hop over TCP for a request of so many bytes, if it is too large for this one, which is over
     /// UDP, and TCP may be there at both ends.
-    pub(crate) fn instead(&self, now: Millis, hop: Hop, length: usize) -> Option<Hop> {
+    pub(crate) fn instead(&self, now: Millis, flow: Flow, length: usize) -> Option<Flow> {
         let is_too_large = self.is_on && length > MAX_DATAGRAM_BYTES;
-        self.over_tcp(now, hop).filter(|_| is_too_large)
+        self.over_tcp(now, flow).filter(|_| is_too_large)
     }
 
-    fn over_tcp(&self, now: Millis, hop: Hop) -> Option<Hop> {
-        if self.without_tcp.has(now, hop.peer) { None } else { self.known_over_tcp(hop) }
+    fn over_tcp(&self, now: Millis, flow: Flow) -> Option<Flow> {
+        if self.without_tcp.has(now, flow.peer) { None } else { self.known_over_tcp(flow) }
     }
 
     /// The same hop over TCP, by which the peer was reached before, if this one is over UDP.
-    pub(crate) fn known_over_tcp(&self, hop: Hop) -> Option<Hop> {
-        if hop.transport != Transport::Udp {
+    pub(crate) fn known_over_tcp(&self, flow: Flow) -> Option<Flow> {
+        if flow.transport != Transport::Udp {
             return None;
         }
-        let local = self.listeners.known_address_for(hop.local, Transport::Tcp, hop.peer)?;
-        Some(Hop { transport: Transport::Tcp, local, ..hop })
+        let local = self.listeners.known_address_for(flow.local, Transport::Tcp, flow.peer)?;
+        Some(Flow { transport: Transport::Tcp, local, ..flow })
     }
 }
 
@@ -97,9 +97,9 @@ impl CallEngine {
                 let ours = messages::invite(&record, invite, index);
                 is_alone && ours.is_some_and(|ours| ours.len() > MAX_DATAGRAM_BYTES)
             };
-            if let Some(hop) = self.env.large().over_tcp(now, target.hop).filter(|_| is_too_large())
+            if let Some(flow) = self.env.large().over_tcp(now, target.flow).filter(|_| is_too_large())
             {
-                targets.push(Target { hop, ..target.clone() });
+                targets.push(Target { flow, ..target.clone() });
             }
             targets.push(target);
         }

@@ -24,7 +24,7 @@ pub use listeners::Listeners;
 pub use names::{Names, NoNames};
 pub use ours::{OurContact, OurVia};
 pub use routing::{
-    AliveCheck, Cidr, Destination, GroupMember, HashOver, InboundCall, InvalidCidr, PeerSecret,
+    DialogKeepalive, Cidr, Destination, GroupMember, HashOver, InboundCall, InvalidCidr, PeerSecret,
     Policy, RedirectPolicy, Route, Routing, RoutingError, ScreenedCall, Selector, Trunk,
     TrunkAddress, TrunkChoice, TrunkCredentials, TrunkDeck, TrunkGroup, TrunkPolicy, TrunkAuth,
     TrunkProxy, TrunkRequest, TrunkSecret, Trust, WhenDown, is_number, plain, with_number,

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 
 /// Our Via value for a flow and a branch.
 #[derive(Clone, Copy, Debug)]
-pub struct OurVia<'a>(pub Hop, pub &'a str);
+pub struct OurVia<'a>(pub Flow, pub &'a str);
 
 impl fmt::Display for OurVia<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -18,14 +18,14 @@ impl fmt::Display for OurVia<'_> {
 #[derive(Clone, Copy, Debug)]
 pub struct OurContact {
     /// The flow, with our advertised address as its local address.
-    pub hop: Hop,
+    pub flow: Flow,
     /// Whether the dialog was created with a `sips:` URI.
     pub secure: bool,
 }
 
 impl fmt::Display for OurContact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Hop { transport, local, .. } = self.hop;
+        let Flow { transport, local, .. } = self.flow;
         match (transport, self.secure && transport.is_secure()) {
             (Transport::Udp, _) => write!(f, "<sip:{local}>"),
             (Transport::Tls, true) => write!(f, "<sips:{local}>"),

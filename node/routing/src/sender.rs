@@ -4,13 +4,13 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdline_model::Hop;
+use holdline_model::Flow;
 
 /// The certificates that peers have presented on this node's connections.
 pub trait Certificates: fmt::Debug + Send + Sync {
     /// Returns the lower-case SIP identities (RFC 5922 section 7.1) in the peer's verified
     /// certificate, or `None` if it presented none.
-    fn identities(&self, hop: Hop) -> Option<Arc<[String]>>;
+    fn identities(&self, flow: Flow) -> Option<Arc<[String]>>;
 }
 
 /// Reports no certificate for any connection.
@@ -18,7 +18,7 @@ pub trait Certificates: fmt::Debug + Send + Sync {
 pub struct NoCertificates;
 
 impl Certificates for NoCertificates {
-    fn identities(&self, _hop: Hop) -> Option<Arc<[String]>> {
+    fn identities(&self, _flow: Flow) -> Option<Arc<[String]>> {
         None
     }
 }

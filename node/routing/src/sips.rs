@@ -14,7 +14,7 @@ pub fn is_sips(uri: &str) -> bool {
 #[must_use]
 pub fn secured(dialled: &str, mut targets: Vec<Target>) -> Vec<Target> {
     if is_sips(dialled) {
-        targets.retain(|target| target.hop.transport.is_secure());
+        targets.retain(|target| target.flow.transport.is_secure());
     }
     targets
 }

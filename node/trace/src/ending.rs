@@ -59,7 +59,7 @@ impl CallEnding {
             (Answered, ..) if end.ack_timed_out => "ack_timeout",
             (Answered, ..) => "session_lost",
             (_, HangupBy::Caller, _) => "canceled",
-            (Routing, ..) if record.terms().is_some_and(|it| it.refusal.is_some()) => "barred",
+            (Routing, ..) if record.terms().is_some_and(|it| it.rejection.is_some()) => "barred",
             (Routing, ..) => "no_route",
             (_, HangupBy::Timer, _) if record.cancel.is_some() => "no_answer",
             (_, HangupBy::Timer, _) => "no_response",

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use holdline_model::{Hop, Millis, Name, NodeId, Side, TransferReason};
+use holdline_model::{Flow, Millis, Name, NodeId, Side, TransferReason};
 use serde::{Deserialize, Serialize};
 
 use crate::{CallEnding, TraceId};
@@ -69,7 +69,7 @@ pub struct CapturedMessage {
     /// True if this node sent the message, false if it received it.
     pub is_sent: bool,
     /// The flow on which the message traveled.
-    pub hop: Hop,
+    pub flow: Flow,
     pub bytes: Bytes,
 }
 
@@ -109,7 +109,7 @@ impl CapturedMessage {
     /// Returns the source and destination addresses.
     #[must_use]
     pub const fn ends(&self) -> (SocketAddr, SocketAddr) {
-        let Hop { local, peer, .. } = self.hop;
+        let Flow { local, peer, .. } = self.flow;
         if self.is_sent { (local, peer) } else { (peer, local) }
     }
 }

@@ -45,7 +45,7 @@ impl HepEncoder {
         };
         // Some collectors rely on the chunk order of the original capture agents.
         chunk(FAMILY, &[if from.is_ipv4() && to.is_ipv4() { 2 } else { 10 }]);
-        chunk(PROTOCOL, &[if message.hop.transport.is_reliable() { 6 } else { 17 }]);
+        chunk(PROTOCOL, &[if message.flow.transport.is_reliable() { 6 } else { 17 }]);
         chunk(SOURCE_PORT, &from.port().to_be_bytes());
         chunk(DESTINATION_PORT, &to.port().to_be_bytes());
         chunk(SECONDS, &((self.last_us / 1_000_000) as u32).to_be_bytes());

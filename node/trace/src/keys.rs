@@ -4,7 +4,7 @@ use std::fmt;
 use std::hash::Hasher as _;
 use std::net::IpAddr;
 
-use holdline_model::{CallId, CallToken, Hop, SlotId, TokenKind};
+use holdline_model::{CallId, CallIdentifier, Flow, SlotId, IdentifierKind};
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
@@ -54,11 +54,11 @@ pub(crate) enum IndexTerm<'a> {
 impl TraceKeys {
     /// Returns the trace and status code of a response if it is a stateless rejection of an INVITE.
     #[must_use]
-    pub fn rejected_invite(&self, hop: Hop, response: &[u8]) -> Option<(TraceId, u16)> {
+    pub fn rejected_invite(&self, flow: Flow, response: &[u8]) -> Option<(TraceId, u16)> {
         let head = MessageHead::read(response);
-        let is_stateless = CallToken::from_tag(head.to_tag)?.kind == TokenKind::Stateless;
+        let is_stateless = CallIdentifier::from_tag(head.to_tag)?.kind == IdentifierKind::Stateless;
         let status = head.status().filter(|_| is_stateless && head.method == b"INVITE")?;
-        Some((self.trace(head.call_id, head.from_tag, hop.peer.ip()), status))
+        Some((self.trace(head.call_id, head.from_tag, flow.peer.ip()), status))
     }
 
     pub(crate) fn trace(&self, call_id: &[u8], from_tag: &[u8], source: IpAddr) -> TraceId {

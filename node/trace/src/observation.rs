@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, CallTerms, Hop, Millis, Name, RouteDecision, SlotId, Target,
+    Admit, CallId, CallRecord, CallTerms, Flow, Millis, Name, RouteDecision, SlotId, Target,
 };
 
 use crate::{CallEnding, Handover, TraceEvent, TraceId};
@@ -15,9 +15,9 @@ use crate::{CallEnding, Handover, TraceEvent, TraceId};
 #[derive(Debug)]
 pub enum Observation {
     /// A SIP message was received.
-    Received(Hop, Bytes),
+    Received(Flow, Bytes),
     /// A SIP message was sent.
-    Sent(Hop, Bytes),
+    Sent(Flow, Bytes),
     /// The last message was ignored for this reason.
     Ignored(&'static str),
     /// An INVITE was rejected statelessly. Includes the trunk and tenant of its source, if known.
@@ -40,7 +40,7 @@ pub struct AdmittedCall {
     pub(crate) trunk: Name,
     pub(crate) call_id: Name,
     pub(crate) from_tag: String,
-    pub(crate) hop: Hop,
+    pub(crate) flow: Flow,
     pub(crate) demand: Demand,
     pub(crate) decision: RouteDecision,
     pub(crate) targets: Vec<(Name, SocketAddr)>,
@@ -80,7 +80,7 @@ impl AdmittedCall {
             trunk: admit.trunk.clone(),
             call_id: admit.call_id.as_str().into(),
             from_tag: admit.from_tag.clone(),
-            hop: admit.hop,
+            flow: admit.flow,
             demand: admit.demand.clone(),
             decision: decision(admit.terms.as_deref()),
             targets: target_addresses(&admit.targets),
@@ -97,7 +97,7 @@ impl From<&CallRecord> for RecoveredCall {
             trunk: admission.trunk.clone(),
             call_id: admission.call_id.as_str().into(),
             from_tag: admission.from_tag.clone(),
-            hop: admission.hop,
+            flow: admission.flow,
             demand: admission.demand.clone(),
             decision: decision(record.terms()),
             targets: target_addresses(&record.targets),
@@ -121,5 +121,5 @@ fn decision(terms: Option<&CallTerms>) -> RouteDecision {
 }
 
 fn target_addresses(targets: &[Target]) -> Vec<(Name, SocketAddr)> {
-    targets.iter().map(|target| (target.trunk.clone(), target.hop.peer)).collect()
+    targets.iter().map(|target| (target.trunk.clone(), target.flow.peer)).collect()
 }

@@ -32,7 +32,7 @@ impl Ladder {
                 continue;
             };
             let [from, to] = [row.from, to].map(|it| &self.participants[it].name);
-            notes.push(comment(format!("{from} to {to} over {}", message.hop.transport)));
+            notes.push(comment(format!("{from} to {to} over {}", message.flow.transport)));
             let data = datagram(message);
             packets.push(EnhancedPacketBlock {
                 interface_id: 0,

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use holdline_model::limit::Demand;
 use holdline_model::{
-    Admit, CallId, CallRecord, CallToken, CallTokens, Epoch, Hop, Millis, NodeId, SlotId, Step,
+    Admit, CallId, CallRecord, CallIdentifier, CallIdentifiers, Epoch, Flow, Millis, NodeId, SlotId, Step,
     Target, TransferReason,
 };
 
@@ -21,8 +21,8 @@ struct TracingNode {
     _directory: tempfile::TempDir,
 }
 
-fn hop(host: u8) -> Hop {
-    Hop::udp(SocketAddr::from(([192, 0, 2, 1], 5060)), SocketAddr::from(([192, 0, 2, host], 5060)))
+fn flow(host: u8) -> Flow {
+    Flow::udp(SocketAddr::from(([192, 0, 2, 1], 5060)), SocketAddr::from(([192, 0, 2, host], 5060)))
 }
 
 const fn id(nonce: u64) -> CallId {
@@ -44,9 +44,9 @@ fn admit(n: u64) -> Admit {
         call_id: format!("call-{n}"),
         from_tag: "f".into(),
         invite: message(&format!("INVITE sip:+49{n}@h SIP/2.0"), n, ""),
-        targets: vec![Target::new(format!("carrier-{}", n % 4).into(), hop(8), String::new())],
+        targets: vec![Target::new(format!("carrier-{}", n % 4).into(), flow(8), String::new())],
         demand: Demand { caller: "alice".into(), called: format!("+49{n}"), ..Demand::default() },
-        ..Admit::blank(hop(7))
+        ..Admit::blank(flow(7))
     }
 }
 
@@ -76,28 +76,28 @@ impl TracingNode {
 
     fn begin(&mut self, n: u64) {
         let admitted = Box::new(AdmittedCall::new(id(n), &admit(n)));
-        self.round([Observation::Received(hop(7), admit(n).invite), Observation::Began(admitted)]);
+        self.round([Observation::Received(flow(7), admit(n).invite), Observation::Began(admitted)]);
     }
 
     fn end(&mut self, n: u64, status: u16, reason: &str) {
         let ending = Box::new(CallEnding::rejected(status, "rejected", reason.into()));
-        let tag = CallTokens { call: id(n), seal: holdline_model::TokenKey::new([7; 16]).seal(id(n)) }.caller_tag();
+        let tag = CallIdentifiers { call: id(n), signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(n)) }.caller_tag();
         let response = message(&format!("SIP/2.0 {status} {reason}"), n, &tag);
         self.round([
             Observation::Call(id(n), TraceEvent::Ended(ending)),
-            Observation::Sent(hop(7), response),
+            Observation::Sent(flow(7), response),
         ]);
     }
 
     fn reject(&mut self, n: u64, status: u16, cause: &'static str) {
-        let response = message(&format!("SIP/2.0 {status} No"), n, &CallToken::stateless_tag());
-        let (trace, status) = self.reader.keys.rejected_invite(hop(7), &response).unwrap();
+        let response = message(&format!("SIP/2.0 {status} No"), n, &CallIdentifier::stateless_tag());
+        let (trace, status) = self.reader.keys.rejected_invite(flow(7), &response).unwrap();
         let ending = Box::new(CallEnding::rejected(status, cause, "".into()));
-        let invite = Observation::Received(hop(7), admit(n).invite);
+        let invite = Observation::Received(flow(7), admit(n).invite);
         self.round([
             invite,
             Observation::Rejected(trace, ending, None),
-            Observation::Sent(hop(7), response),
+            Observation::Sent(flow(7), response),
         ]);
     }
 
@@ -304,13 +304,13 @@ fn one_unknown_source_cannot_fill_the_ring() {
 /// `after_ms`.
 fn canceled(response: &str, after_ms: u64) -> Ladder {
     let mut node = TracingNode::new(TraceOptions::default());
-    let tag = CallTokens { call: id(1), seal: holdline_model::TokenKey::new([7; 16]).seal(id(1)) }.callee_tag();
+    let tag = CallIdentifiers { call: id(1), signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(id(1)) }.callee_tag();
     let of_leg =
         |start| format!("{start}\r\nf: <sip:secret>;tag={tag}\r\nCSeq: 1 INVITE\r\n\r\n").into();
     node.begin(1);
     node.round([
-        Observation::Sent(hop(8), of_leg("INVITE sip:1 SIP/2.0")),
-        Observation::Received(hop(8), of_leg(response)),
+        Observation::Sent(flow(8), of_leg("INVITE sip:1 SIP/2.0")),
+        Observation::Received(flow(8), of_leg(response)),
     ]);
     node.now = node.now.plus_ms(after_ms);
     let ended = TraceEvent::Ended(Box::new(CallEnding::rejected(487, "canceled", "".into())));

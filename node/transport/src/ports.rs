@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 
 use crate::{BindError, KernelQueues, Sockets, Streams};
 
@@ -101,8 +101,8 @@ impl Ports {
 
     /// Returns the identities in the peer's certificate. See [`Streams::identities`].
     #[must_use]
-    pub fn identities(&self, hop: &Hop) -> Option<Arc<[String]>> {
-        self.streams.as_ref()?.identities(hop)
+    pub fn identities(&self, flow: &Flow) -> Option<Arc<[String]>> {
+        self.streams.as_ref()?.identities(flow)
     }
 
     /// Returns whether all transports of `addr` are open.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{SinkExt, StreamExt};
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 use holdline_transport::{
     ClientCertificates, StreamEvents, StreamOptions, StreamOutcome, Streams, Tls, TlsFiles,
 };
@@ -160,9 +160,9 @@ impl Bench {
         Self { streams, events, dir, files, stop }
     }
 
-    async fn packet(&mut self) -> (Hop, String) {
+    async fn packet(&mut self) -> (Flow, String) {
         let packet = timeout(LIMIT, self.events.packets.recv()).await.unwrap().unwrap();
-        (packet.hop, String::from_utf8(packet.bytes.to_vec()).unwrap())
+        (packet.flow, String::from_utf8(packet.bytes.to_vec()).unwrap())
     }
 
     async fn until_connections(&self, wanted: usize) {
@@ -186,20 +186,20 @@ async fn suite(transport: Transport) {
     let local = bench.streams.listen(transport, HERE).unwrap();
     let mut client = Client::connect(transport, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
-    let (hop, text) = bench.packet().await;
-    assert_eq!((hop.transport, hop.local, text.as_str()), (transport, local, OPTIONS));
-    assert_eq!(bench.streams.send(hop, Bytes::from_static(OK.as_bytes())), StreamOutcome::Queued);
+    let (flow, text) = bench.packet().await;
+    assert_eq!((flow.transport, flow.local, text.as_str()), (transport, local, OPTIONS));
+    assert_eq!(bench.streams.send(flow, Bytes::from_static(OK.as_bytes())), StreamOutcome::Queued);
     client.expect(OK).await;
     client.send("\r\n\r\n").await;
     client.expect("\r\n").await;
     client.send(OPTIONS).await;
-    assert_eq!(bench.packet().await.0, hop, "the same connection");
-    let unknown = hop.to("127.0.0.1:1".parse().unwrap());
+    assert_eq!(bench.packet().await.0, flow, "the same connection");
+    let unknown = flow.to("127.0.0.1:1".parse().unwrap());
     assert_eq!(bench.streams.send(unknown, Bytes::new()), StreamOutcome::NoConnection);
     assert!(bench.streams.close(transport, local));
     client.expect_end().await;
     bench.until_connections(0).await;
-    assert_eq!(bench.streams.send(hop, Bytes::new()), StreamOutcome::NoConnection);
+    assert_eq!(bench.streams.send(flow, Bytes::new()), StreamOutcome::NoConnection);
     assert!(TcpStream::connect(local).await.is_err(), "the listener is closed");
 }
 
@@ -209,8 +209,8 @@ async fn connections_survive_a_suspended_listener_and_close_with_it() {
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
     let mut client = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
-    let (hop, _) = bench.packet().await;
-    let response = || bench.streams.send(hop, Bytes::from_static(OK.as_bytes()));
+    let (flow, _) = bench.packet().await;
+    let response = || bench.streams.send(flow, Bytes::from_static(OK.as_bytes()));
     assert!(bench.streams.suspend(Transport::Tcp, local));
     assert_eq!(response(), StreamOutcome::NoConnection, "nothing is sent while suspended");
     let rejected = async { while TcpStream::connect(local).await.is_ok() {} };
@@ -252,16 +252,16 @@ async fn a_connection_is_opened_once_and_used_for_both_directions() {
         near.streams.tls().load(&far.files).unwrap();
         let peer = far.streams.listen(transport, HERE).unwrap();
         let local = near.streams.listen(transport, HERE).unwrap();
-        let hop = Hop { transport, local, peer };
+        let flow = Flow { transport, local, peer };
         for _ in 0..2 {
-            let outcome = near.streams.dial(hop, None, Bytes::from_static(OPTIONS.as_bytes()));
+            let outcome = near.streams.dial(flow, None, Bytes::from_static(OPTIONS.as_bytes()));
             assert_eq!(outcome, StreamOutcome::Queued);
         }
         let (back, _) = far.packet().await;
         assert_eq!(far.packet().await.0, back);
         assert_eq!(back.peer.ip(), local.ip(), "it comes from our address");
         far.streams.send(back, Bytes::from_static(OK.as_bytes()));
-        assert_eq!(near.packet().await, (hop, OK.to_owned()));
+        assert_eq!(near.packet().await, (flow, OK.to_owned()));
         far.until_connections(1).await;
     }
 }
@@ -271,12 +271,12 @@ async fn a_message_is_reported_as_unsent_if_the_connection_cannot_be_opened() {
     let mut bench = Bench::new(StreamOptions::default());
     let closed_port = TcpListener::bind(HERE).await.unwrap().local_addr().unwrap();
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let hop = Hop { transport: Transport::Tcp, local, peer: closed_port };
-    bench.streams.dial(hop, None, Bytes::from_static(b"lost"));
+    let flow = Flow { transport: Transport::Tcp, local, peer: closed_port };
+    bench.streams.dial(flow, None, Bytes::from_static(b"lost"));
     let unsent = timeout(LIMIT, bench.events.unsent.recv()).await.unwrap().unwrap();
-    assert_eq!((unsent.hop, unsent.bytes.as_ref()), (hop, b"lost".as_slice()));
+    assert_eq!((unsent.flow, unsent.bytes.as_ref()), (flow, b"lost".as_slice()));
     bench.until_connections(0).await;
-    let web_socket = Hop { transport: Transport::Ws, ..hop };
+    let web_socket = Flow { transport: Transport::Ws, ..flow };
     let outcome = bench.streams.dial(web_socket, None, Bytes::new());
     assert_eq!(outcome, StreamOutcome::Rejected, "only clients open WebSockets");
 }
@@ -327,13 +327,13 @@ async fn a_burst_to_one_peer_is_queued_and_delivered_in_order() {
     let near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tcp, HERE).unwrap();
     let local = near.streams.listen(Transport::Tcp, HERE).unwrap();
-    let hop = Hop { transport: Transport::Tcp, local, peer };
+    let flow = Flow { transport: Transport::Tcp, local, peer };
     let message = |number: usize| {
         let filling = "x".repeat(900);
         format!("OPTIONS sip:{number}@h SIP/2.0\r\nX: {filling}\r\nContent-Length: 0\r\n\r\n")
     };
     for number in 0..2_000 {
-        assert_eq!(near.streams.dial(hop, None, message(number).into()), StreamOutcome::Queued);
+        assert_eq!(near.streams.dial(flow, None, message(number).into()), StreamOutcome::Queued);
     }
     for number in 0..2_000 {
         assert_eq!(far.packet().await.1, message(number));
@@ -350,19 +350,19 @@ async fn queued_messages_are_reported_as_unsent_if_the_peer_is_slow_or_disconnec
         let far = TcpListener::bind(HERE).await.unwrap();
         let local = near.streams.listen(Transport::Tcp, HERE).unwrap();
         let peer = far.local_addr().unwrap();
-        let hop = Hop { transport: Transport::Tcp, local, peer };
+        let flow = Flow { transport: Transport::Tcp, local, peer };
         let large = Bytes::from(vec![b'x'; 32 << 10]);
-        near.streams.dial(hop, None, large.clone());
+        near.streams.dial(flow, None, large.clone());
         let (socket, _) = far.accept().await.unwrap();
         let mut queued = 1;
         // Send more than the kernel buffers on both sides can hold.
-        while queued < 1_000 && near.streams.send(hop, large.clone()) == StreamOutcome::Queued {
+        while queued < 1_000 && near.streams.send(flow, large.clone()) == StreamOutcome::Queued {
             queued += 1;
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let socket = (!is_gone).then_some(socket);
         let unsent = timeout(LIMIT, near.events.unsent.recv()).await.unwrap().unwrap();
-        assert_eq!((unsent.hop, unsent.bytes.len()), (hop, large.len()));
+        assert_eq!((unsent.flow, unsent.bytes.len()), (flow, large.len()));
         near.until_connections(0).await;
         drop(socket);
     }
@@ -374,8 +374,8 @@ async fn nothing_is_sent_to_a_peer_with_an_untrusted_certificate() {
     let mut near = Bench::new(StreamOptions::default());
     let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
     let local = near.streams.listen(Transport::Tls, HERE).unwrap();
-    let hop = Hop { transport: Transport::Tls, local, peer };
-    near.streams.dial(hop, None, Bytes::from_static(b"secret"));
+    let flow = Flow { transport: Transport::Tls, local, peer };
+    near.streams.dial(flow, None, Bytes::from_static(b"secret"));
     let unsent = timeout(LIMIT, near.events.unsent.recv()).await.unwrap().unwrap();
     assert_eq!(unsent.bytes.as_ref(), b"secret");
 }
@@ -396,12 +396,12 @@ async fn a_server_certificate_must_match_the_intended_sip_domain() {
         near.streams.tls().load(&far.files).unwrap();
         let peer = far.streams.listen(Transport::Tls, HERE).unwrap();
         let local = near.streams.listen(Transport::Tls, HERE).unwrap();
-        let hop = Hop { transport: Transport::Tls, local, peer };
-        near.streams.dial(hop, Some(bad), Bytes::from_static(b"secret"));
+        let flow = Flow { transport: Transport::Tls, local, peer };
+        near.streams.dial(flow, Some(bad), Bytes::from_static(b"secret"));
         let unsent = timeout(LIMIT, near.events.unsent.recv()).await.unwrap().unwrap();
         assert_eq!(unsent.bytes.as_ref(), b"secret", "{bad}");
         near.until_connections(0).await;
-        near.streams.dial(hop, Some(good), Bytes::from_static(OPTIONS.as_bytes()));
+        near.streams.dial(flow, Some(good), Bytes::from_static(OPTIONS.as_bytes()));
         assert_eq!(far.packet().await.1, OPTIONS);
     }
 }
@@ -419,14 +419,14 @@ async fn a_trunk_can_have_its_own_client_certificate() {
     identity.load(&far.files).unwrap();
     assert_eq!(identity.certificates()[0].names, ["127.0.0.1"]);
     let mut far = far;
-    let hop = Hop { transport: Transport::Tls, local, peer };
+    let flow = Flow { transport: Transport::Tls, local, peer };
     let message = Bytes::from_static(OPTIONS.as_bytes());
-    near.streams.dial_as(hop, None, Some(identity), message);
+    near.streams.dial_as(flow, None, Some(identity), message);
     let (came_over, packet) = far.packet().await;
     assert_eq!(packet, OPTIONS);
     assert!(near.events.unsent.try_recv().is_err());
-    for (side, hop) in [(&near, hop), (&far, came_over)] {
-        let identities = side.streams.identities(&hop);
+    for (side, flow) in [(&near, flow), (&far, came_over)] {
+        let identities = side.streams.identities(&flow);
         assert_eq!(
             identities.as_deref(),
             Some(&["127.0.0.1".to_owned()][..]),
@@ -443,20 +443,20 @@ async fn a_client_without_a_certificate_has_no_identities() {
     let local = bench.streams.listen(Transport::Tls, HERE).unwrap();
     let mut client = Client::connect(Transport::Tls, local, bench.dir.path()).await;
     client.send(OPTIONS).await;
-    let (hop, _) = bench.packet().await;
-    assert_eq!(bench.streams.identities(&hop), None);
+    let (flow, _) = bench.packet().await;
+    assert_eq!(bench.streams.identities(&flow), None);
 }
 
 #[tokio::test]
 async fn a_connection_is_found_by_peer_ip_only_if_it_is_unique() {
     let mut bench = Bench::new(StreamOptions::default());
     let local = bench.streams.listen(Transport::Tcp, HERE).unwrap();
-    let gone = Hop { transport: Transport::Tcp, local, peer: "127.0.0.1:1".parse().unwrap() };
+    let gone = Flow { transport: Transport::Tcp, local, peer: "127.0.0.1:1".parse().unwrap() };
     assert_eq!(bench.streams.only_one_from(gone), None);
     let mut one = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     one.send(OPTIONS).await;
-    let (hop, _) = bench.packet().await;
-    assert_eq!(bench.streams.only_one_from(gone), Some(hop));
+    let (flow, _) = bench.packet().await;
+    assert_eq!(bench.streams.only_one_from(gone), Some(flow));
     let _two = Client::connect(Transport::Tcp, local, bench.dir.path()).await;
     bench.until_connections(2).await;
     assert_eq!(bench.streams.only_one_from(gone), None);
@@ -540,16 +540,16 @@ async fn idle_and_rejected_connections_are_evicted_but_authenticated_ones_are_no
         let mut client = Client::connect(Transport::Tcp, local, &dir).await;
         silent.expect_end().await;
         client.send(OPTIONS).await;
-        let (hop, _) = bench.packet().await;
-        bench.streams.send(hop, Bytes::from_static(response.as_bytes()));
+        let (flow, _) = bench.packet().await;
+        bench.streams.send(flow, Bytes::from_static(response.as_bytes()));
         client.expect(response).await;
         known.push(client);
     }
     let mut last = Client::connect(Transport::Tcp, local, &dir).await;
     known.pop().unwrap().expect_end().await;
     last.send(OPTIONS).await;
-    let (hop, _) = bench.packet().await;
-    bench.streams.send(hop, Bytes::from_static(OK.as_bytes()));
+    let (flow, _) = bench.packet().await;
+    bench.streams.send(flow, Bytes::from_static(OK.as_bytes()));
     last.expect(OK).await;
     let mut rejected = Client::connect(Transport::Tcp, local, &dir).await;
     rejected.expect_end().await;

@@ -4,7 +4,7 @@
 //! head.
 
 use holdline_model::access::{
-    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash, TokenFault,
+    AccessCommand, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog, Sha256Hash, ApiTokenError,
 };
 use holdline_model::{ConfigVersion, Millis, NodeId, Rejection, Reply, State, limits};
 
@@ -19,7 +19,7 @@ pub(crate) fn apply<S: State>(
         AccessCommand::PutToken { token, replaces } => put_token(state, token, *replaces)?,
         AccessCommand::RevokeToken(digest) => match state.keyed::<ApiToken>(digest)? {
             Some(_) => Ok(state.delete_keyed::<ApiToken>(digest)?),
-            None => Err(Rejection::Token(TokenFault::Gone)),
+            None => Err(Rejection::Token(ApiTokenError::Gone)),
         },
         AccessCommand::Audit { node, events, at } => audit(state, *node, events, *at)?,
         AccessCommand::Attempt { key, record } => Ok(idempotency::apply(state, key, record)?),
@@ -48,10 +48,10 @@ fn put_token<S: State>(
     let (replaced, others): (Vec<_>, Vec<_>) =
         all.into_iter().map(|(_, it)| it).partition(|it| Some(it.digest) == replaces);
     let clash = others.iter().find(|it| it.name == token.name || it.digest == token.digest);
-    let fault = match clash {
-        _ if replaces.is_some() && replaced.is_empty() => TokenFault::Gone,
-        Some(other) => TokenFault::Exists(other.name.clone()),
-        None if others.len() >= ApiToken::MAX_COUNT => TokenFault::TooMany,
+    let error = match clash {
+        _ if replaces.is_some() && replaced.is_empty() => ApiTokenError::Gone,
+        Some(other) => ApiTokenError::Exists(other.name.clone()),
+        None if others.len() >= ApiToken::MAX_COUNT => ApiTokenError::TooMany,
         None => {
             if let Some(old) = replaces {
                 state.delete_keyed::<ApiToken>(&old)?;
@@ -59,7 +59,7 @@ fn put_token<S: State>(
             return state.put_keyed(&token.digest, token).map(Ok);
         }
     };
-    Ok(Err(Rejection::Token(fault)))
+    Ok(Err(Rejection::Token(error)))
 }
 
 fn audit<S: State>(

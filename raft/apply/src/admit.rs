@@ -4,7 +4,7 @@
 //! INVITE for a while, so that a retransmission is rejected too.
 
 use holdline_limit::LimitState;
-use holdline_model::limit::{LimitVerdict, Passage};
+use holdline_model::limit::{LimitVerdict, LimitPermit};
 use holdline_model::{Admit, CallCommand, CallRecord, NodeId, Rejection, Reply, Step, limits};
 
 use crate::ApplyOutcome;
@@ -23,7 +23,7 @@ pub(crate) fn apply<S: LimitState>(
         return Ok(Err(Rejection::StepGap {
             call: command.call,
             committed: Step(0),
-            named: command.step,
+            proposed: command.step,
         }));
     }
     if let Some(what) = out_of_bounds(admit) {
@@ -33,24 +33,24 @@ pub(crate) fn apply<S: LimitState>(
         CallRecord::admitted(command.call, command.step, command.epoch, command.at, admit);
     let verdict = state.limits(|table| {
         let verdict = table.admit(proposer, command.at, command.call, admit);
-        if let LimitVerdict::Admitted(passage) = &verdict {
-            record.pass(passage);
+        if let LimitVerdict::Admitted(permit) = &verdict {
+            record.set_permit(permit);
             table.track_call(&record);
         }
         verdict
     })?;
     match verdict {
-        LimitVerdict::Rejected(refusal) => Ok(Ok(Reply::Refused(refusal))),
-        LimitVerdict::Admitted(passage) => {
+        LimitVerdict::Rejected(rejection) => Ok(Ok(Reply::Limited(rejection))),
+        LimitVerdict::Admitted(permit) => {
             state.put_call(record)?;
-            Ok(Ok(admitted(&passage)))
+            Ok(Ok(admitted(&permit)))
         }
     }
 }
 
 /// Returns the reply to an admission. It is `Done` unless the limits impose conditions.
-fn admitted(passage: &Passage) -> Reply {
-    if passage.is_plain() { Reply::Done } else { Reply::Admitted(passage.clone()) }
+fn admitted(permit: &LimitPermit) -> Reply {
+    if permit.is_plain() { Reply::Done } else { Reply::Admitted(permit.clone()) }
 }
 
 /// Returns the original reply for a duplicate admission, and rejects a different call with the same
@@ -60,7 +60,7 @@ fn repeated(existing: &CallRecord, command: &CallCommand, admit: &Admit) -> Appl
         && existing.admission.from_tag == admit.from_tag
         && existing.admission.cseq == admit.cseq;
     if same {
-        Ok(admitted(&existing.admission.passage))
+        Ok(admitted(&existing.admission.permit))
     } else {
         Err(Rejection::WrongPhase { call: command.call, phase: existing.phase })
     }

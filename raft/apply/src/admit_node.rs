@@ -3,7 +3,7 @@
 //! Invariant: no ID is assigned twice.
 
 use holdline_model::{
-    AdmitNode, MemberStanding, NodeId, Rejection, Reply, Roster, RosterEntry, State, limits,
+    AdmitNode, MemberState, NodeId, Rejection, Reply, Roster, RosterEntry, State, limits,
 };
 
 use crate::ApplyOutcome;
@@ -19,9 +19,9 @@ pub(crate) fn apply<S: State>(state: &mut S, admit: &AdmitNode) -> Result<ApplyO
         Ok(node) => node,
         Err(rejection) => return Ok(Err(rejection)),
     };
-    let AdmitNode { expected, rpc, ref pop, role, held, at, .. } = *admit;
-    let standing = if expected { MemberStanding::Expected } else { MemberStanding::Admitted };
-    let entry = RosterEntry { node, standing, rpc, pop: pop.clone(), role, held, at };
+    let AdmitNode { expected, rpc, ref pop, role, manual_promotion, at, .. } = *admit;
+    let member_state = if expected { MemberState::Expected } else { MemberState::Admitted };
+    let entry = RosterEntry { node, state: member_state, rpc, pop: pop.clone(), role, manual_promotion, at };
     if !cluster.roster.put(entry) {
         return Ok(Err(Rejection::OutOfBounds { what: "number of nodes".to_owned() }));
     }

@@ -32,8 +32,8 @@ pub(crate) fn apply<S: LimitState>(
     }
     let mut next = record.clone();
     next.attempted(attempt);
-    if let Some(refusal) = state.limits(|table| table.attempt(&next, attempt.index))? {
-        return Ok(Ok(Reply::Refused(refusal)));
+    if let Some(rejection) = state.limits(|table| table.attempt(&next, attempt.index))? {
+        return Ok(Ok(Reply::Limited(rejection)));
     }
     *record = next;
     state.limits(|table| table.track_call(record))?;

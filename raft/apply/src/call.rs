@@ -7,7 +7,7 @@ use holdline_model::{
 };
 
 use crate::{ApplyOutcome, LogPosition};
-use crate::{admit, answer, attempt, branch_over, early, end, fail};
+use crate::{admit, answer, attempt, branch_failed, early, end, fail};
 
 pub(crate) fn apply<S: LimitState>(
     state: &mut S,
@@ -42,17 +42,17 @@ pub(crate) fn apply<S: LimitState>(
         CallChange::Attempt(change) => attempt::apply(state, &mut record, change)?,
         CallChange::Early(change) => early::apply(&mut record, change),
         CallChange::Answer(change) => answer::apply(&mut record, change, command.at),
-        CallChange::BranchOver(change) => branch_over::apply(&mut record, change),
+        CallChange::BranchFailed(change) => branch_failed::apply(&mut record, change),
         CallChange::Cancel(_)
         | CallChange::AckSeen(_)
         | CallChange::Reinviting(_)
         | CallChange::Reinvited(_)
         | CallChange::ReinviteAcked(_)
         | CallChange::Updated(_)
-        | CallChange::Counted(_)
+        | CallChange::CseqAdvanced(_)
         | CallChange::Pracked(_)
-        | CallChange::Settled
-        | CallChange::Asked(_) => bounded(&command.change).map(|()| {
+        | CallChange::BranchesCanceled
+        | CallChange::LocalRequest(_) => bounded(&command.change).map(|()| {
             record.change(&command.change, command.at, CdrId::default());
             Reply::Done
         }),
@@ -64,7 +64,7 @@ pub(crate) fn apply<S: LimitState>(
             return end::apply(state, position, record, &slot, change);
         }
     };
-    if outcome.as_ref().is_ok_and(|reply| !matches!(reply, Reply::Refused(_))) {
+    if outcome.as_ref().is_ok_and(|reply| !matches!(reply, Reply::Limited(_))) {
         if command.attempts.is_some() {
             state.limits(|table| table.update_attempts(&record))?;
         }
@@ -77,7 +77,7 @@ fn stale(slot: &SlotRecord, command: &CallCommand) -> Option<Rejection> {
     (slot.epoch != command.epoch && !mutant::is("no-epoch-check")).then_some(
         Rejection::StaleEpoch {
             slot: slot.slot,
-            named: command.epoch,
+            proposed: command.epoch,
             current: slot.epoch,
             owner: slot.owner,
         },
@@ -91,7 +91,7 @@ fn repeated_or_gap(record: &CallRecord, command: &CallCommand) -> Option<ApplyOu
     (command.step != record.step.next()).then_some(Err(Rejection::StepGap {
         call: record.call,
         committed: record.step,
-        named: command.step,
+        proposed: command.step,
     }))
 }
 
@@ -106,7 +106,7 @@ const fn possible(phase: Phase, change: &CallChange) -> bool {
         CallChange::Admit(_) => false,
         CallChange::Attempt(_)
         | CallChange::Early(_)
-        | CallChange::BranchOver(_)
+        | CallChange::BranchFailed(_)
         | CallChange::Cancel(_)
         | CallChange::Answer(_)
         | CallChange::Fail(_) => matches!(phase, Phase::Inviting),
@@ -115,9 +115,9 @@ const fn possible(phase: Phase, change: &CallChange) -> bool {
         | CallChange::Reinviting(_)
         | CallChange::Reinvited(_)
         | CallChange::ReinviteAcked(_)
-        | CallChange::Settled
-        | CallChange::Asked(_)
-        | CallChange::Counted(_) => matches!(phase, Phase::Answered | Phase::Confirmed),
+        | CallChange::BranchesCanceled
+        | CallChange::LocalRequest(_)
+        | CallChange::CseqAdvanced(_) => matches!(phase, Phase::Answered | Phase::Confirmed),
         CallChange::Updated(_) | CallChange::Pracked(_) => !matches!(phase, Phase::Finished),
     }
 }
@@ -134,16 +134,16 @@ fn bounded(change: &CallChange) -> Result<(), Rejection> {
         CallChange::Admit(_)
         | CallChange::Attempt(_)
         | CallChange::Early(_)
-        | CallChange::BranchOver(_)
+        | CallChange::BranchFailed(_)
         | CallChange::Cancel(_)
         | CallChange::Answer(_)
         | CallChange::Fail(_)
         | CallChange::End(_)
         | CallChange::Updated(_)
-        | CallChange::Counted(_)
+        | CallChange::CseqAdvanced(_)
         | CallChange::Pracked(_)
-        | CallChange::Settled
-        | CallChange::Asked(_) => return Ok(()),
+        | CallChange::BranchesCanceled
+        | CallChange::LocalRequest(_) => return Ok(()),
     };
     if len > limits::MAX_MESSAGE_BYTES {
         return Err(Rejection::OutOfBounds { what: format!("size of the {what}") });

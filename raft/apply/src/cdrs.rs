@@ -5,7 +5,7 @@
 //! Invariant: the floor never decreases.
 
 use holdline_model::{
-    CdrCommand, CdrCursor, CdrId, CdrKeeping, CdrSink, PurgeCdrs, Rejection, Reply,
+    CdrCommand, CdrCursor, CdrId, CdrRetention, CdrSink, PurgeCdrs, Rejection, Reply,
     State, limits,
 };
 
@@ -16,25 +16,25 @@ pub(crate) fn apply<S: State>(
     position: LogPosition,
     command: &CdrCommand,
 ) -> Result<ApplyOutcome, S::Error> {
-    let mut keeping = state.cdr_keeping()?;
+    let mut retention = state.cdr_retention()?;
     let outcome = match command {
-        CdrCommand::Cursor(cursor) => set_cursor(&mut keeping, position, cursor),
-        CdrCommand::Purge(purge) => raise_floor(&mut keeping, position, *purge),
+        CdrCommand::Cursor(cursor) => set_cursor(&mut retention, position, cursor),
+        CdrCommand::Purge(purge) => raise_floor(&mut retention, position, *purge),
     };
     if let Err(rejection) = outcome {
         return Ok(Err(rejection));
     }
     if let CdrCommand::Purge(purge) = command
-        && purge.before == keeping.floor
+        && purge.before == retention.floor
     {
         state.purge_cdrs(purge.before)?;
     }
-    state.put_cdr_keeping(&keeping)?;
+    state.put_cdr_retention(&retention)?;
     Ok(Ok(Reply::At(position.index)))
 }
 
 fn set_cursor(
-    keeping: &mut CdrKeeping,
+    retention: &mut CdrRetention,
     position: LogPosition,
     command: &CdrCursor,
 ) -> Result<(), Rejection> {
@@ -42,10 +42,10 @@ fn set_cursor(
     if sink.is_empty() || sink.len() > limits::MAX_NAME_BYTES {
         return Err(out_of_bounds("length of the sink's name"));
     }
-    let place = keeping.sinks.binary_search_by(|other| other.name.cmp(&sink));
+    let place = retention.sinks.binary_search_by(|other| other.name.cmp(&sink));
     match (place, command.cursor) {
         (Ok(place), None) => {
-            keeping.sinks.remove(place);
+            retention.sinks.remove(place);
         }
         // The sink is already gone. This is a retry after an unknown outcome.
         (Err(_), None) => {}
@@ -54,50 +54,50 @@ fn set_cursor(
             return Err(out_of_bounds("a cursor beyond the end of the log"));
         }
         (Ok(place), Some(cursor)) => {
-            let Some(known) = keeping.sinks.get_mut(place) else { return Ok(()) };
+            let Some(known) = retention.sinks.get_mut(place) else { return Ok(()) };
             if cursor < known.cursor {
-                let (committed, named) = (known.cursor, cursor);
-                return Err(Rejection::CursorGoesBack { sink, committed, named });
+                let (committed, proposed) = (known.cursor, cursor);
+                return Err(Rejection::CursorGoesBack { sink, committed, proposed });
             }
             (known.cursor, known.at) = (cursor, command.at);
         }
-        (Err(_), Some(_)) if keeping.sinks.len() >= limits::MAX_CDR_SINKS => {
+        (Err(_), Some(_)) if retention.sinks.len() >= limits::MAX_CDR_SINKS => {
             return Err(out_of_bounds("number of sinks"));
         }
         (Err(place), Some(cursor)) => {
-            keeping.sinks.insert(place, CdrSink { name: sink, cursor, at: command.at });
+            retention.sinks.insert(place, CdrSink { name: sink, cursor, at: command.at });
         }
     }
     Ok(())
 }
 
 fn raise_floor(
-    keeping: &mut CdrKeeping,
+    retention: &mut CdrRetention,
     position: LogPosition,
     purge: PurgeCdrs,
 ) -> Result<(), Rejection> {
     // This is a retry after an unknown outcome.
-    if purge.before <= keeping.floor {
+    if purge.before <= retention.floor {
         return Ok(());
     }
-    let (expected, current) = (purge.version, keeping.version);
+    let (expected, current) = (purge.version, retention.version);
     if expected != current {
         return Err(Rejection::CdrRetention { expected, current });
     }
-    if purge.floor != keeping.floor {
-        return Err(Rejection::CdrsPurged { floor: keeping.floor });
+    if purge.floor != retention.floor {
+        return Err(Rejection::CdrsPurged { floor: retention.floor });
     }
     let bound = u32::try_from(limits::PURGE_LIMIT).unwrap_or(u32::MAX);
     if purge.before < purge.floor || purge.before.index > position.index || purge.records > bound {
         return Err(out_of_bounds("purge"));
     }
     // The sink has processed the CDR at its cursor, so that one may be purged too.
-    let held = keeping.slowest().filter(|sink| purge.before > successor(sink.cursor));
+    let held = retention.slowest().filter(|sink| purge.before > successor(sink.cursor));
     if let Some(sink) = held.filter(|_| !purge.forced) {
         return Err(Rejection::CdrHeld { sink: sink.name.clone(), cursor: sink.cursor });
     }
-    keeping.floor = purge.before;
-    keeping.purged = keeping.purged.saturating_add(u64::from(purge.records));
+    retention.floor = purge.before;
+    retention.purged = retention.purged.saturating_add(u64::from(purge.records));
     Ok(())
 }
 

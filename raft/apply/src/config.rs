@@ -22,9 +22,9 @@ pub(crate) fn set<S: LimitState>(
     let (new, newest) = (&set.config, state.config()?);
     let current = newest.as_ref().map_or(0, |config| config.version);
     let is_confirmed = newest.is_none_or(|config| config.confirm_by.is_none());
-    let named = new.version;
-    if current.checked_add(1) != Some(named) || (set.if_unconfirmed && is_confirmed) {
-        return Ok(Err(Rejection::ConfigVersion { named, current }));
+    let proposed = new.version;
+    if current.checked_add(1) != Some(proposed) || (set.if_unconfirmed && is_confirmed) {
+        return Ok(Err(Rejection::ConfigVersion { proposed, current }));
     }
     let notes = [&new.author, &new.comment];
     for (what, is_too_long) in [
@@ -43,10 +43,10 @@ pub(crate) fn set<S: LimitState>(
     }
     state.put_config(new)?;
     crate::access::audit_config(state, new)?;
-    if let Some(old) = named.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {
+    if let Some(old) = proposed.checked_sub(limits::MAX_CONFIG_VERSIONS).filter(|old| *old > 0) {
         state.delete_config(old)?;
     }
-    actions.push(Action::ConfigChanged(named));
+    actions.push(Action::ConfigChanged(proposed));
     Ok(Ok(Reply::At(position.index)))
 }
 
@@ -67,12 +67,12 @@ fn set_limits_and_retention<S: LimitState>(
         }
         actions.push(Action::LimitsChanged(state.limits(|table| table.settings().version)?));
     }
-    let mut keeping = state.cdr_keeping()?;
-    if keeping.keep_ms != keep_ms {
+    let mut retention = state.cdr_retention()?;
+    if retention.keep_ms != keep_ms {
         // The new version number invalidates purges that were computed with the old retention.
-        keeping.version += 1;
-        keeping.keep_ms = keep_ms;
-        state.put_cdr_keeping(&keeping)?;
+        retention.version += 1;
+        retention.keep_ms = keep_ms;
+        state.put_cdr_retention(&retention)?;
     }
     Ok(Ok(()))
 }
@@ -82,16 +82,16 @@ pub(crate) fn confirm<S: State>(
     position: LogPosition,
     confirm: ConfirmConfig,
 ) -> Result<ApplyOutcome, S::Error> {
-    let named = confirm.version;
+    let proposed = confirm.version;
     let newest = state.config()?;
     match newest.as_deref() {
-        Some(config) if config.version == named => {
+        Some(config) if config.version == proposed => {
             state.put_config(&ConfigVersion { confirm_by: None, ..config.clone() })?;
             Ok(Ok(Reply::At(position.index)))
         }
         other => {
             let current = other.map_or(0, |config| config.version);
-            Ok(Err(Rejection::ConfigVersion { named, current }))
+            Ok(Err(Rejection::ConfigVersion { proposed, current }))
         }
     }
 }

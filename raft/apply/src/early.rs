@@ -15,6 +15,6 @@ pub(crate) fn apply(record: &mut CallRecord, early: &Early) -> ApplyOutcome {
     if early.rseq.is_some() && reliable >= limits::MAX_RELIABLE {
         return Err(Rejection::OutOfBounds { what: "number of reliable provisional responses".to_owned() });
     }
-    record.early_came(early);
+    record.record_provisional(early);
     Ok(Reply::Done)
 }

@@ -6,7 +6,7 @@ use holdline_model::{
     TransferReason, limits,
 };
 
-use crate::transfer_slots::hand_over;
+use crate::transfer_slots::assign_owner;
 use crate::{Action, ApplyOutcome};
 
 pub(crate) fn apply<S: State>(
@@ -30,13 +30,13 @@ pub(crate) fn apply<S: State>(
         cluster: form.cluster,
         slots: form.slots,
         formed_at: form.at,
-        token_key: form.token_key,
+        identifier_key: form.identifier_key,
         roster: Roster { highest, entries: Vec::new() },
     })?;
     actions.push(Action::Formed);
     for (slot, preferred_owner) in (0..form.slots).zip(form.members.iter().cycle()) {
         let mut record = unowned(SlotId(slot), *preferred_owner);
-        actions.push(hand_over(&mut record, *preferred_owner, TransferReason::Formed, form.at));
+        actions.push(assign_owner(&mut record, *preferred_owner, TransferReason::Formed, form.at));
         state.put_slot(&record)?;
     }
     Ok(Ok(Reply::Done))

@@ -4,7 +4,7 @@
 //! to learn whether it is the holder.
 
 use holdline_model::State;
-use holdline_model::access::{AttemptState, IdempotencyRecord, IdempotencyTurn, Sha256Hash};
+use holdline_model::access::{AttemptState, IdempotencyRecord, IdempotencyExpiry, Sha256Hash};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,
@@ -12,36 +12,36 @@ pub(crate) fn apply<S: State>(
     record: &IdempotencyRecord,
 ) -> Result<(), S::Error> {
     match state.keyed::<IdempotencyRecord>(key)? {
-        Some(own) if own.attempt == record.attempt && own.state == AttemptState::Begun => {}
+        Some(own) if own.attempt == record.attempt && own.state == AttemptState::InProgress => {}
         Some(there) if there.attempt == record.attempt || there.holds(record.at) => return Ok(()),
-        Some(_) | None => take_turn(state, *key, record.attempt)?,
+        Some(_) | None => enqueue(state, *key, record.attempt)?,
     }
     state.put_keyed(key, record)
 }
 
 /// Adds a new attempt to the expiry queue, and drops the oldest attempt if the queue is full.
-fn take_turn<S: State>(state: &mut S, key: Sha256Hash, attempt: u64) -> Result<(), S::Error> {
+fn enqueue<S: State>(state: &mut S, key: Sha256Hash, attempt: u64) -> Result<(), S::Error> {
     // Inverting the number makes the newest entry sort first.
     let place = |number: u64| (!number).to_be_bytes();
-    let newest = state.scan_keyed::<IdempotencyTurn>(&[], 1)?.pop();
+    let newest = state.scan_keyed::<IdempotencyExpiry>(&[], 1)?.pop();
     let number = newest.map_or(0, |(_, turn)| turn.number + 1);
-    state.put_keyed(&place(number), &IdempotencyTurn { number, key, attempt })?;
+    state.put_keyed(&place(number), &IdempotencyExpiry { number, key, attempt })?;
     let Some(last) = number.checked_sub(IdempotencyRecord::MAX_COUNT).map(place) else {
         return Ok(());
     };
-    if let Some(oldest) = state.keyed::<IdempotencyTurn>(&last)?
+    if let Some(oldest) = state.keyed::<IdempotencyExpiry>(&last)?
         && state
             .keyed::<IdempotencyRecord>(&oldest.key)?
             .is_some_and(|it| it.attempt == oldest.attempt)
     {
         state.delete_keyed::<IdempotencyRecord>(&oldest.key)?;
     }
-    state.delete_keyed::<IdempotencyTurn>(&last)
+    state.delete_keyed::<IdempotencyExpiry>(&last)
 }
 
 #[cfg(test)]
 mod tests {
-    use AttemptState::{Begun, Released};
+    use AttemptState::{InProgress, Released};
     use holdline_model::Millis;
 
     use super::*;
@@ -64,25 +64,25 @@ mod tests {
     #[test]
     fn late_and_duplicate_commands_do_not_change_the_holder_of_a_key() {
         let map = &mut MapState::default();
-        let answered = AttemptState::Answered { status: 200, headers: Vec::new(), body: None };
-        assert_eq!(put(map, 0, 1, 0, Begun), (1, Begun));
-        assert_eq!(put(map, 0, 2, 0, Begun), (1, Begun));
+        let answered = AttemptState::Completed { status: 200, headers: Vec::new(), body: None };
+        assert_eq!(put(map, 0, 1, 0, InProgress), (1, InProgress));
+        assert_eq!(put(map, 0, 2, 0, InProgress), (1, InProgress));
         assert_eq!(put(map, 0, 1, 0, Released), (1, Released));
-        assert_eq!(put(map, 0, 1, 0, Begun), (1, Released));
-        assert_eq!(put(map, 0, 3, 0, Begun), (3, Begun));
-        assert_eq!(put(map, 0, 1, 0, Released), (3, Begun));
+        assert_eq!(put(map, 0, 1, 0, InProgress), (1, Released));
+        assert_eq!(put(map, 0, 3, 0, InProgress), (3, InProgress));
+        assert_eq!(put(map, 0, 1, 0, Released), (3, InProgress));
         put(map, 0, 3, 0, answered.clone());
-        assert_eq!(put(map, 0, 3, 0, Begun), (3, answered));
-        assert_eq!(put(map, 0, 4, IdempotencyRecord::KEEP_MS, Begun), (4, Begun));
+        assert_eq!(put(map, 0, 3, 0, InProgress), (3, answered));
+        assert_eq!(put(map, 0, 4, IdempotencyRecord::KEEP_MS, InProgress), (4, InProgress));
     }
 
     #[test]
     fn only_the_newest_keys_are_kept() {
         let map = &mut MapState::default();
         for key in 0..IdempotencyRecord::MAX_COUNT + 2 {
-            put(map, key, 1, 0, Begun);
+            put(map, key, 1, 0, InProgress);
         }
         assert_eq!(map.keyed.len() as u64, 2 * IdempotencyRecord::MAX_COUNT);
-        assert_eq!((put(map, 2, 2, 0, Begun).0, put(map, 1, 2, 0, Begun).0), (1, 2));
+        assert_eq!((put(map, 2, 2, 0, InProgress).0, put(map, 1, 2, 0, InProgress).0), (1, 2));
     }
 }

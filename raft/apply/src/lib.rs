@@ -26,7 +26,7 @@ mod admit_node;
 mod alarm;
 mod answer;
 mod attempt;
-mod branch_over;
+mod branch_failed;
 mod call;
 mod cdr;
 mod cdrs;
@@ -36,7 +36,7 @@ mod early;
 mod end;
 mod fail;
 mod form_cluster;
-mod hold_node;
+mod set_manual_promotion;
 mod idempotency;
 mod limits;
 mod location;
@@ -130,7 +130,7 @@ pub fn apply<S: LimitState>(
         Command::AdmitNode(command) => admit_node::apply(state, command)?,
         Command::RemoveNode(command) => remove_node::apply(state, position, *command, actions)?,
         Command::SetPreferredOwners(command) => set_preferred_owners::apply(state, command, actions)?,
-        Command::HoldNode(command) => hold_node::apply(state, position, *command)?,
+        Command::SetManualPromotion(command) => set_manual_promotion::apply(state, position, *command)?,
         Command::Cdr(command) => cdrs::apply(state, position, command)?,
         Command::SetFormat(command) => set_format::apply(state, position, *command)?,
         Command::SetConfig(command) => config::set(state, position, command, actions)?,

@@ -15,7 +15,7 @@ pub(crate) fn replace<S: State>(
     forget_former(&mut after);
     let (had, has) = (before.map_or(0, |record| record.bindings.len()), after.bindings.len());
     let (old_end, new_end) = (before.and_then(LocationRecord::next_end), after.next_end());
-    move_note(state, &after, old_end, new_end)?;
+    move_expiry(state, &after, old_end, new_end)?;
     if had != has {
         let mut totals = state.registrar_totals()?;
         totals.bindings = (totals.bindings + count(has)).saturating_sub(count(had));
@@ -41,7 +41,7 @@ fn forget_former(record: &mut LocationRecord) {
     former.drain(..forgotten);
 }
 
-fn move_note<S: State>(
+fn move_expiry<S: State>(
     state: &mut S,
     record: &LocationRecord,
     from: Option<Millis>,

@@ -4,7 +4,7 @@
 use holdline_limit::LimitState;
 use holdline_model::{NodeRecord, NodeUp, Rejection, Reply, TransferReason};
 
-use crate::transfer_slots::hand_over;
+use crate::transfer_slots::assign_owner;
 use crate::{Action, ApplyOutcome};
 
 pub(crate) fn apply<S: LimitState>(
@@ -44,7 +44,7 @@ pub(crate) fn apply<S: LimitState>(
     actions.push(Action::NodeChanged(up.node));
     for mut slot in state.slots()? {
         if slot.owner == up.node {
-            actions.push(hand_over(&mut slot, up.node, TransferReason::Restart, up.at));
+            actions.push(assign_owner(&mut slot, up.node, TransferReason::Restart, up.at));
             state.put_slot(&slot)?;
         }
     }

@@ -26,7 +26,7 @@ pub(crate) fn apply<S: State>(
     if slot.epoch != command.epoch {
         return Ok(Err(Rejection::StaleEpoch {
             slot: slot.slot,
-            named: command.epoch,
+            proposed: command.epoch,
             current: slot.epoch,
             owner: slot.owner,
         }));
@@ -74,7 +74,7 @@ fn changed(
     for change in &command.changes {
         match change {
             BindingChange::Put(binding) => {
-                note_former(&mut after, binding);
+                remember_former(&mut after, binding);
                 put(&mut after.bindings, binding, command)?;
             }
             BindingChange::Remove { key } => {
@@ -98,7 +98,7 @@ fn changed(
 
 /// Remembers a device's previous contact when it registers a new one, because its dialogs still
 /// refer to the old one.
-fn note_former(record: &mut LocationRecord, binding: &Binding) {
+fn remember_former(record: &mut LocationRecord, binding: &Binding) {
     if binding.instance.is_none() {
         return;
     }
@@ -131,7 +131,7 @@ fn remove(
 ) -> Result<(), Rejection> {
     let older = |known: &&Binding| known.call_id == command.call_id && known.cseq >= command.cseq;
     if let Some(known) = bindings.iter().filter(|known| which(known)).find(older) {
-        return Err(Rejection::OldCSeq { committed: known.cseq, named: command.cseq });
+        return Err(Rejection::OldCSeq { committed: known.cseq, proposed: command.cseq });
     }
     bindings.retain(|known| !which(known));
     Ok(())

@@ -2,7 +2,7 @@
 //! slots, and so inherits its virtual IPs. The ID stays in the roster and is never reused.
 
 use holdline_model::{
-    MemberStanding, NodeId, NodeRecord, Rejection, Removal, RemoveNode, Reply, RosterEntry, State,
+    MemberState, NodeId, NodeRecord, Rejection, Removal, RemoveNode, Reply, RosterEntry, State,
 };
 
 use crate::{Action, ApplyOutcome, LogPosition};
@@ -61,30 +61,30 @@ fn entry(
     remove: RemoveNode,
 ) -> RosterEntry {
     let RemoveNode { node, at, .. } = remove;
-    let standing = MemberStanding::Removed;
+    let member_state = MemberState::Removed;
     match (known, record) {
-        (Some(known), _) => RosterEntry { standing, at, ..known.clone() },
+        (Some(known), _) => RosterEntry { state: member_state, at, ..known.clone() },
         (None, Some(record)) => RosterEntry {
             node,
-            standing,
+            state: member_state,
             rpc: record.rpc,
             pop: record.pop.clone(),
             role: record.role,
-            held: false,
+            manual_promotion: false,
             at,
         },
-        (None, None) => nobody(node, remove),
+        (None, None) => unknown(node, remove),
     }
 }
 
-fn nobody(node: NodeId, remove: RemoveNode) -> RosterEntry {
+fn unknown(node: NodeId, remove: RemoveNode) -> RosterEntry {
     RosterEntry {
         node,
-        standing: MemberStanding::Removed,
+        state: MemberState::Removed,
         rpc: std::net::SocketAddr::from(([0, 0, 0, 0], 0)),
         pop: holdline_model::Name::default(),
         role: holdline_model::NodeRole::Full,
-        held: false,
+        manual_promotion: false,
         at: remove.at,
     }
 }

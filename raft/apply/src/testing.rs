@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, Keyspace, LocationRecord, Millis, NodeId, NodeRecord,
     RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
@@ -27,7 +27,7 @@ pub struct MapState {
     /// The CDRs, in log order.
     pub cdrs: Vec<Cdr>,
     /// The retention state of CDRs.
-    pub keeping: CdrKeeping,
+    pub retention: CdrRetention,
     /// The cluster's format.
     pub format: Format,
     /// The cluster configuration, by version.
@@ -162,12 +162,12 @@ impl State for MapState {
         Ok(())
     }
 
-    fn cdr_keeping(&self) -> Result<CdrKeeping, Infallible> {
-        Ok(self.keeping.clone())
+    fn cdr_retention(&self) -> Result<CdrRetention, Infallible> {
+        Ok(self.retention.clone())
     }
 
-    fn put_cdr_keeping(&mut self, record: &CdrKeeping) -> Result<(), Infallible> {
-        self.keeping = record.clone();
+    fn put_cdr_retention(&mut self, record: &CdrRetention) -> Result<(), Infallible> {
+        self.retention = record.clone();
         Ok(())
     }
 

@@ -32,7 +32,7 @@ pub(crate) fn apply<S: LimitState>(
         if slot.epoch != slot_move.expected {
             continue;
         }
-        actions.push(hand_over(&mut slot, slot_move.to, transfer.reason, transfer.at));
+        actions.push(assign_owner(&mut slot, slot_move.to, transfer.reason, transfer.at));
         state.put_slot(&slot)?;
         moved += 1;
     }
@@ -44,7 +44,7 @@ pub(crate) fn apply<S: LimitState>(
 }
 
 /// Assigns the slot to `to` in the next epoch, and records that in the slot's history.
-pub(crate) fn hand_over(
+pub(crate) fn assign_owner(
     slot: &mut SlotRecord,
     to: NodeId,
     reason: TransferReason,

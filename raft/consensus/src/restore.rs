@@ -237,7 +237,7 @@ impl Restore<'_> {
             | Reply::Rejected(_)
             | Reply::At(_)
             | Reply::Admitted(_)
-            | Reply::Refused(_)
+            | Reply::Limited(_)
             | Reply::Leased(_)
             | Reply::Node(_)) => Err(RestoreError::Call { call, reply }),
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Bound;
 
-use holdline_model::limit::{LimitRejection, LimitRequest, Operation, Shortage};
+use holdline_model::limit::{LimitRejection, LimitRequest, Operation, LimitReason};
 use holdline_model::{CallId, CallRecord, Millis, Name, TrunkAttempts};
 
 use crate::per_key::value_of;
@@ -47,7 +47,7 @@ impl ActiveCall {
             tenant: admission.tenant.clone(),
             trunk: admission.trunk.clone(),
             trunk_out: trunk_of(record, record.attempt),
-            source: admission.hop.peer.ip(),
+            source: admission.flow.peer.ip(),
             caller: truncate(&admission.demand.caller).into(),
             called: truncate(&admission.demand.called).into(),
             route: record.terms().and_then(|terms| terms.decision.route.clone()),
@@ -141,7 +141,7 @@ impl ActiveCalls {
             if self.counts.get(&(at, value)).copied().unwrap_or(0) >= concurrent.calls {
                 return Some(LimitRejection {
                     class: concurrent.name.clone(),
-                    shortage: Shortage::Calls,
+                    shortage: LimitReason::Calls,
                     status: concurrent.status,
                     retry_after_ms: RETRY_AFTER_MS,
                 });

@@ -4,9 +4,9 @@ use crate::NodeId;
 
 /// The node named by the certificate of a connection. The RPC server attaches it to each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Certified(pub NodeId);
+pub struct CertifiedNode(pub NodeId);
 
-impl Certified {
+impl CertifiedNode {
     /// Returns the node named by the certificate if it differs from `from`, the claimed sender.
     /// Returns `None` if they match or if there is no certificate.
     #[must_use]
@@ -21,9 +21,9 @@ mod tests {
 
     #[test]
     fn a_certificate_authenticates_only_its_own_node() {
-        assert_eq!(Certified::other_than(Some(Certified(NodeId(2))), NodeId(2)), None);
-        assert_eq!(Certified::other_than(Some(Certified(NodeId(2))), NodeId(1)), Some(NodeId(2)));
-        let none = Certified::other_than(None, NodeId(1));
+        assert_eq!(CertifiedNode::other_than(Some(CertifiedNode(NodeId(2))), NodeId(2)), None);
+        assert_eq!(CertifiedNode::other_than(Some(CertifiedNode(NodeId(2))), NodeId(1)), Some(NodeId(2)));
+        let none = CertifiedNode::other_than(None, NodeId(1));
         assert_eq!(none, None, "without a certificate there is nothing to contradict");
     }
 }

@@ -88,7 +88,7 @@ impl Step {
 /// the SIP Call-ID.
 ///
 /// The text form is 20 lower-case hexadecimal digits: 4 for the slot and 16 for the number. The API
-/// shows it, and our tags, branches and Call-IDs contain it (see [`crate::CallToken`]).
+/// shows it, and our tags, branches and Call-IDs contain it (see [`crate::CallIdentifier`]).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct CallId {
     /// The slot the call belongs to.

@@ -30,7 +30,7 @@ pub enum Keyspace {
     DeckChunks = 4,
     /// [`crate::access::IdempotencyRecord`], by the hash of the key.
     IdempotencyKeys = 5,
-    /// [`crate::access::IdempotencyTurn`], newest first.
+    /// [`crate::access::IdempotencyExpiry`], newest first.
     IdempotencyExpiry = 6,
     /// [`crate::alarm::AlarmTable`], under the empty key.
     Alarms = 7,

@@ -16,9 +16,11 @@ mod cidr;
 pub mod command;
 pub mod deck;
 pub mod duration;
+mod flow;
 mod format;
+mod identifier;
+mod identifier_key;
 pub mod hash;
-mod hop;
 mod ids;
 mod keyed;
 pub mod limit;
@@ -26,39 +28,37 @@ pub mod limits;
 pub mod mutant;
 mod name;
 pub mod record;
-mod seal;
 mod state;
 mod time;
-mod token;
 
 pub use aor::{Aor, InvalidAor};
-pub use certified::Certified;
+pub use certified::CertifiedNode;
 pub use cidr::{Cidr, InvalidCidr};
 pub use command::{
-    AckSeen, Admit, AdmitNode, Asked, Attempt, BindingChange, BranchOver, CallChange, CallCommand,
-    CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, Counted, Early, End, Fail,
-    FormCluster, HoldNode, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
+    AckSeen, Admit, AdmitNode, LocalRequest, Attempt, BindingChange, BranchFailed, CallChange, CallCommand,
+    CalleeAnswer, Cancel, CdrCommand, CdrCursor, Command, ConfirmConfig, CseqAdvanced, Early, End, Fail,
+    FormCluster, SetManualPromotion, LimitTick, NewTarget, NodeUp, Pracked, PurgeCdrs, PutUser, Register,
     RegisterBounds, Reinvited, Reinviting, Rejection, RemoveBindings, RemoveNode, RemoveUser,
     Reply, ResetLimits, SetConfig, SetDraining, SetFormat, SetPreferredOwners,
     SetTrunk, PreferredOwnerChange, SlotMove, Sweep, SweepBindings, TransferSlots, Updated,
 };
 pub use format::Format;
-pub use hop::{Hop, Transport};
+pub use flow::{Flow, Transport};
 pub use ids::{CallId, CdrId, ClusterId, Epoch, GroupId, Incarnation, NodeId, SlotId, Step};
 pub use keyed::{Keyed, KeyedRecords, Keyspace};
 pub use name::Name;
 pub use record::{
     Admission, AnswerState, Binding, BranchFailure, Branches, CallRecord,
-    CancelCause, Cause, Cdr, CdrKeeping, CdrSink, ClusterRecord, ConfigVersion, CseqShift, Dialog,
+    CancelCause, Cause, Cdr, CdrRetention, CdrSink, ClusterRecord, ConfigVersion, CseqShift, Dialog,
     DisabledTrunk, DisabledTrunks, Disposition, EarlyState, EndState, FormerContact, Ha1, HangupBy,
-    InvalidPattern, Listener, LocationRecord, MemberStanding, NodeRecord, NodeRole, NumberPattern,
+    InvalidPattern, Listener, LocationRecord, MemberState, NodeRecord, NodeRole, NumberPattern,
     OwnerSpan, Phase, RegistrarTotals, Reinvite, ReliableProvisional, Removal, Roster, RosterEntry,
     SessionState, SessionTimer, Side, SlotRecord, Target, TransferReason, UserRecord,
 };
 pub use record::EndReason;
-pub use record::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
+pub use record::{DialogKeepalive, CallTerms, RouteDecision, TrunkTerms, Trust};
 pub use record::{TrunkAttempt, TrunkAttempts};
-pub use seal::{Seal, TokenKey};
+pub use identifier_key::{CallKey, IdentifierKey};
 pub use state::State;
 pub use time::Millis;
-pub use token::{CallToken, CallTokens, TokenKind};
+pub use identifier::{CallIdentifier, CallIdentifiers, IdentifierKind};

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
     RegistrarTotals, SlotId, SlotRecord, UserRecord,
 };
@@ -81,9 +81,9 @@ pub trait State {
     /// Adds a CDR.
     fn put_cdr(&mut self, cdr: &Cdr) -> Result<(), Self::Error>;
     /// Returns the retention state of CDRs.
-    fn cdr_keeping(&self) -> Result<CdrKeeping, Self::Error>;
+    fn cdr_retention(&self) -> Result<CdrRetention, Self::Error>;
     /// Writes the retention state of CDRs.
-    fn put_cdr_keeping(&mut self, record: &CdrKeeping) -> Result<(), Self::Error>;
+    fn put_cdr_retention(&mut self, record: &CdrRetention) -> Result<(), Self::Error>;
     /// Removes all CDRs before this ID.
     fn purge_cdrs(&mut self, before: CdrId) -> Result<(), Self::Error>;
 

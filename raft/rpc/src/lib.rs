@@ -13,12 +13,12 @@ pub use auth::{
     ClusterSecret, FORMAT_MISMATCH, InvalidSecret, ActiveFormat, RpcAuthenticator, RpcCredentials,
 };
 
-use holdline_model::Certified;
+use holdline_model::CertifiedNode;
 use tonic::Request;
 
 /// Returns the node named by the client certificate of the request's connection, or `None` without
 /// TLS (in tests and the simulation).
 #[must_use]
-pub fn certified<T>(request: &Request<T>) -> Option<Certified> {
-    request.extensions().get::<Certified>().copied()
+pub fn certified<T>(request: &Request<T>) -> Option<CertifiedNode> {
+    request.extensions().get::<CertifiedNode>().copied()
 }

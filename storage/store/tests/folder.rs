@@ -46,7 +46,7 @@ impl FolderNode {
         let mut batch = self.state.batch();
         let (cluster, formed_at) = (ClusterId(7), Millis(1));
         batch
-            .put_cluster(&ClusterRecord { cluster, slots, formed_at, roster: Roster::default(), token_key: holdline_model::TokenKey::new([7; 16]) })
+            .put_cluster(&ClusterRecord { cluster, slots, formed_at, roster: Roster::default(), identifier_key: holdline_model::IdentifierKey::new([7; 16]) })
             .unwrap();
         for number in 0..slots {
             batch.put_slot(&slot(number)).unwrap();

@@ -353,14 +353,14 @@ impl Cluster {
     pub async fn wait_home(&mut self, limit: Duration) -> Result<(), ClusterError> {
         let deadline = Instant::now() + limit;
         self.wait(limit, "every slot at home, health as good as it gets", |all| {
-            let home = |health: &Health| {
+            let has_failed_back = |health: &Health| {
                 // A cluster of one is never green: nobody takes over from it.
                 let best = if health.members.len() == 1 { "yellow" } else { "green" };
                 health.status == best
                     && health.members.iter().all(|m| m.slots_owned == m.slots_preferred)
                     && health.members.iter().any(|m| m.slots_owned > 0)
             };
-            all.iter().all(home)
+            all.iter().all(has_failed_back)
         })
         .await?;
         let mut waiting: Vec<u64> = self.running().collect();

@@ -27,7 +27,7 @@ pub struct RuleOne {
 struct Committed {
     late_offer: bool,
     /// Whether each target is tried together with the one before it.
-    together: Vec<bool>,
+    parallel: Vec<bool>,
     attempt: u16,
     /// Targets of several that have failed.
     over: Vec<u16>,
@@ -48,7 +48,7 @@ impl Committed {
     fn is_tried(&self, target: u16) -> bool {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
-            || after.into_iter().all(|index| self.together.get(index) == Some(&true))
+            || after.into_iter().all(|index| self.parallel.get(index) == Some(&true))
     }
 }
 
@@ -64,15 +64,15 @@ impl RuleOne {
         match change {
             CallChange::Admit(admit) => {
                 call.late_offer = admit.invite.ends_with(b"\r\n\r\n");
-                call.together = admit.targets.iter().map(|target| target.together).collect();
+                call.parallel = admit.targets.iter().map(|target| target.parallel).collect();
             }
             CallChange::Attempt(attempt) => {
                 call.attempt = call.attempt.max(attempt.index);
-                let at = usize::from(attempt.index).min(call.together.len());
-                let more = attempt.targets.iter().map(|target| target.together);
-                call.together.splice(at..at, more);
+                let at = usize::from(attempt.index).min(call.parallel.len());
+                let more = attempt.targets.iter().map(|target| target.parallel);
+                call.parallel.splice(at..at, more);
             }
-            CallChange::BranchOver(over) => {
+            CallChange::BranchFailed(over) => {
                 call.over.push(over.attempt);
                 call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
             }
@@ -90,9 +90,9 @@ impl RuleOne {
             | CallChange::Reinvited(_)
             | CallChange::ReinviteAcked(_)
             | CallChange::Updated(_)
-            | CallChange::Counted(_)
-            | CallChange::Settled
-            | CallChange::Asked(_)
+            | CallChange::CseqAdvanced(_)
+            | CallChange::BranchesCanceled
+            | CallChange::LocalRequest(_)
             | CallChange::Pracked(_) => {}
         }
     }

@@ -1,7 +1,7 @@
 //! The part of [`super::ClusterApi`] for CDR retention.
 
 use async_trait::async_trait;
-use holdline_model::{CallId, Cdr, CdrId, CdrKeeping, Millis, Name};
+use holdline_model::{CallId, Cdr, CdrId, CdrRetention, Millis, Name};
 
 use super::ClusterApiError;
 
@@ -12,7 +12,7 @@ pub trait CdrApi: Send + Sync + 'static {
     async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError>;
 
     /// Returns the retention period and each sink's cursor.
-    async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError>;
+    async fn cdr_retention(&self) -> Result<CdrRetention, ClusterApiError>;
 
     /// Commits how far a consumer has come; `None` removes it. The index of the entry.
     async fn set_cdr_cursor(

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use async_trait::async_trait;
-use holdline_model::{CallId, Cdr, CdrId, CdrKeeping, CdrSink, Millis, Name, Rejection};
+use holdline_model::{CallId, Cdr, CdrId, CdrRetention, CdrSink, Millis, Name, Rejection};
 
 use super::{Fake, LOG_INDEX, START};
 use crate::cluster_api::{
@@ -16,8 +16,8 @@ impl CdrApi for Fake {
         Ok(self.cdrs.values().find(|cdr| cdr.call == call).cloned())
     }
 
-    async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError> {
-        Ok(self.keeping.lock().clone())
+    async fn cdr_retention(&self) -> Result<CdrRetention, ClusterApiError> {
+        Ok(self.retention.lock().clone())
     }
 
     async fn set_cdr_cursor(
@@ -26,23 +26,23 @@ impl CdrApi for Fake {
         cursor: Option<CdrId>,
     ) -> Result<u64, ClusterApiError> {
         self.check_quorum()?;
-        let mut keeping = self.keeping.lock();
-        if let (Some(known), Some(named)) = (keeping.sink(&sink), cursor)
-            && named < known.cursor
+        let mut retention = self.retention.lock();
+        if let (Some(known), Some(proposed)) = (retention.sink(&sink), cursor)
+            && proposed < known.cursor
         {
             let committed = known.cursor;
-            let rejection = Rejection::CursorGoesBack { sink, committed, named };
+            let rejection = Rejection::CursorGoesBack { sink, committed, proposed };
             return Err(ClusterApiError::Rejected(rejection));
         }
-        keeping.sinks.retain(|known| known.name != sink);
+        retention.sinks.retain(|known| known.name != sink);
         if let Some(cursor) = cursor {
-            keeping.sinks.push(CdrSink { name: sink, cursor, at: START });
+            retention.sinks.push(CdrSink { name: sink, cursor, at: START });
         }
         Ok(LOG_INDEX)
     }
 
     async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
-        let held = self.keeping.lock().slowest().map(|sink| sink.cursor);
+        let held = self.retention.lock().slowest().map(|sink| sink.cursor);
         let old = self.cdrs.values().filter(|cdr| {
             cdr.ended_at < before && (forced || held.is_none_or(|held| cdr.id <= held))
         });

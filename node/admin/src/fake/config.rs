@@ -55,7 +55,7 @@ impl ConfigApi for Fake {
             if limits.settings().config != plan.command.limits {
                 limits.set(&plan.command.limits, START).map_err(ClusterApiError::Rejected)?;
             }
-            self.keeping.lock().keep_ms = plan.command.cdr_keep_ms;
+            self.retention.lock().keep_ms = plan.command.cdr_keep_ms;
             self.configs.lock().push(plan.command.config);
         }
         Ok(outcome)
@@ -71,8 +71,8 @@ impl ConfigApi for Fake {
                 Ok(LOG_INDEX)
             }
             None => {
-                let named = version;
-                Err(ClusterApiError::Rejected(Rejection::ConfigVersion { named, current }))
+                let proposed = version;
+                Err(ClusterApiError::Rejected(Rejection::ConfigVersion { proposed, current }))
             }
         }
     }

@@ -52,7 +52,7 @@ fn summary(record: &CallRecord) -> CallSummary {
 fn events(record: &CallRecord) -> impl Iterator<Item = TraceEvent> {
     let bytes = format!("INVITE {} SIP/2.0\r\nCSeq: 1 INVITE\r\n\r\n", record.admission.to).into();
     let invite =
-        CapturedMessage { leg: Side::Caller, is_sent: false, hop: record.admission.hop, bytes };
+        CapturedMessage { leg: Side::Caller, is_sent: false, flow: record.admission.flow, bytes };
     let committed = TraceEvent::Committed { change: "Admit".into(), took_us: 1_200 };
     let ended = CallEnding::of(record).map(Box::new).map(TraceEvent::Ended);
     [TraceEvent::Message(invite), committed].into_iter().chain(ended)

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use holdline_model::{MemberStanding, Name, NodeId, NodeRole, RosterEntry, limits};
+use holdline_model::{MemberState, Name, NodeId, NodeRole, RosterEntry, limits};
 use holdline_raft::{ChangedMembership, MemberChange, Tolerance};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -359,7 +359,7 @@ impl From<&ClusterStatus> for MembersView {
 
 impl MemberView {
     fn new(member: &MemberStatus, cluster: &ClusterStatus) -> Self {
-        let held = cluster.roster.is_held(member.node) && !member.voter;
+        let held = cluster.roster.needs_manual_promotion(member.node) && !member.voter;
         Self {
             id: member.node.0,
             state: if member.voter { "voter" } else { "learner" }.to_owned(),
@@ -385,11 +385,11 @@ impl MemberView {
 
     /// Returns the view of an expected or removed node.
     fn absent(entry: &RosterEntry) -> Self {
-        let state = match entry.standing {
-            MemberStanding::Expected | MemberStanding::Admitted => "expected",
-            MemberStanding::Removed => "removed",
+        let state = match entry.state {
+            MemberState::Expected | MemberState::Admitted => "expected",
+            MemberState::Removed => "removed",
         };
-        let removed = entry.standing == MemberStanding::Removed;
+        let removed = entry.state == MemberState::Removed;
         Self {
             id: entry.node.0,
             state: state.to_owned(),
@@ -399,7 +399,7 @@ impl MemberView {
             alive: false,
             leader: false,
             failover_ready: false,
-            manual_promotion: entry.held,
+            manual_promotion: entry.manual_promotion,
             lag: None,
             slots_owned: 0,
             slots_preferred: 0,

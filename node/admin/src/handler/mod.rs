@@ -10,7 +10,7 @@ mod bans;
 mod call;
 mod calls;
 pub(super) mod cdr_export;
-mod cdr_keeping;
+mod cdr_retention;
 mod cdrs;
 mod cdrs_reverse;
 mod certificates;
@@ -46,7 +46,7 @@ mod trunk;
 mod trunks;
 pub(super) mod users;
 
-pub use cdr_keeping::{CdrRetentionView, CdrSinkView, PurgedView};
+pub use cdr_retention::{CdrRetentionView, CdrSinkView, PurgedView};
 pub use config::{ConfigBody, ConfigChangedView, ConfigDiffView, ConfigView};
 pub use config_resources::ResourceView;
 pub use deck_import::DeckChangedView;
@@ -119,9 +119,9 @@ pub(super) fn linearizable_endpoints() -> OpenApiRouter<AdminOptions> {
         .routes(routes!(call::show, call::hang_up))
         .routes(routes!(cdrs::list))
         .routes(routes!(cdr_export::export))
-        .routes(routes!(cdr_keeping::show, cdr_keeping::retain))
-        .routes(routes!(cdr_keeping::purge))
-        .routes(routes!(cdr_keeping::sink, cdr_keeping::set_cursor, cdr_keeping::remove))
+        .routes(routes!(cdr_retention::show, cdr_retention::retain))
+        .routes(routes!(cdr_retention::purge))
+        .routes(routes!(cdr_retention::sink, cdr_retention::set_cursor, cdr_retention::remove))
         .routes(routes!(stats::show))
         .routes(routes!(stats::compare))
         .routes(routes!(snapshot::back_up))

@@ -92,7 +92,7 @@ pub(crate) async fn test(
     let targets = found.targets.into_iter().map(|(target, headers)| RouteTargetView {
         trunk: target.trunk.to_string(),
         uri: target.uri,
-        address: format!("{} {}", target.hop.transport.param(), target.hop.peer),
+        address: format!("{} {}", target.flow.transport.param(), target.flow.peer),
         headers,
     });
     Ok(Json(RouteTestView {

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::IntoResponse;
-use holdline_model::{CallId, CallToken, Millis};
+use holdline_model::{CallId, CallIdentifier, Millis};
 use holdline_trace::{GatheredTraces, Ladder, TraceId, TraceRequest, TraceSearch};
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
@@ -46,7 +46,7 @@ pub(crate) async fn list(
 ) -> Result<Json<TracesView>, Problem> {
     // A + that was not percent-encoded arrives as a space.
     let text = query.q.as_deref().map(str::trim).filter(|text| !text.is_empty());
-    let of_leg = |text: &str| CallToken::from_tag(text.as_bytes()).map(|token| token.call);
+    let of_leg = |text: &str| CallIdentifier::from_tag(text.as_bytes()).map(|token| token.call);
     let limit = params::limit(query.limit)?;
     let search = TraceSearch {
         call: text.and_then(|text| text.parse().ok().or_else(|| of_leg(text))),

@@ -3,7 +3,7 @@
 
 mod access;
 mod alarms;
-mod cdr_keeping;
+mod cdr_retention;
 mod config;
 mod consistency;
 mod document;

@@ -249,8 +249,8 @@ impl LegView {
     fn caller(record: &CallRecord) -> Self {
         Self {
             call_id: record.admission.call_id.clone(),
-            peer: Some(record.admission.hop.peer),
-            local: Some(record.admission.hop.local),
+            peer: Some(record.admission.flow.peer),
+            local: Some(record.admission.flow.local),
             dialog: record.answer.as_ref().map(|answer| DialogView::from(&answer.caller)),
         }
     }
@@ -258,9 +258,9 @@ impl LegView {
     fn callee(record: &CallRecord) -> Self {
         let target = record.targets.get(usize::from(record.attempt));
         Self {
-            call_id: record.tokens().callee_call_id(),
-            peer: target.map(|target| target.hop.peer),
-            local: Some(record.admission.hop.local),
+            call_id: record.identifiers().callee_call_id(),
+            peer: target.map(|target| target.flow.peer),
+            local: Some(record.admission.flow.local),
             dialog: record.answer.as_ref().map(|answer| DialogView::from(&answer.callee)),
         }
     }
@@ -284,7 +284,7 @@ fn targets(record: &CallRecord) -> Vec<TargetView> {
     numbered
         .map(|(target, index)| TargetView {
             trunk: target.trunk.to_string(),
-            address: target.hop.peer,
+            address: target.flow.peer,
             uri: target.uri.clone(),
             current: match record.phase {
                 Phase::Inviting => record.round().contains(&index),

@@ -112,7 +112,7 @@ impl From<Ladder> for TraceView {
             retransmission: row.is_retransmission,
             flow: row.message.as_ref().map(|message| {
                 let (from, to) = message.ends();
-                format!("{} {from} → {to}", message.hop.transport)
+                format!("{} {from} → {to}", message.flow.transport)
             }),
             message: row.message.map(|message| {
                 let text = String::from_utf8_lossy(&message.bytes);

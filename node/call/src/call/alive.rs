@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use holdline_model::hash::mix;
-use holdline_model::{Asked, CallChange, Millis, Phase, Side, Updated};
+use holdline_model::{LocalRequest, CallChange, Millis, Phase, Side, Updated};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{NonInviteClient, NonInviteClientInput, ResponseClass};
 
@@ -130,8 +130,8 @@ impl Call {
                 watch.ask_at = None;
             }
             let seen = self.party(to.other()).seen_cseq;
-            let asked = Asked { to, cseq: self.own_cseq(to), seen };
-            self.propose(ctx, CallChange::Asked(asked), None);
+            let asked = LocalRequest { to, cseq: self.own_cseq(to), seen };
+            self.propose(ctx, CallChange::LocalRequest(asked), None);
             return true;
         }
         false
@@ -150,12 +150,12 @@ impl Call {
     /// Whether the number of a request of our own to a side is being committed.
     pub(super) fn is_asking(&self, side: Side) -> bool {
         let change = self.proposal.as_ref().map(|proposal| &proposal.command.change);
-        matches!(change, Some(CallChange::Asked(asked)) if asked.to == side)
+        matches!(change, Some(CallChange::LocalRequest(asked)) if asked.to == side)
     }
 
     /// Committed: the number is ours.
-    pub(super) fn on_asked(&mut self, ctx: &mut Ctx<'_>, asked: Asked) {
-        let Asked { to, cseq, .. } = asked;
+    pub(super) fn on_asked(&mut self, ctx: &mut Ctx<'_>, asked: LocalRequest) {
+        let LocalRequest { to, cseq, .. } = asked;
         self.used(to, cseq);
         self.party_mut(to).is_recovered = false;
         let refresh_s = self.asking(ctx, to).and_then(|asking| asking.refresh_s);
@@ -169,7 +169,7 @@ impl Call {
         let credentials = self.credentials_within(ctx, to, dialog, method.as_str(), cseq);
         let bytes =
             messages::question(&self.record, to, dialog, cseq, question, credentials.as_deref());
-        let (timers, reliable) = (ctx.options.timers, dialog.hop.transport.is_reliable());
+        let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = NonInviteClient::new(ctx.now, timers, reliable, bytes);
         if let Some(watch) = self.watch(to) {
             watch.client = Some((cseq, client));
@@ -222,7 +222,7 @@ impl Call {
     pub(super) fn refreshed(&mut self, ctx: &mut Ctx<'_>, side: Side, message: &Message) {
         let (Some(dialog), Some(answer)) = (self.dialog(side), &self.record.answer) else { return };
         let reach = self.reach(ctx, side);
-        let target = dialogs::new_target(dialog, message, dialog.hop, reach);
+        let target = dialogs::new_target(dialog, message, dialog.flow, reach);
         let Some(target) = target else { return };
         let session_by = answer.session_by;
         let (caller_target, callee_target) = match side {
@@ -249,7 +249,7 @@ impl Call {
     }
 
     fn drain_watch(&mut self, ctx: &mut Ctx<'_>, side: Side) {
-        let Some(hop) = self.dialog(side).map(|dialog| self.hop_to(side, dialog.hop)) else {
+        let Some(flow) = self.dialog(side).map(|dialog| self.flow_to(side, dialog.flow)) else {
             return;
         };
         let Some(asking) = self.asking(ctx, side) else {
@@ -259,7 +259,7 @@ impl Call {
         };
         let Some(watch) = self.watch(side) else { return };
         let Some((_, client)) = &mut watch.client else { return };
-        let outcome = drain_request(client, |bytes| ctx.send(hop, bytes));
+        let outcome = drain_request(client, |bytes| ctx.send(flow, bytes));
         if outcome.over || outcome.gave_up {
             watch.client = None;
         }

@@ -14,7 +14,7 @@ impl Call {
             return;
         }
         let admission = &self.record.admission;
-        let released = admission.at.plus_ms(admission.passage.hold_ms);
+        let released = admission.at.plus_ms(admission.permit.hold_ms);
         let last_over = known.iter().filter_map(|it| it.over_ms).max().filter(|_| now.is_none());
         let sent_ms = last_over.unwrap_or_else(|| self.age_ms(now.unwrap_or(released)));
         let trunk = to.trunk.clone();

@@ -22,7 +22,7 @@ impl Call {
     /// came: over a connection, as the first one, but another.
     pub(crate) fn may_begin_anew(&self, request: &ReceivedRequest) -> bool {
         let is_over_another =
-            request.hop.transport.is_reliable() && request.hop != self.caller_hop();
+            request.flow.transport.is_reliable() && request.flow != self.caller_flow();
         let vias = |message: &Message| message.header_values(HeaderName::Via).count();
         let invite = self.set_up.invite.as_deref();
         is_over_another
@@ -33,8 +33,8 @@ impl Call {
     /// The caller's connection broke, and it says its INVITE in another transaction: that is told all that the first
     /// one was.
     pub(crate) fn begin_anew(&mut self, ctx: &mut Ctx<'_>, request: ReceivedRequest) {
-        self.reply_to = request.hop;
-        self.heard_over(Side::Caller, request.hop);
+        self.reply_to = request.flow;
+        self.heard_over(Side::Caller, request.flow);
         self.set_up.begun_anew = Some(Box::new(request.message));
         if !self.is_admitted() {
             ctx.dropped(DropReason::Absorbed);

@@ -7,7 +7,7 @@
 //! to be over. The best failure is the caller's, if all fail; a 6xx ends the search for all.
 
 use holdline_model::{
-    EndReason, Attempt, BranchFailure, BranchOver, CallChange, Cause, Disposition, Fail, HangupBy, Millis,
+    EndReason, Attempt, BranchFailure, BranchFailed, CallChange, Cause, Disposition, Fail, HangupBy, Millis,
     Phase, Side, Target, Transport,
 };
 use holdline_sip::message::Message;
@@ -116,8 +116,8 @@ impl Call {
         let better = self.record.best().is_none_or(|best| rank(&failure) < rank(best));
         if self.record.pending().any(|other| other != attempt) {
             let best = (better && self.record.cancel.is_none()).then_some(failure);
-            let over = BranchOver { attempt, best };
-            self.propose(ctx, CallChange::BranchOver(Box::new(over)), Some(trigger));
+            let over = BranchFailed { attempt, best };
+            self.propose(ctx, CallChange::BranchFailed(Box::new(over)), Some(trigger));
             return;
         }
         if let Some(cause) = self.record.cancel {
@@ -170,10 +170,10 @@ impl Call {
         let failed = self.record.targets.get(usize::from(self.record.attempt))?;
         // Over UDP, because it might not have answered over TCP ([`crate::udp_mtu`]).
         let is_again = |target: &Target| {
-            let ways = (failed.hop.transport, target.hop.transport);
+            let ways = (failed.flow.transport, target.flow.transport);
             ways == (Transport::Tcp, Transport::Udp)
-                && (&target.trunk, &target.uri, target.hop.peer)
-                    == (&failed.trunk, &failed.uri, failed.hop.peer)
+                && (&target.trunk, &target.uri, target.flow.peer)
+                    == (&failed.trunk, &failed.uri, failed.flow.peer)
         };
         let is_elsewhere =
             |target: &Target| of_place || target.trunk != failed.trunk || target.uri != failed.uri;
@@ -323,7 +323,7 @@ impl Call {
     pub(super) fn settled_note(&self) -> Option<CallChange> {
         let is_up = matches!(self.record.phase, Phase::Answered | Phase::Confirmed);
         let is_settled = !self.record.losers().is_empty() && self.transactions.branches.is_empty();
-        (is_up && is_settled).then_some(CallChange::Settled)
+        (is_up && is_settled).then_some(CallChange::BranchesCanceled)
     }
 
     /// Sends what the INVITEs and CANCELs to targets want to send, and takes up what they tell.
@@ -335,11 +335,11 @@ impl Call {
             let Some(target) = record.targets.get(usize::from(branch.attempt)) else {
                 return false;
             };
-            let hop = target.hop;
+            let flow = target.flow;
             let mut over = false;
             while let Some(output) = branch.client.poll() {
                 match output {
-                    InviteClientOutput::Send(bytes) => ctx.send(hop, bytes),
+                    InviteClientOutput::Send(bytes) => ctx.send(flow, bytes),
                     InviteClientOutput::Event(
                         InviteClientEvent::Timeout | InviteClientEvent::TransportError,
                     ) => {
@@ -359,7 +359,7 @@ impl Call {
             }
             if let Some(cancel) = &mut branch.cancel {
                 // It stays until the INVITE has its final answer, so that no second one is sent.
-                if drain_request(cancel, |bytes| ctx.send(hop, bytes)).gave_up {
+                if drain_request(cancel, |bytes| ctx.send(flow, bytes)).gave_up {
                     ctx.event(Event::GaveUp { call, what: Unconfirmed::Cancel });
                 }
             }
@@ -471,9 +471,9 @@ impl Call {
             return None;
         }
         // It names the one that has declined, which may be any of its round.
-        let begins = |at: &u16| record.targets.get(usize::from(*at)).is_some_and(|it| !it.together);
+        let begins = |at: &u16| record.targets.get(usize::from(*at)).is_some_and(|it| !it.parallel);
         let first = (0..=record.attempt).rev().find(begins).unwrap_or(0);
-        Some(record.round_from(first).filter(|attempt| !record.is_over(*attempt)).collect())
+        Some(record.round_from(first).filter(|attempt| !record.has_branch_ended(*attempt)).collect())
     }
 
     /// The dialog that requests to a target go over is not known while several are tried.
@@ -482,9 +482,9 @@ impl Call {
     }
 
     /// A target's message came over a connection. Of several, only the winner's counts.
-    pub(super) fn heard_over_branch(&mut self, attempt: u16, hop: holdline_model::Hop) {
+    pub(super) fn heard_over_branch(&mut self, attempt: u16, flow: holdline_model::Flow) {
         if !self.is_forking() && attempt == self.record.attempt {
-            self.heard_over(Side::Callee, hop);
+            self.heard_over(Side::Callee, flow);
         }
     }
 }

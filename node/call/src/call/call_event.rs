@@ -3,14 +3,14 @@
 
 use std::collections::VecDeque;
 
-use holdline_model::{Hop, Side};
+use holdline_model::{Flow, Side};
 use holdline_sip::message::Message;
 
 /// A request that waits for its answer.
 #[derive(Clone, Debug)]
 pub(crate) struct ReceivedRequest {
     /// How it came, and how its answer goes.
-    pub(crate) hop: Hop,
+    pub(crate) flow: Flow,
     /// The request.
     pub(crate) message: Message,
 }

@@ -8,9 +8,9 @@
 //! Requests within the dialog carry credentials without being asked: made of the same challenge, which the
 //! target's header field tells, with a count that follows from the CSeq number. One that is challenged all the same,
 //! because nonces live briefly, is sent once more: as a function of the challenge, which the trunk repeats to
-//! whoever sends it. Its new number is committed before, and moves those of all that follow ([`Asked`]).
+//! whoever sends it. Its new number is committed before, and moves those of all that follow ([`LocalRequest`]).
 
-use holdline_model::{Asked, CallChange, Dialog, Side, Target, limits};
+use holdline_model::{LocalRequest, CallChange, Dialog, Side, Target, limits};
 use holdline_sip::digest::{Challenge, DigestAnswer};
 use holdline_sip::message::{HeaderName, Message, Method};
 
@@ -39,7 +39,7 @@ impl Call {
         let credentials = ctx.credentials(&target.trunk)?;
         let challenge = challenge_in(message, credentials)?;
         let known = self.record.targets.iter().filter(|other| {
-            (&other.trunk, other.hop, &other.uri) == (&target.trunk, target.hop, &target.uri)
+            (&other.trunk, other.flow, &other.uri) == (&target.trunk, target.flow, &target.uri)
         });
         let before = credentials_in(target).and_then(answered_by);
         let is_new = before
@@ -54,7 +54,7 @@ impl Call {
         let mut fields = target.fields.clone();
         fields.retain(|field| !is_credentials(field));
         fields.push(field_for(message, &value));
-        Some(Target { fields, together: false, ..target.clone() })
+        Some(Target { fields, parallel: false, ..target.clone() })
     }
 
     /// The header field with which a request within the callee's dialog answers the challenge that the
@@ -138,7 +138,7 @@ impl Call {
         }
         // What comes after the one before it goes on from here: this one, too.
         let (cseq, seen) = (self.own_cseq(to).saturating_sub(1), number.saturating_sub(1));
-        self.propose(ctx, CallChange::Asked(Asked { to, cseq, seen }), Some(trigger));
+        self.propose(ctx, CallChange::LocalRequest(LocalRequest { to, cseq, seen }), Some(trigger));
         true
     }
 

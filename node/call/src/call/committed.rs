@@ -39,9 +39,9 @@ impl Call {
                     self.pass(ctx, side, request);
                 }
             }
-            CallChange::BranchOver(over) => self.on_branch_over(ctx, over.attempt, trigger),
-            CallChange::Settled => {}
-            CallChange::Asked(asked) => match trigger {
+            CallChange::BranchFailed(over) => self.on_branch_over(ctx, over.attempt, trigger),
+            CallChange::BranchesCanceled => {}
+            CallChange::LocalRequest(asked) => match trigger {
                 None => self.on_asked(ctx, *asked),
                 Some(trigger) => self.prove(ctx, trigger),
             },
@@ -69,7 +69,7 @@ impl Call {
                     self.answer_through(ctx, Side::Caller, number, &message);
                 }
             }
-            CallChange::Counted(_) => {
+            CallChange::CseqAdvanced(_) => {
                 if let Some(CallEvent::Through(side, request)) = trigger {
                     self.on_counted(ctx, side, request);
                 }
@@ -96,7 +96,7 @@ impl Call {
     fn on_admitted(&mut self, ctx: &mut Ctx<'_>) {
         let trunk = self.record.admission.trunk.clone();
         ctx.event(Event::Admitted { call: self.record.call, trunk });
-        if !self.record.admission.passage.marks.is_empty() {
+        if !self.record.admission.permit.marks.is_empty() {
             ctx.event(Event::Marked { call: self.record.call });
         }
         if self.record.targets.is_empty() {

@@ -44,11 +44,11 @@ impl Call {
             Ok(
                 Reply::Done | Reply::Count(_) | Reply::At(_) | Reply::Leased(_) | Reply::Node(_),
             ) => self.accepted(ctx, None),
-            Ok(Reply::Admitted(passage)) => {
-                self.record.pass(&passage);
+            Ok(Reply::Admitted(permit)) => {
+                self.record.set_permit(&permit);
                 self.accepted(ctx, None)
             }
-            Ok(Reply::Refused(refusal)) => self.limited(ctx, refusal),
+            Ok(Reply::Limited(refusal)) => self.limited(ctx, refusal),
             Ok(Reply::Ended(cdr)) => self.accepted(ctx, Some(cdr)),
             Ok(Reply::Rejected(rejection)) => self.rejected(ctx, &rejection),
         }
@@ -111,7 +111,7 @@ impl Call {
         if matches!(proposal.command.change, CallChange::Admit(_)) {
             if let Some(invite) = &self.set_up.invite {
                 let bytes =
-                    messages::refuse(invite, self.record.admission.hop, Refuse::InternalError);
+                    messages::refuse(invite, self.record.admission.flow, Refuse::InternalError);
                 self.tell_refused(ctx, Refusal::NotAdmitted);
                 ctx.respond(self.reply_to, "INVITE", 500, bytes);
             }

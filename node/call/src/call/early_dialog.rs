@@ -20,14 +20,14 @@ impl Call {
     pub(super) fn leave_early_dialog(&mut self, ctx: &mut Ctx<'_>) {
         let refuse = if self.is_finished() { Refuse::NoDialog } else { Refuse::Overlapping };
         for exchange in self.transactions.through.iter_mut().filter(|known| known.is_pending()) {
-            let ReceivedRequest { hop, message } = exchange.request.as_ref();
+            let ReceivedRequest { flow, message } = exchange.request.as_ref();
             let (status, answer) = if *message.method() == Method::Prack {
                 // RFC 3262 section 3: it acknowledges an answer of ours.
-                (200, messages::through::own_answer(message, *hop, 200))
+                (200, messages::through::own_answer(message, *flow, 200))
             } else {
-                (refuse.status(), messages::refuse(message, *hop, refuse))
+                (refuse.status(), messages::refuse(message, *flow, refuse))
             };
-            let to = messages::reply_hop(message, *hop);
+            let to = messages::reply_flow(message, *flow);
             ctx.respond(to, messages::label(message.method()), status, answer.clone());
             exchange.answer = answer;
             // Nobody is there any more who could answer; that is not to be taken for silence of the callee that does.
@@ -94,7 +94,7 @@ impl Call {
                     dialogs::callee(&self.record, Some(invite), attempt, &early, None)?;
                 let session = self.record.session.as_ref();
                 if let Some(target) = session.and_then(|session| session.callee_target.as_ref()) {
-                    (dialog.remote_target, dialog.hop) = (target.uri.clone(), target.hop);
+                    (dialog.remote_target, dialog.flow) = (target.uri.clone(), target.flow);
                 }
                 Some(Cow::Owned(dialog))
             }

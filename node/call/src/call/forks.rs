@@ -64,7 +64,7 @@ impl Call {
         let bye = NonInviteClient::new(
             ctx.now,
             ctx.options.timers,
-            dialog.hop.transport.is_reliable(),
+            dialog.flow.transport.is_reliable(),
             bye,
         );
         self.transactions.forks.push(Fork { dialog: Box::new(dialog), attempt, bye });
@@ -102,7 +102,7 @@ impl Call {
         if fork.bye.state() == NonInviteClientState::Completed {
             let credentials = self.credentials_of(fork.attempt);
             let ack = messages::fork_ack(&self.record, fork.attempt, &fork.dialog, credentials);
-            ctx.send(fork.dialog.hop, ack);
+            ctx.send(fork.dialog.flow, ack);
         }
     }
 
@@ -110,9 +110,9 @@ impl Call {
     pub(super) fn drain_forks(&mut self, ctx: &mut Ctx<'_>) {
         let call = self.record.call;
         self.transactions.forks.retain_mut(|fork| {
-            let hop = fork.dialog.hop;
+            let flow = fork.dialog.flow;
             let outcome = super::transact::drain_request(&mut fork.bye, |bytes| {
-                ctx.out.push_back(crate::Output::Send { hop, bytes });
+                ctx.out.push_back(crate::Output::Send { flow, bytes });
             });
             if outcome.gave_up {
                 let what = crate::Unconfirmed::Bye;

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use holdline_model::{CallToken, Dialog, Phase, Side, TokenKind};
+use holdline_model::{CallIdentifier, Dialog, Phase, Side, IdentifierKind};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{InviteServerInput, InviteServerState};
 
@@ -15,14 +15,14 @@ impl Call {
     /// Which dialog a request belongs to, by Call-ID and both tags; the Request-URI does not
     /// matter, because some callers ignore our Contact.
     pub(crate) fn side_of(&self, request: &Message) -> Option<Side> {
-        let token = CallToken::from_tag(request.to().tag?.as_bytes())?;
-        if !self.record.tokens().has(&token) {
+        let token = CallIdentifier::from_tag(request.to().tag?.as_bytes())?;
+        if !self.record.identifiers().has(&token) {
             return None;
         }
         let from_tag = request.from().tag;
         let admission = &self.record.admission;
         match token.kind {
-            TokenKind::CallerTag => {
+            IdentifierKind::CallerTag => {
                 let dialog = self.record.answer.as_ref().map(|answer| &answer.caller);
                 let ours = dialog.and_then(|dialog| dialogs::tag_of(&dialog.local));
                 // Before the answer each target that is tried may have an early dialog.
@@ -31,23 +31,23 @@ impl Call {
                     && (ours.is_none() || request.to().tag == ours))
                     .then_some(Side::Caller)
             }
-            TokenKind::CalleeTag => {
+            IdentifierKind::CalleeTag => {
                 let known = self.callee_dialog().and_then(|dialog| dialogs::tag_of(&dialog.remote));
                 // Before the answer any target may send a request in its early dialog.
-                (request.call_id() == self.record.tokens().callee_call_id()
+                (request.call_id() == self.record.identifiers().callee_call_id()
                     && (self.callee_dialog().is_none() || known == from_tag))
                     .then_some(Side::Callee)
             }
-            TokenKind::CalleeCallId
-            | TokenKind::HandedOver(_)
-            | TokenKind::Branch
-            | TokenKind::Stateless => None,
+            IdentifierKind::CalleeCallId
+            | IdentifierKind::HandedOver(_)
+            | IdentifierKind::Branch
+            | IdentifierKind::Stateless => None,
         }
     }
 
     /// A request within one of the call's dialogs.
     pub(crate) fn request(&mut self, ctx: &mut Ctx<'_>, side: Side, request: ReceivedRequest) {
-        self.heard_over(side, request.hop);
+        self.heard_over(side, request.flow);
         self.party_mut(side).is_withheld |= messages::is_withheld(&request.message);
         let method = request.message.method();
         if !self.is_admitted() && !self.is_finished() {
@@ -115,8 +115,8 @@ impl Call {
                 return;
             }
             Method::Options if !self.is_finished() => {
-                let bytes = messages::options(&request.message, request.hop);
-                let to = messages::reply_hop(&request.message, request.hop);
+                let bytes = messages::options(&request.message, request.flow);
+                let to = messages::reply_flow(&request.message, request.flow);
                 ctx.respond(to, "OPTIONS", 200, bytes);
                 return;
             }

@@ -210,7 +210,7 @@ impl Call {
         }
         let target = self.record.targets.get(usize::from(attempt))?;
         let fields = session_timer::longer(target, message)?;
-        Some(Target { fields, together: false, ..target.clone() })
+        Some(Target { fields, parallel: false, ..target.clone() })
     }
 
     fn target_silent(&mut self, ctx: &mut Ctx<'_>, attempt: u16) {
@@ -306,8 +306,8 @@ impl Call {
 
     pub(super) fn reply_ok(&self, ctx: &mut Ctx<'_>, request: &ReceivedRequest) {
         let tag = self.tag_for(&request.message);
-        let bytes = messages::ok(&request.message, request.hop, &tag);
-        let to = messages::reply_hop(&request.message, request.hop);
+        let bytes = messages::ok(&request.message, request.flow, &tag);
+        let to = messages::reply_flow(&request.message, request.flow);
         let method = messages::label(request.message.cseq().method);
         ctx.respond(to, method, 200, bytes);
     }
@@ -319,7 +319,7 @@ impl Call {
             request.to().tag.is_some() || *request.cseq().method == Method::Cancel,
             "only a CANCEL comes without our tag"
         );
-        self.record.tokens().caller_tag()
+        self.record.identifiers().caller_tag()
     }
 }
 

@@ -31,7 +31,7 @@ impl Call {
         if let Some(invite) = &self.set_up.invite {
             let LimitRejection { status, retry_after_ms, .. } = refusal;
             let refuse = Refuse::Limited { status, retry_after_ms };
-            let bytes = messages::refuse(invite, self.record.admission.hop, refuse);
+            let bytes = messages::refuse(invite, self.record.admission.flow, refuse);
             ctx.event(limit_event(&refusal));
             self.tell_refused(ctx, Refusal::Limited);
             ctx.respond(self.reply_to, "INVITE", status, bytes);
@@ -41,7 +41,7 @@ impl Call {
 
     /// The caller's INVITE is refused.
     pub(super) fn tell_refused(&self, ctx: &mut Ctx<'_>, reason: Refusal) {
-        ctx.event(Event::Refused { reason, method: "INVITE", hop: self.record.admission.hop });
+        ctx.event(Event::Refused { reason, method: "INVITE", flow: self.record.admission.flow });
     }
 
     /// The target's trunk has too many calls: the one after it is tried, or the call has failed.
@@ -66,8 +66,8 @@ impl Call {
     /// Until when the INVITE to the first target is held back; `None` if it is not.
     pub(super) fn held_until(&self, now: Millis) -> Option<Millis> {
         let admission = &self.record.admission;
-        let until = admission.at.plus_ms(admission.passage.hold_ms);
-        let is_first = self.record.attempt == admission.passage.first;
+        let until = admission.at.plus_ms(admission.permit.hold_ms);
+        let is_first = self.record.attempt == admission.permit.first;
         let is_silent = self.record.early.is_empty();
         (is_first && is_silent && until > now).then_some(until)
     }

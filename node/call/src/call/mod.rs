@@ -43,7 +43,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use holdline_guard::MeterRate;
 use holdline_model::{
-    Admit, CallChange, CallCommand, CallId, CallRecord, Epoch, Hop, Millis, Name, Phase, Side, Step,
+    Admit, CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Phase, Side, Step,
 };
 use holdline_sip::message::Message;
 use holdline_sip::transaction::InviteServerInput;
@@ -96,8 +96,8 @@ impl<'a> Ctx<'a> {
         self.routing.trunk(trunk)?.policy.credentials.as_ref()
     }
 
-    pub(crate) fn send(&mut self, hop: Hop, bytes: Bytes) {
-        self.out.push_back(Output::Send { hop, bytes });
+    pub(crate) fn send(&mut self, flow: Flow, bytes: Bytes) {
+        self.out.push_back(Output::Send { flow, bytes });
     }
 
     pub(crate) fn event(&mut self, event: Event) {
@@ -129,7 +129,7 @@ pub(crate) struct Call {
     /// The epoch in which we own the slot.
     epoch: Epoch,
     /// Where answers to the caller's INVITE go.
-    reply_to: Hop,
+    reply_to: Flow,
     proposal: Option<Box<PendingChange>>,
     waiting: EventQueue,
     /// What this owner knows of the caller and of the callee.
@@ -163,7 +163,7 @@ impl Call {
         admit: Admit,
         invite: Message,
     ) -> Self {
-        let reply_to = messages::reply_hop(&invite, admit.hop);
+        let reply_to = messages::reply_flow(&invite, admit.flow);
         let record = CallRecord::admitted(call, Step(0), epoch, ctx.now, &admit);
         let mut this = Self::around(record, epoch, Some(Box::new(invite)), reply_to);
         this.propose(ctx, CallChange::Admit(Box::new(admit)), None);
@@ -174,7 +174,7 @@ impl Call {
         record: CallRecord,
         epoch: Epoch,
         invite: Option<Box<Message>>,
-        reply_to: Hop,
+        reply_to: Flow,
     ) -> Self {
         let is_withheld = invite.as_deref().is_some_and(messages::is_withheld);
         let seen_cseq = match &record.answer {
@@ -245,11 +245,11 @@ impl Call {
     }
 
     /// The call's INVITE came again (same branch).
-    pub(crate) fn invite_again(&mut self, ctx: &mut Ctx<'_>, hop: Hop) {
-        if hop.transport.is_reliable() {
+    pub(crate) fn invite_again(&mut self, ctx: &mut Ctx<'_>, flow: Flow) {
+        if flow.transport.is_reliable() {
             // It comes again because its connection broke: what answers it goes over the new one.
-            self.reply_to = hop;
-            self.heard_over(Side::Caller, hop);
+            self.reply_to = flow;
+            self.heard_over(Side::Caller, flow);
         }
         if !self.is_admitted() {
             // Rule one: the caller keeps repeating its INVITE until the admission is committed.
@@ -283,9 +283,9 @@ impl Call {
     }
 
     /// How the caller's INVITE came, the last time over a connection.
-    pub(crate) const fn caller_hop(&self) -> Hop {
-        let hop = self.record.admission.hop;
-        if hop.transport.is_reliable() { self.reply_to } else { hop }
+    pub(crate) const fn caller_flow(&self) -> Flow {
+        let flow = self.record.admission.flow;
+        if flow.transport.is_reliable() { self.reply_to } else { flow }
     }
 
     /// Where a side may have its requests sent.
@@ -301,19 +301,19 @@ impl Call {
     }
 
     /// A side's message came over a connection: requests to it go over the same.
-    fn heard_over(&mut self, side: Side, hop: Hop) {
-        if hop.transport.is_reliable() {
-            self.party_mut(side).flow = Some(hop);
+    fn heard_over(&mut self, side: Side, flow: Flow) {
+        if flow.transport.is_reliable() {
+            self.party_mut(side).last_flow = Some(flow);
         }
     }
 
     /// How a request within a dialog goes: over the connection that its peer was last heard over, if
     /// the record would use one of the same kind from the same host, else as the record says.
-    fn hop_to(&self, side: Side, recorded: Hop) -> Hop {
-        let is_same_peer = |flow: &Hop| {
-            flow.transport == recorded.transport && flow.peer.ip() == recorded.peer.ip()
+    fn flow_to(&self, side: Side, recorded: Flow) -> Flow {
+        let is_same_peer = |last_flow: &Flow| {
+            last_flow.transport == recorded.transport && last_flow.peer.ip() == recorded.peer.ip()
         };
-        self.party(side).flow.filter(is_same_peer).unwrap_or(recorded)
+        self.party(side).last_flow.filter(is_same_peer).unwrap_or(recorded)
     }
 
     /// An administrator hangs up.

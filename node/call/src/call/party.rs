@@ -1,7 +1,7 @@
 //! What the present owner of a call knows of one of its sides, beside the call's record.
 
 use holdline_guard::Meter;
-use holdline_model::Hop;
+use holdline_model::Flow;
 
 /// The caller, or the callee.
 #[derive(Debug, Default)]
@@ -11,7 +11,7 @@ pub(crate) struct Party {
     /// What it changes in the call.
     pub(super) changes: Meter,
     /// The connection that it was last heard over. Not in the record: who takes the call over hears it over another.
-    pub(super) flow: Option<Hop>,
+    pub(super) last_flow: Option<Flow>,
     /// The highest CSeq number seen from it.
     pub(super) seen_cseq: u32,
     /// The highest CSeq number used by this owner towards it.

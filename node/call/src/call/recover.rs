@@ -27,8 +27,8 @@ impl Call {
             true => None,
             false => Some(Box::new(Message::parse(record.invite.clone())?)),
         };
-        let hop = record.admission.hop;
-        let reply_to = invite.as_deref().map_or(hop, |invite| messages::reply_hop(invite, hop));
+        let flow = record.admission.flow;
+        let reply_to = invite.as_deref().map_or(flow, |invite| messages::reply_flow(invite, flow));
         let mut call = Self::around(record, epoch, invite, reply_to);
         call.parties.iter_mut().for_each(|party| party.is_recovered = true);
         call.be_lenient(ctx);

@@ -7,7 +7,7 @@
 //! leaves the session as it was.
 
 use bytes::Bytes;
-use holdline_model::{CallChange, Hop, Millis, Phase, Reinvite, Reinviting, Side};
+use holdline_model::{CallChange, Flow, Millis, Phase, Reinvite, Reinviting, Side};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     InviteClient, InviteClientEvent, InviteClientInput, InviteClientOutput, InviteClientState,
@@ -30,7 +30,7 @@ pub(crate) struct InviteThrough {
     /// As it came.
     pub(crate) request: Box<ReceivedRequest>,
     /// How it went on, if not as the dialog says.
-    pub(crate) over: Option<Hop>,
+    pub(crate) over: Option<Flow>,
     /// The header field that answers a challenge of its own.
     pub(super) proof: Option<String>,
     /// Ours; gone when its answer is committed.
@@ -76,9 +76,9 @@ impl Call {
         let Some(invite) = self.transactions.reinvite.as_deref() else { return };
         let Some(dialog) = self.dialog(to) else { return };
         let (request, proof) = (&invite.request.message, invite.proof.as_deref());
-        let (bytes, hop) = self.passed(ctx, to, dialog, request, None, proof);
-        let over = (hop != dialog.hop).then_some(hop);
-        let reliable = hop.transport.is_reliable();
+        let (bytes, flow) = self.passed(ctx, to, dialog, request, None, proof);
+        let over = (flow != dialog.flow).then_some(flow);
+        let reliable = flow.transport.is_reliable();
         let client = InviteClient::new(ctx.now, ctx.options.timers, reliable, bytes);
         if let Some(invite) = &mut self.transactions.reinvite {
             (invite.over, invite.client) = (over, Some(client));
@@ -121,7 +121,7 @@ impl Call {
         let is_committed = self.is_known_reinvite(side, number);
         let Some(invite) = &mut self.transactions.reinvite else { return false };
         if is_committed && invite.is_pending() {
-            let trying = messages::trying(&invite.request.message, invite.request.hop);
+            let trying = messages::trying(&invite.request.message, invite.request.flow);
             invite.server.handle(ctx.now, InviteServerInput::Provisional(trying));
         } else {
             invite.server.handle(ctx.now, InviteServerInput::Invite);
@@ -151,9 +151,9 @@ impl Call {
             self.refuse_to_pass(ctx, side, &request, Refuse::NoDialog, Refusal::NoDialog);
             return;
         };
-        let (bytes, hop) = self.passed(ctx, to, dialog, &request.message, None, None);
-        let (timers, reliable) = (ctx.options.timers, hop.transport.is_reliable());
-        let over = (hop != dialog.hop).then_some(hop);
+        let (bytes, flow) = self.passed(ctx, to, dialog, &request.message, None, None);
+        let (timers, reliable) = (ctx.options.timers, flow.transport.is_reliable());
+        let over = (flow != dialog.flow).then_some(flow);
         let passed = dialog.passed_cseq(number);
         self.used(to, passed);
         if side == Side::Caller {
@@ -164,7 +164,7 @@ impl Call {
             from: side,
             over,
             proof: None,
-            server: InviteServer::new(timers, request.hop.transport.is_reliable()),
+            server: InviteServer::new(timers, request.flow.transport.is_reliable()),
             request: Box::new(request),
             client: Some(InviteClient::new(ctx.now, timers, reliable, bytes)),
             cancelled: false,
@@ -258,7 +258,7 @@ impl Call {
         Some(CallChange::Reinviting(Box::new(Reinviting {
             from: invite.from,
             cseq: invite.number(),
-            hop: invite.request.hop,
+            flow: invite.request.flow,
             request: invite.request.message.bytes().clone(),
         })))
     }
@@ -277,9 +277,9 @@ impl Call {
         invite: &InviteThrough,
         message: &Message,
     ) -> Option<Bytes> {
-        let ReceivedRequest { hop, message: request } = invite.request.as_ref();
+        let ReceivedRequest { flow, message: request } = invite.request.as_ref();
         let dialog = self.dialog(invite.from)?;
-        Some(messages::through::answer(&self.record, dialog, request, *hop, message))
+        Some(messages::through::answer(&self.record, dialog, request, *flow, message))
     }
 
     /// Committed: it takes long.
@@ -289,7 +289,7 @@ impl Call {
             return;
         }
         if let Some(invite) = &mut self.transactions.reinvite {
-            let trying = messages::trying(&invite.request.message, invite.request.hop);
+            let trying = messages::trying(&invite.request.message, invite.request.flow);
             invite.server.handle(ctx.now, InviteServerInput::Provisional(trying));
         }
         self.drain_reinvite(ctx);
@@ -313,8 +313,8 @@ impl Call {
             ctx.refuse(request, Refuse::NoDialog, Refusal::NoDialog);
             return;
         }
-        let bytes = messages::through::own_answer(&request.message, request.hop, 200);
-        let to = messages::reply_hop(&request.message, request.hop);
+        let bytes = messages::through::own_answer(&request.message, request.flow, 200);
+        let to = messages::reply_flow(&request.message, request.flow);
         ctx.respond(to, "CANCEL", 200, bytes);
         if let Some(invite) = self.transactions.reinvite.as_mut().filter(|_| is_ours) {
             invite.cancelled = true;
@@ -333,7 +333,7 @@ impl Call {
         }
         let to = invite.from.other();
         let Some(dialog) = self.dialog(to) else { return };
-        let via = invite.over.unwrap_or(dialog.hop);
+        let via = invite.over.unwrap_or(dialog.flow);
         let bytes = messages::through::cancel(&self.record, to, dialog, via, invite.number());
         let (timers, reliable) = (ctx.options.timers, via.transport.is_reliable());
         if let Some(invite) = &mut self.transactions.reinvite {
@@ -372,8 +372,8 @@ impl Call {
             return;
         };
         invite.cancel = None;
-        let ReceivedRequest { hop, message } = invite.request.as_ref();
-        let response = messages::through::own_answer(message, *hop, status);
+        let ReceivedRequest { flow, message } = invite.request.as_ref();
+        let response = messages::through::own_answer(message, *flow, status);
         invite.server.handle(ctx.now, InviteServerInput::Failure(response));
         self.drain_reinvite(ctx);
     }
@@ -383,14 +383,14 @@ impl Call {
         let Some(invite) = &self.transactions.reinvite else { return };
         let from = invite.from;
         let to = from.other();
-        let Some(hop) = self.dialog(to).map(|dialog| self.hop_to(to, dialog.hop)) else { return };
-        let hop = invite.over.unwrap_or(hop);
+        let Some(flow) = self.dialog(to).map(|dialog| self.flow_to(to, dialog.flow)) else { return };
+        let flow = invite.over.unwrap_or(flow);
         let call = self.record.call;
         let Some(invite) = &mut self.transactions.reinvite else { return };
         let mut silent = false;
         while let Some(output) = invite.client.as_mut().and_then(InviteClient::poll) {
             match output {
-                InviteClientOutput::Send(bytes) => ctx.send(hop, bytes),
+                InviteClientOutput::Send(bytes) => ctx.send(flow, bytes),
                 InviteClientOutput::Event(
                     InviteClientEvent::Timeout | InviteClientEvent::TransportError,
                 ) => silent = true,
@@ -404,9 +404,9 @@ impl Call {
             }
         }
         if let Some(cancel) = &mut invite.cancel {
-            drain_request(cancel, |bytes| ctx.send(hop, bytes));
+            drain_request(cancel, |bytes| ctx.send(flow, bytes));
         }
-        let to = messages::reply_hop(&invite.request.message, invite.request.hop);
+        let to = messages::reply_flow(&invite.request.message, invite.request.flow);
         let (mut over, mut ack_missing) = (false, false);
         while let Some(output) = invite.server.poll() {
             match output {

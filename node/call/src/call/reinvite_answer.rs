@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    EndReason, AckSeen, CallChange, Dialog, HangupBy, Hop, Millis, Reinvite, Reinvited, Side,
+    EndReason, AckSeen, CallChange, Dialog, HangupBy, Flow, Millis, Reinvite, Reinvited, Side,
 };
 use holdline_sip::message::Message;
 use holdline_sip::transaction::{InviteClient, InviteServer, InviteServerInput};
@@ -66,7 +66,7 @@ impl Call {
         let change = CallChange::Reinvited(Box::new(Reinvited {
             from,
             cseq: number,
-            hop: invite.request.hop,
+            flow: invite.request.flow,
             request: invite.request.message.bytes().clone(),
             status,
             response: message.bytes().clone(),
@@ -121,9 +121,9 @@ impl Call {
     pub(super) fn ack_refused(&self, ctx: &mut Ctx<'_>, to: Side, failure: &Message) {
         let Some(dialog) = self.dialog(to) else { return };
         let over = as_it_went(ctx, dialog, failure);
-        let via = over.unwrap_or(dialog.hop);
+        let via = over.unwrap_or(dialog.flow);
         let bytes = messages::through::failure_ack(&self.record, dialog, via, failure);
-        ctx.send(over.unwrap_or_else(|| self.hop_to(to, dialog.hop)), bytes);
+        ctx.send(over.unwrap_or_else(|| self.flow_to(to, dialog.flow)), bytes);
     }
 
     pub(super) fn ack_reinvite_now(&mut self, ctx: &mut Ctx<'_>) {
@@ -138,7 +138,7 @@ impl Call {
         let Some(dialog) = self.dialog(to) else { return };
         if known.is_success() {
             let bytes = messages::through::success_ack(&self.record, dialog, known);
-            ctx.send(self.hop_to(to, dialog.hop), bytes);
+            ctx.send(self.flow_to(to, dialog.flow), bytes);
             return;
         }
         if let Ok(failure) = Message::parse(known.response.clone()) {
@@ -234,10 +234,10 @@ impl Call {
             return Ok(false);
         }
         let request =
-            ReceivedRequest { hop: known.hop, message: Message::parse(known.request.clone())? };
+            ReceivedRequest { flow: known.flow, message: Message::parse(known.request.clone())? };
         let Some(dialog) = self.dialog(known.from.other()) else { return Ok(false) };
         let (now, timers) = (ctx.now, ctx.options.timers);
-        let near = known.hop.transport.is_reliable();
+        let near = known.flow.transport.is_reliable();
         let mut invite = Box::new(InviteThrough {
             from: known.from,
             over: None,
@@ -250,9 +250,9 @@ impl Call {
         });
         if known.is_pending() {
             let to = known.from.other();
-            let (bytes, hop) = self.passed(ctx, to, dialog, &invite.request.message, None, None);
-            invite.over = (hop != dialog.hop).then_some(hop);
-            let far = hop.transport.is_reliable();
+            let (bytes, flow) = self.passed(ctx, to, dialog, &invite.request.message, None, None);
+            invite.over = (flow != dialog.flow).then_some(flow);
+            let far = flow.transport.is_reliable();
             invite.client = Some(InviteClient::recover_calling(now, timers, far, bytes, resend_at));
         } else {
             let answer = Message::parse(known.response.clone())?;
@@ -276,7 +276,7 @@ impl Call {
 }
 
 /// How a request of ours went that this is the answer to, if not as the dialog says.
-fn as_it_went(ctx: &Ctx<'_>, dialog: &Dialog, answer: &Message) -> Option<Hop> {
+fn as_it_went(ctx: &Ctx<'_>, dialog: &Dialog, answer: &Message) -> Option<Flow> {
     let went_over_tcp = answer.top_via().transport.eq_ignore_ascii_case("TCP");
-    if went_over_tcp { ctx.large.known_over_tcp(dialog.hop) } else { None }
+    if went_over_tcp { ctx.large.known_over_tcp(dialog.flow) } else { None }
 }

@@ -4,7 +4,7 @@
 //! A request that is passed on is a function of the committed dialogs and of the request itself
 //! ([`messages::through`]). So nothing is committed for it: its sender repeats it until it hears
 //! the answer, and whoever owns the call then passes on the very same request. Committed is what an
-//! answer changes (the 2xx of an UPDATE), and the numbers when they run ahead (`Counted`).
+//! answer changes (the 2xx of an UPDATE), and the numbers when they run ahead (`CseqAdvanced`).
 //!
 //! Offers that cross (RFC 3311 section 5.2) are the far ends' to judge: each knows its own, also when the
 //! call has changed its owner in between.
@@ -16,7 +16,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use holdline_model::{
-    CallChange, Counted, Dialog, Hop, Millis, NewTarget, Phase, Side, Updated, limits,
+    CallChange, CseqAdvanced, Dialog, Flow, Millis, NewTarget, Phase, Side, Updated, limits,
 };
 use holdline_sip::message::{HeaderName, Message, Method};
 use holdline_sip::transaction::{NonInviteClient, NonInviteClientInput, ResponseClass};
@@ -58,7 +58,7 @@ pub(crate) struct RelayedRequest {
     /// As it came.
     pub(crate) request: Box<ReceivedRequest>,
     /// How it goes on.
-    pub(crate) hop: Hop,
+    pub(crate) flow: Flow,
     /// Of a PRACK, what it acknowledges.
     pub(crate) rack: Option<(u32, u16)>,
     /// The header field that answers a challenge of its own.
@@ -97,8 +97,8 @@ impl Call {
         let cseq = request.message.cseq().number;
         if let Some(refuse) = self.refusal_of(side, cseq) {
             // Whatever spoke against it is perhaps over; but its sender may have heard the answer.
-            let bytes = messages::refuse(&request.message, request.hop, refuse);
-            let to = messages::reply_hop(&request.message, request.hop);
+            let bytes = messages::refuse(&request.message, request.flow, refuse);
+            let to = messages::reply_flow(&request.message, request.flow);
             let method = messages::label(request.message.method());
             ctx.respond(to, method, refuse.status(), bytes);
             return true;
@@ -114,7 +114,7 @@ impl Call {
             return false;
         }
         if !known.answer.is_empty() {
-            let to = messages::reply_hop(&request.message, request.hop);
+            let to = messages::reply_flow(&request.message, request.flow);
             let method = messages::label(request.message.method());
             ctx.respond(to, method, status_in(&known.answer), known.answer.clone());
         }
@@ -180,7 +180,7 @@ impl Call {
         if let Some(early) = self.early_to_commit(side, &request.message) {
             self.propose(ctx, CallChange::Early(early), Some(CallEvent::Through(side, request)));
         } else if self.must_count(side, cseq) {
-            let change = CallChange::Counted(Counted { from: side, cseq });
+            let change = CallChange::CseqAdvanced(CseqAdvanced { from: side, cseq });
             self.propose(ctx, change, Some(CallEvent::Through(side, request)));
         } else {
             self.on_counted(ctx, side, request);
@@ -237,7 +237,7 @@ impl Call {
             || self
                 .record
                 .trunk(side)
-                .is_some_and(|it| ctx.routing.trust_in(&self.record, it) == Trust::Inside)
+                .is_some_and(|it| ctx.routing.trust_in(&self.record, it) == Trust::Internal)
     }
 
     /// Whether a side may have the other one call somebody.
@@ -324,12 +324,12 @@ impl Call {
         rack: Option<(u32, u16)>,
     ) {
         let to = side.other();
-        let (bytes, hop) = self.passed(ctx, to, dialog, &request.message, rack, None);
-        let reliable = hop.transport.is_reliable();
+        let (bytes, flow) = self.passed(ctx, to, dialog, &request.message, rack, None);
+        let reliable = flow.transport.is_reliable();
         self.used(to, dialog.passed_cseq(request.message.cseq().number));
         let exchange = RelayedRequest {
             from: side,
-            hop,
+            flow,
             rack,
             proof: None,
             client: NonInviteClient::new(ctx.now, ctx.options.timers, reliable, bytes),
@@ -350,11 +350,11 @@ impl Call {
         request: &Message,
         rack: Option<(u32, u16)>,
         proof: Option<&str>,
-    ) -> (Bytes, Hop) {
+    ) -> (Bytes, Flow) {
         let (method, cseq) = (request.method().as_str(), dialog.passed_cseq(request.cseq().number));
         let known = || self.credentials_within(ctx, to, dialog, method, cseq);
         let credentials = proof.map(str::to_owned).or_else(known);
-        let there = self.dialog_within(to.other()).map(|there| self.record.seen(there.hop).local);
+        let there = self.dialog_within(to.other()).map(|there| self.record.as_advertised(there.flow).local);
         let credentials = credentials.as_deref();
         let names_dialogs_only = !self.may_direct(ctx, to.other());
         let with = messages::through::RelayExtras {
@@ -365,11 +365,11 @@ impl Call {
             names_dialogs_only,
         };
         let bytes = messages::through::request(&self.record, to, dialog, request, with);
-        let Some(hop) = ctx.large.instead(ctx.now, dialog.hop, bytes.len()) else {
-            return (bytes, dialog.hop);
+        let Some(flow) = ctx.large.instead(ctx.now, dialog.flow, bytes.len()) else {
+            return (bytes, dialog.flow);
         };
-        let with = messages::through::RelayExtras { over: Some(hop), ..with };
-        (messages::through::request(&self.record, to, dialog, request, with), hop)
+        let with = messages::through::RelayExtras { over: Some(flow), ..with };
+        (messages::through::request(&self.record, to, dialog, request, with), flow)
     }
 
     /// A request to `to` did not leave over TCP, to which it had grown: it goes over UDP.
@@ -380,7 +380,7 @@ impl Call {
             return;
         };
         let Some(exchange) = self.transactions.through.get(index) else { return };
-        if exchange.hop != dialog.hop && exchange.is_pending() {
+        if exchange.flow != dialog.flow && exchange.is_pending() {
             self.send_through(ctx, to, &dialog, index);
         }
     }
@@ -395,11 +395,11 @@ impl Call {
     ) {
         let Some(exchange) = self.transactions.through.get(index) else { return };
         let (request, proof) = (&exchange.request.message, exchange.proof.as_deref());
-        let (bytes, hop) = self.passed(ctx, to, dialog, request, exchange.rack, proof);
-        let reliable = hop.transport.is_reliable();
+        let (bytes, flow) = self.passed(ctx, to, dialog, request, exchange.rack, proof);
+        let reliable = flow.transport.is_reliable();
         let client = NonInviteClient::new(ctx.now, ctx.options.timers, reliable, bytes);
         if let Some(exchange) = self.transactions.through.get_mut(index) {
-            (exchange.hop, exchange.client) = (hop, client);
+            (exchange.flow, exchange.client) = (flow, client);
         }
         self.drain_through(ctx);
     }
@@ -484,9 +484,9 @@ impl Call {
             let dialog = self.dialog_within(side)?;
             let reach = self.reach(ctx, side);
             if side == from {
-                dialogs::new_target(&dialog, &request.message, request.hop, reach)
+                dialogs::new_target(&dialog, &request.message, request.flow, reach)
             } else {
-                dialogs::new_target(&dialog, answer, dialog.hop, reach)
+                dialogs::new_target(&dialog, answer, dialog.flow, reach)
             }
         };
         (new(Side::Caller), new(Side::Callee))
@@ -507,9 +507,9 @@ impl Call {
             return;
         };
         let Some(exchange) = self.transactions.through.get_mut(index) else { return };
-        let ReceivedRequest { hop, message: request } = exchange.request.as_ref();
-        let answer = messages::through::answer(&self.record, &dialog, request, *hop, message);
-        let to = messages::reply_hop(request, *hop);
+        let ReceivedRequest { flow, message: request } = exchange.request.as_ref();
+        let answer = messages::through::answer(&self.record, &dialog, request, *flow, message);
+        let to = messages::reply_flow(request, *flow);
         let method = messages::label(request.method());
         exchange.answer = answer.clone();
         exchange.over_at = ctx.now.plus_ms(ctx.options.timers.transaction_timeout_ms());
@@ -522,8 +522,8 @@ impl Call {
         let call = self.record.call;
         let now = ctx.now;
         self.transactions.through.retain_mut(|exchange| {
-            let hop = exchange.hop;
-            let outcome = drain_request(&mut exchange.client, |bytes| ctx.send(hop, bytes));
+            let flow = exchange.flow;
+            let outcome = drain_request(&mut exchange.client, |bytes| ctx.send(flow, bytes));
             if outcome.gave_up {
                 ctx.event(Event::GaveUp { call, what: Unconfirmed::Request });
                 if *exchange.request.message.method() == Method::Update {

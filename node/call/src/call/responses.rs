@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::{Hop, Phase, Side, Transport};
+use holdline_model::{Flow, Phase, Side, Transport};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     InviteClientInput, InviteClientState, NonInviteClient, NonInviteClientInput,
@@ -16,15 +16,15 @@ use crate::{DropReason, Event, Unconfirmed};
 
 impl Call {
     /// An answer whose branch names this call.
-    pub(crate) fn response(&mut self, ctx: &mut Ctx<'_>, hop: Hop, message: Message, suffix: &str) {
+    pub(crate) fn response(&mut self, ctx: &mut Ctx<'_>, flow: Flow, message: Message, suffix: &str) {
         let answered = Answered::from_suffix(suffix);
         let side = match answered {
             Some(Answered::Invite(attempt)) => {
-                self.heard_over_branch(attempt, hop);
+                self.heard_over_branch(attempt, flow);
                 Some(Side::Callee)
             }
             Some(Answered::Bye(side) | Answered::Through(side, _) | Answered::Own(side, _)) => {
-                self.heard_over(side, hop);
+                self.heard_over(side, flow);
                 Some(side)
             }
             Some(Answered::Fork) | None => None,
@@ -69,7 +69,7 @@ impl Call {
         let (tried, otherwise) = match Answered::from_suffix(suffix)? {
             Answered::Invite(attempt) => {
                 let target = |index: u16| self.record.targets.get(usize::from(index));
-                (target(attempt)?.hop, target(attempt.checked_add(1)?)?.hop)
+                (target(attempt)?.flow, target(attempt.checked_add(1)?)?.flow)
             }
             Answered::Through(to, number) => {
                 let dialog = self.dialog_within(to)?;
@@ -77,8 +77,8 @@ impl Call {
                 let exchange = through.find(|exchange| exchange.is(to.other(), number));
                 let reinvite = self.transactions.reinvite.as_deref();
                 let reinvite = reinvite.filter(|_| self.is_current(to.other(), number));
-                let tried = exchange.map(|exchange| exchange.hop);
-                (tried.or_else(|| reinvite?.over)?, dialog.hop)
+                let tried = exchange.map(|exchange| exchange.flow);
+                (tried.or_else(|| reinvite?.over)?, dialog.flow)
             }
             Answered::Bye(_) | Answered::Fork | Answered::Own(..) => return None,
         };
@@ -139,7 +139,7 @@ impl Call {
             Answered::Bye(Side::Callee) => self.transactions.bye_callee.as_deref_mut(),
             Answered::Own(side, number) => self.question_to(side, number),
             Answered::Fork => {
-                let index = self.fork_at(&self.record.tokens().branch(suffix))?;
+                let index = self.fork_at(&self.record.identifiers().branch(suffix))?;
                 Some(&mut self.transactions.forks.get_mut(index)?.bye)
             }
             Answered::Invite(attempt) => self.branch(attempt)?.cancel.as_mut(),
@@ -208,7 +208,7 @@ impl Call {
         }
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
         if let Some(cancel) = self.cancel_of(attempt) {
-            ctx.send(target.hop, cancel);
+            ctx.send(target.flow, cancel);
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use holdline_model::{Dialog, Hop, Name, Side};
+use holdline_model::{Dialog, Flow, Name, Side};
 use holdline_sip::message::{Message, Method};
 
 use super::Call;
@@ -27,9 +27,9 @@ pub(crate) struct SentRequest<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CallPeer<'a> {
     /// How it is reached.
-    pub(crate) hop: Hop,
+    pub(crate) flow: Flow,
     /// How it was reached or heard before.
-    pub(crate) others: [Option<Hop>; 2],
+    pub(crate) others: [Option<Flow>; 2],
     /// The trunk that it is.
     pub(crate) trunk: Option<&'a Name>,
 }
@@ -59,11 +59,11 @@ impl Call {
     /// The request of ours that a branch names.
     pub(crate) fn sent(&self, branch: &str, method: &Method) -> Option<SentRequest<'_>> {
         let (_, suffix) = branch.split_once('.')?;
-        let within = |side, dialog: &'_ Dialog| self.peer(side, dialog.hop);
+        let within = |side, dialog: &'_ Dialog| self.peer(side, dialog.flow);
         match Answered::from_suffix(suffix)? {
             Answered::Invite(attempt) => Some(SentRequest {
-                call_id: self.record.tokens().callee_call_id().into(),
-                from_tag: self.record.tokens().callee_tag(),
+                call_id: self.record.identifiers().callee_call_id().into(),
+                from_tag: self.record.identifiers().callee_tag(),
                 to_tag: None,
                 cseq: Some(messages::invite_cseq(attempt)),
                 to: self.target_peer(attempt)?,
@@ -96,20 +96,20 @@ impl Call {
         }
     }
 
-    /// A side, whose requests go over `hop`.
-    fn peer(&self, side: Side, hop: Hop) -> CallPeer<'_> {
+    /// A side, whose requests go over `flow`.
+    fn peer(&self, side: Side, flow: Flow) -> CallPeer<'_> {
         let target = self.record.targets.get(usize::from(self.record.attempt));
         let first = match side {
-            Side::Caller => Some(self.record.admission.hop),
-            Side::Callee => target.map(|target| target.hop),
+            Side::Caller => Some(self.record.admission.flow),
+            Side::Callee => target.map(|target| target.flow),
         };
-        CallPeer { hop, others: [first, self.party(side).flow], trunk: self.record.trunk(side) }
+        CallPeer { flow, others: [first, self.party(side).last_flow], trunk: self.record.trunk(side) }
     }
 
     /// The caller, as its INVITE came.
     pub(crate) fn caller_peer(&self) -> CallPeer<'_> {
         let admission = &self.record.admission;
-        CallPeer { hop: admission.hop, others: [None; 2], trunk: Some(&admission.trunk) }
+        CallPeer { flow: admission.flow, others: [None; 2], trunk: Some(&admission.trunk) }
     }
 
     /// Those who may answer the call.
@@ -119,7 +119,7 @@ impl Call {
 
     fn target_peer(&self, attempt: u16) -> Option<CallPeer<'_>> {
         let target = self.record.targets.get(usize::from(attempt))?;
-        Some(CallPeer { hop: target.hop, others: [None; 2], trunk: Some(&target.trunk) })
+        Some(CallPeer { flow: target.flow, others: [None; 2], trunk: Some(&target.trunk) })
     }
 
     /// Whether it is known who the callee is.

@@ -2,7 +2,7 @@
 //! they tell becomes work, and those that are over are dropped.
 
 use bytes::Bytes;
-use holdline_model::{Dialog, Hop, Millis, Phase, Side};
+use holdline_model::{Dialog, Flow, Millis, Phase, Side};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     InviteServer, InviteServerEvent, InviteServerInput, InviteServerOutput, NonInviteClient,
@@ -48,7 +48,7 @@ pub(super) fn drain_request(
 impl Call {
     pub(crate) fn say_trying(&mut self, ctx: &mut Ctx<'_>) {
         let Some(invite) = self.set_up.answered_invite() else { return };
-        let trying = messages::trying(invite, self.record.admission.hop);
+        let trying = messages::trying(invite, self.record.admission.flow);
         self.answer_caller(ctx, InviteServerInput::Provisional(trying));
     }
 
@@ -106,7 +106,7 @@ impl Call {
     }
 
     pub(super) fn drain_bye(&mut self, ctx: &mut Ctx<'_>, side: Side) {
-        let Some(hop) = self.dialog(side).map(|dialog| self.hop_to(side, dialog.hop)) else {
+        let Some(flow) = self.dialog(side).map(|dialog| self.flow_to(side, dialog.flow)) else {
             return;
         };
         let slot = match side {
@@ -114,7 +114,7 @@ impl Call {
             Side::Callee => &mut self.transactions.bye_callee,
         };
         let Some(client) = slot else { return };
-        let outcome = drain_request(client, |bytes| ctx.send(hop, bytes));
+        let outcome = drain_request(client, |bytes| ctx.send(flow, bytes));
         if outcome.gave_up {
             let (call, what) = (self.record.call, Unconfirmed::Bye);
             ctx.event(Event::GaveUp { call, what });
@@ -139,7 +139,7 @@ impl Call {
         let credentials = self.credentials_within(ctx, side, dialog, "BYE", cseq);
         let bye =
             messages::bye(&self.record, side, dialog, credentials.as_deref(), self.parting(side));
-        let (timers, reliable) = (ctx.options.timers, dialog.hop.transport.is_reliable());
+        let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = match resend_at {
             None => NonInviteClient::new(ctx.now, timers, reliable, bye),
             Some(at) => NonInviteClient::recover_trying(ctx.now, timers, reliable, bye, at),
@@ -161,7 +161,7 @@ impl Call {
     pub(super) fn repeat_bye(&mut self, ctx: &mut Ctx<'_>, side: Side, credentials: &str) {
         let Some(dialog) = self.dialog(side) else { return };
         let bye = messages::bye_again(&self.record, side, dialog, credentials, self.parting(side));
-        let (timers, reliable) = (ctx.options.timers, dialog.hop.transport.is_reliable());
+        let (timers, reliable) = (ctx.options.timers, dialog.flow.transport.is_reliable());
         let client = Some(Box::new(NonInviteClient::new(ctx.now, timers, reliable, bye)));
         self.party_mut(side).has_bye_again = true;
         match side {
@@ -202,9 +202,9 @@ impl Call {
         let attempt = self.record.attempt;
         let credentials = self.credentials_of(attempt);
         let bytes = messages::ack(&self.record, attempt, dialog, offer.as_ref(), credentials);
-        let hop = self.hop_to(Side::Callee, dialog.hop);
+        let flow = self.flow_to(Side::Callee, dialog.flow);
         self.ack.again_at = None;
-        ctx.send(hop, bytes);
+        ctx.send(flow, bytes);
     }
 
     /// The ACK of a target's failure, what follows from which is committed.
@@ -212,19 +212,19 @@ impl Call {
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
         let invite = self.set_up.invite.as_deref();
         if let Some(ack) = messages::failure_ack(&self.record, invite, attempt, failure) {
-            ctx.send(target.hop, ack);
+            ctx.send(target.flow, ack);
         }
     }
 
     /// Whether nothing is retransmitted between the caller and us.
     pub(super) const fn caller_is_reliable(&self) -> bool {
-        self.record.admission.hop.transport.is_reliable()
+        self.record.admission.flow.transport.is_reliable()
     }
 
     /// Whether nothing is retransmitted between us and a target.
     pub(super) fn is_target_reliable(&self, attempt: u16) -> bool {
         let target = self.record.targets.get(usize::from(attempt));
-        target.is_some_and(|target| target.hop.transport.is_reliable())
+        target.is_some_and(|target| target.flow.transport.is_reliable())
     }
 
     /// Whether the offer comes with the callee's 2xx and its answer with the caller's ACK.
@@ -240,17 +240,17 @@ impl Call {
 
 impl Ctx<'_> {
     /// Sends an answer and counts it.
-    pub(crate) fn respond(&mut self, to: Hop, method: &'static str, status: u16, bytes: Bytes) {
+    pub(crate) fn respond(&mut self, to: Flow, method: &'static str, status: u16, bytes: Bytes) {
         self.send(to, bytes);
         self.event(Event::ResponseSent { method, class: status / 100 });
     }
 
     /// Refuses a request without state.
     pub(crate) fn refuse(&mut self, request: &ReceivedRequest, refuse: Refuse, reason: Refusal) {
-        let bytes = messages::refuse(&request.message, request.hop, refuse);
-        let to = messages::reply_hop(&request.message, request.hop);
+        let bytes = messages::refuse(&request.message, request.flow, refuse);
+        let to = messages::reply_flow(&request.message, request.flow);
         let method = messages::label(request.message.method());
-        self.event(Event::Refused { reason, method, hop: request.hop });
+        self.event(Event::Refused { reason, method, flow: request.flow });
         self.respond(to, method, refuse.status(), bytes);
     }
 

@@ -87,7 +87,7 @@ impl Call {
     fn tell_trunk(&self, ctx: &mut Ctx<'_>, attempt: u16, trial: TrunkTrial, result: InviteOutcome) {
         let Some(target) = self.record.targets.get(usize::from(attempt)) else { return };
         let tried_at = trial.since.unwrap_or(ctx.now);
-        let (trunk, peer) = (target.trunk.clone(), target.hop.peer);
+        let (trunk, peer) = (target.trunk.clone(), target.flow.peer);
         let admission = &self.record.admission;
         let is_users = admission.trunk.as_str() == USERS;
         let user = is_users.then(|| fnv1a(without_parameters(&admission.from).as_bytes()));

@@ -1,7 +1,7 @@
 //! Requests within a dialog: the ACK of a 2xx (RFC 3261 section 13.2.2.4) and the BYE (section 15).
 
 use bytes::Bytes;
-use holdline_model::{CallRecord, Dialog, Hop, Side};
+use holdline_model::{CallRecord, Dialog, Flow, Side};
 use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 use super::invite::{DEFAULT_MAX_FORWARDS, invite_cseq};
@@ -19,7 +19,7 @@ pub(crate) fn ack(
     offer: Option<&Message>,
     credentials: Option<&str>,
 ) -> Bytes {
-    let branch = record.tokens().branch(&suffix::ack(attempt));
+    let branch = record.identifiers().branch(&suffix::ack(attempt));
     let cseq = invite_cseq(attempt);
     let builder = head(record, dialog, &Method::Ack, cseq, &branch, DEFAULT_MAX_FORWARDS);
     let builder = with_field(builder, credentials);
@@ -69,14 +69,14 @@ pub(crate) fn question(
     question: AliveQuestion,
     credentials: Option<&str>,
 ) -> Bytes {
-    let branch = record.tokens().branch(&suffix::own(to, cseq));
+    let branch = record.identifiers().branch(&suffix::own(to, cseq));
     let method = question.method();
     let builder = head(record, dialog, &method, cseq, &branch, DEFAULT_MAX_FORWARDS);
     let builder = match question {
         AliveQuestion::Alive => builder.header(HeaderName::Accept, "application/sdp"),
         AliveQuestion::Refresh { expires_s } => {
             let secure = is_sips(&record.admission.to);
-            let contact = OurContact { hop: record.seen(dialog.hop), secure };
+            let contact = OurContact { flow: record.as_advertised(dialog.flow), secure };
             builder
                 .header_display(HeaderName::Contact, contact)
                 .header(HeaderName::Supported, "timer")
@@ -97,7 +97,7 @@ pub(crate) fn bye(
     credentials: Option<&str>,
     parting: Option<&Message>,
 ) -> Bytes {
-    let branch = record.tokens().branch(suffix::bye(side));
+    let branch = record.identifiers().branch(suffix::bye(side));
     let cseq = bye_cseq(dialog);
     let builder = head(record, dialog, &Method::Bye, cseq, &branch, DEFAULT_MAX_FORWARDS);
     with_parting(with_field(builder, credentials), parting)
@@ -120,7 +120,7 @@ pub(crate) fn bye_again(
     credentials: &str,
     parting: Option<&Message>,
 ) -> Bytes {
-    let branch = record.tokens().branch(&suffix::bye_again(side));
+    let branch = record.identifiers().branch(&suffix::bye_again(side));
     let cseq = bye_cseq(dialog).saturating_add(1);
     let builder = head(record, dialog, &Method::Bye, cseq, &branch, DEFAULT_MAX_FORWARDS);
     with_parting(with_field(builder, Some(credentials)), parting)
@@ -173,7 +173,7 @@ pub(crate) fn fork_branch(
     dialog: &Dialog,
 ) -> String {
     let tag = dialogs::tag_of(&dialog.remote).unwrap_or_default();
-    record.tokens().branch(&suffix::fork(kind, attempt, tag))
+    record.identifiers().branch(&suffix::fork(kind, attempt, tag))
 }
 
 /// The header fields that every request within a dialog has.
@@ -185,14 +185,14 @@ pub(super) fn head(
     branch: &str,
     max_forwards: u32,
 ) -> Builder {
-    head_over(record, dialog, dialog.hop, method, cseq, branch, max_forwards)
+    head_over(record, dialog, dialog.flow, method, cseq, branch, max_forwards)
 }
 
 /// The same of one that goes over `via`.
 pub(super) fn head_over(
     record: &CallRecord,
     dialog: &Dialog,
-    via: Hop,
+    via: Flow,
     method: &Method,
     cseq: u32,
     branch: &str,
@@ -200,7 +200,7 @@ pub(super) fn head_over(
 ) -> Builder {
     let addressing = dialogs::address(dialog);
     let builder = Builder::request(method, addressing.uri)
-        .header_display(HeaderName::Via, OurVia(record.seen(via), branch));
+        .header_display(HeaderName::Via, OurVia(record.as_advertised(via), branch));
     let builder = addressing
         .routes
         .iter()

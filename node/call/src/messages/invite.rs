@@ -18,10 +18,10 @@ pub(super) const DEFAULT_MAX_FORWARDS: u32 = 70;
 pub(crate) fn invite(record: &CallRecord, invite: &Message, attempt: u16) -> Option<Bytes> {
     let hops = invite.max_forwards().unwrap_or(DEFAULT_MAX_FORWARDS).saturating_sub(1);
     let target = record.targets.get(usize::from(attempt))?;
-    let contact = OurContact { hop: record.seen(target.hop), secure: is_sips(&target.uri) };
+    let contact = OurContact { flow: record.as_advertised(target.flow), secure: is_sips(&target.uri) };
     let mut builder = head(record, Some(invite), attempt, &Method::Invite, None, hops)?
         .header_display(HeaderName::Contact, contact);
-    for mark in &record.admission.passage.marks {
+    for mark in &record.admission.permit.marks {
         if let Some((name, value)) = mark.split_once(": ") {
             builder = builder.header_named(name, value);
         }
@@ -87,12 +87,12 @@ fn head(
     to: Option<&[u8]>,
     max_forwards: u32,
 ) -> Option<Builder> {
-    let target @ Target { uri, hop, routes, .. } = record.targets.get(usize::from(attempt))?;
-    let branch = record.tokens().branch(&suffix::invite(attempt));
+    let target @ Target { uri, flow, routes, .. } = record.targets.get(usize::from(attempt))?;
+    let branch = record.identifiers().branch(&suffix::invite(attempt));
     let cseq = invite_cseq(attempt);
     let dialled = target.to.clone().unwrap_or_else(|| format!("<{}>", record.admission.to));
     let mut builder = Builder::request(method, uri)
-        .header_display(HeaderName::Via, OurVia(record.seen(*hop), &branch))
+        .header_display(HeaderName::Via, OurVia(record.as_advertised(*flow), &branch))
         .header_display(HeaderName::MaxForwards, max_forwards);
     for route in routes {
         builder = builder.header(HeaderName::Route, route);
@@ -101,7 +101,7 @@ fn head(
         builder
             .header(HeaderName::From, dialogs::callee_from(record, invite, target)?)
             .header(HeaderName::To, to.unwrap_or(dialled.as_bytes()))
-            .header(HeaderName::CallId, record.tokens().callee_call_id())
+            .header(HeaderName::CallId, record.identifiers().callee_call_id())
             .header_display(HeaderName::CSeq, format_args!("{cseq} {method}")),
     )
 }

@@ -35,7 +35,7 @@ pub(crate) use registrar::{challenge, has_bad_registration_extension, registered
 pub(crate) use reply::{Refuse, has_bad_extension, malformed, ok, options, refuse};
 pub(crate) use to_caller::{answer, failure, provisional, trying};
 
-use holdline_model::{Hop, Side};
+use holdline_model::{Flow, Side};
 
 /// The branches of our requests, apart from the mark and the call.
 mod suffix {
@@ -146,18 +146,18 @@ fn to_side(text: &str) -> Option<(Side, u32)> {
 /// How answers to a request go (RFC 3261 section 18.2.2, RFC 3581 section 4): over the connection it
 /// came on; over UDP to the address it came from, at the port it came from if the sender asked for
 /// that, else at the port in its Via.
-pub(crate) fn reply_hop(request: &Message, hop: Hop) -> Hop {
-    via_hop(&request.top_via(), hop)
+pub(crate) fn reply_flow(request: &Message, flow: Flow) -> Flow {
+    via_flow(&request.top_via(), flow)
 }
 
 /// The same, by the top Via.
-pub(crate) fn via_hop(via: &Via<'_>, hop: Hop) -> Hop {
+pub(crate) fn via_flow(via: &Via<'_>, flow: Flow) -> Flow {
     match via.rport {
-        _ if hop.transport.is_reliable() => hop,
-        Rport::Requested | Rport::Port(_) => hop,
+        _ if flow.transport.is_reliable() => flow,
+        Rport::Requested | Rport::Port(_) => flow,
         Rport::Absent => {
-            let port = via.port.unwrap_or(hop.transport.default_port());
-            hop.to(SocketAddr::new(hop.peer.ip(), port))
+            let port = via.port.unwrap_or(flow.transport.default_port());
+            flow.to(SocketAddr::new(flow.peer.ip(), port))
         }
     }
 }

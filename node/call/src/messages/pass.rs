@@ -149,7 +149,7 @@ enum HeaderRule {
 /// Who may say a header field, and who hears it (RFC 3323, RFC 3325).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct HeaderTrust {
-    /// A party that is not believed ([`Trust::Outside`]: users' phones) may say it.
+    /// A party that is not believed ([`Trust::Untrusted`]: users' phones) may say it.
     by_anybody: bool,
     /// A party that is not believed hears it.
     to_anybody: bool,
@@ -281,9 +281,9 @@ impl HeaderTrust {
     fn allows(self, value: &[u8], between: TrustBoundary) -> bool {
         let TrustBoundary { from, to, is_withheld } = between;
         let is_withheld = is_withheld || withholds(value);
-        (self.by_anybody || from != Trust::Outside)
-            && (self.to_anybody || to != Trust::Outside)
-            && (self.though_withheld || to != Trust::Outside || !is_withheld)
+        (self.by_anybody || from != Trust::Untrusted)
+            && (self.to_anybody || to != Trust::Untrusted)
+            && (self.though_withheld || to != Trust::Untrusted || !is_withheld)
     }
 }
 

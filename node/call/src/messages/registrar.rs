@@ -1,18 +1,18 @@
 //! Answers of the registrar: challenges, and what is registered.
 
 use bytes::Bytes;
-use holdline_model::{Binding, CallToken, Hop, Millis};
+use holdline_model::{Binding, CallIdentifier, Flow, Millis};
 use holdline_sip::message::{Builder, HeaderName, Message};
 
 /// A challenge, which keeps no state: 401 or 407.
 pub(crate) fn challenge(
     request: &Message,
-    hop: Hop,
+    flow: Flow,
     status: u16,
     fields: &[(HeaderName, String)],
 ) -> Bytes {
     let builder = Builder::response_to(request, status, "");
-    let builder = builder.with_source(hop.peer).to_tag(&CallToken::stateless_tag());
+    let builder = builder.with_source(flow.peer).to_tag(&CallIdentifier::stateless_tag());
     fields.iter().fold(builder, |builder, (name, value)| builder.header(*name, value)).finish()
 }
 
@@ -20,13 +20,13 @@ pub(crate) fn challenge(
 /// which was kept (RFC 3327 section 5.3).
 pub(crate) fn registered(
     request: &Message,
-    hop: Hop,
+    flow: Flow,
     now: Millis,
     bindings: &[Binding],
     path: &[&str],
 ) -> Bytes {
     let builder = Builder::response_to(request, 200, "");
-    let mut builder = builder.with_source(hop.peer).to_tag(&CallToken::stateless_tag());
+    let mut builder = builder.with_source(flow.peer).to_tag(&CallIdentifier::stateless_tag());
     for binding in bindings {
         builder = builder.header(HeaderName::Contact, contact(binding, now));
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::{CallToken, Hop};
+use holdline_model::{CallIdentifier, Flow};
 use holdline_sip::message::{Builder, HeaderName, Message, ParseError};
 
 use super::pass;
@@ -85,7 +85,7 @@ impl Refuse {
 }
 
 /// A refusal. Its To tag is the stateless one, unless the request has a tag.
-pub(crate) fn refuse(request: &Message, hop: Hop, why: Refuse) -> Bytes {
+pub(crate) fn refuse(request: &Message, flow: Flow, why: Refuse) -> Bytes {
     let reason = match why {
         Refuse::BadRequest(reason) => reason,
         Refuse::Forbidden
@@ -109,8 +109,8 @@ pub(crate) fn refuse(request: &Message, hop: Hop, why: Refuse) -> Bytes {
         | Refuse::Limited { .. } => "",
     };
     let builder = Builder::response_to(request, why.status(), reason)
-        .with_source(hop.peer)
-        .to_tag(&CallToken::stateless_tag());
+        .with_source(flow.peer)
+        .to_tag(&CallIdentifier::stateless_tag());
     match why {
         Refuse::NotAllowed | Refuse::NotImplemented => {
             builder.header(HeaderName::Allow, pass::ALLOW)
@@ -166,15 +166,15 @@ fn kind_of(request: &Message) -> pass::MessageKind {
 }
 
 /// The 200 to a BYE or CANCEL.
-pub(crate) fn ok(request: &Message, hop: Hop, tag: &str) -> Bytes {
-    Builder::response_to(request, 200, "").with_source(hop.peer).to_tag(tag).finish()
+pub(crate) fn ok(request: &Message, flow: Flow, tag: &str) -> Bytes {
+    Builder::response_to(request, 200, "").with_source(flow.peer).to_tag(tag).finish()
 }
 
 /// The 200 to an OPTIONS: what we can do.
-pub(crate) fn options(request: &Message, hop: Hop) -> Bytes {
+pub(crate) fn options(request: &Message, flow: Flow) -> Bytes {
     Builder::response_to(request, 200, "")
-        .with_source(hop.peer)
-        .to_tag(&CallToken::stateless_tag())
+        .with_source(flow.peer)
+        .to_tag(&CallIdentifier::stateless_tag())
         .header(HeaderName::Allow, pass::ALLOW)
         .header(HeaderName::Accept, "application/sdp")
         .header(HeaderName::Supported, "")
@@ -182,7 +182,7 @@ pub(crate) fn options(request: &Message, hop: Hop) -> Bytes {
 }
 
 /// The answer to a request that could not be read, where there may be one.
-pub(crate) fn malformed(error: &ParseError, hop: Hop) -> Option<Bytes> {
+pub(crate) fn malformed(error: &ParseError, flow: Flow) -> Option<Bytes> {
     let answer = Builder::answer(error)?;
-    Some(answer.with_source(hop.peer).to_tag(&CallToken::stateless_tag()).finish())
+    Some(answer.with_source(flow.peer).to_tag(&CallIdentifier::stateless_tag()).finish())
 }

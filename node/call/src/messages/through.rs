@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use holdline_model::{CallRecord, CseqShift, Dialog, Hop, Millis, Reinvite, SessionTimer, Side};
+use holdline_model::{CallRecord, CseqShift, Dialog, Flow, Millis, Reinvite, SessionTimer, Side};
 use holdline_sip::message::{Builder, HeaderName, Message, Method};
 
 use super::in_dialog::{carry_body, head, head_over, with_field};
@@ -25,7 +25,7 @@ pub(crate) struct RelayExtras<'a> {
     /// The address of ours that its sender knows.
     pub(crate) there: Option<SocketAddr>,
     /// How it goes, if not as the dialog says.
-    pub(crate) over: Option<Hop>,
+    pub(crate) over: Option<Flow>,
     /// Its sender may refer to dialogs of ours, and to no number ([`holdline_routing::Routing::may_direct`]).
     pub(crate) names_dialogs_only: bool,
 }
@@ -35,7 +35,7 @@ pub(crate) struct RelayExtras<'a> {
 pub(crate) fn branch(record: &CallRecord, to: Side, dialog: &Dialog, number: u32) -> String {
     let CseqShift { before, pivot, after } = dialog.shift;
     let is_next = before != after && pivot.checked_add(1) == Some(number);
-    record.tokens().branch(&if is_next {
+    record.identifiers().branch(&if is_next {
         suffix::through_again(to, number, dialog.passed_cseq(number))
     } else {
         suffix::through(to, number)
@@ -54,7 +54,7 @@ pub(crate) fn request(
     let branch = branch(record, to, dialog, number);
     let hops = request.max_forwards().unwrap_or(DEFAULT_MAX_FORWARDS).saturating_sub(1);
     let cseq = dialog.passed_cseq(number);
-    let via = with.over.unwrap_or(dialog.hop);
+    let via = with.over.unwrap_or(dialog.flow);
     let builder = head_over(record, dialog, via, request.method(), cseq, &branch, hops);
     let builder = with_contact(builder, record, dialog, request);
     let builder = match with.rack {
@@ -73,7 +73,7 @@ pub(crate) fn request(
             builder.header(HeaderName::ReferTo, format!("{at_ours}?{dialog}>"))
         }
         (Some(value), Some(there)) => builder
-            .header(HeaderName::ReferTo, refer_to(value, there, record.seen(dialog.hop).local)),
+            .header(HeaderName::ReferTo, refer_to(value, there, record.as_advertised(dialog.flow).local)),
         (Some(_) | None, _) => builder,
     };
     let timer = match record.admission.timer {
@@ -88,7 +88,7 @@ pub(crate) fn cancel(
     record: &CallRecord,
     to: Side,
     dialog: &Dialog,
-    via: Hop,
+    via: Flow,
     number: u32,
 ) -> Bytes {
     let branch = branch(record, to, dialog, number);
@@ -97,7 +97,7 @@ pub(crate) fn cancel(
 }
 
 /// The ACK of the failure of one, which tells its branch and its number.
-pub(crate) fn failure_ack(record: &CallRecord, dialog: &Dialog, via: Hop, of: &Message) -> Bytes {
+pub(crate) fn failure_ack(record: &CallRecord, dialog: &Dialog, via: Flow, of: &Message) -> Bytes {
     let branch = of.top_via().branch.unwrap_or_default();
     let cseq = of.cseq().number;
     head_over(record, dialog, via, &Method::Ack, cseq, branch, DEFAULT_MAX_FORWARDS).finish()
@@ -107,7 +107,7 @@ pub(crate) fn failure_ack(record: &CallRecord, dialog: &Dialog, via: Hop, of: &M
 /// ACK that came.
 pub(crate) fn success_ack(record: &CallRecord, dialog: &Dialog, invite: &Reinvite) -> Bytes {
     let to = invite.from.other();
-    let branch = record.tokens().branch(&suffix::through_ack(to, invite.cseq));
+    let branch = record.identifiers().branch(&suffix::through_ack(to, invite.cseq));
     let cseq = dialog.passed_cseq(invite.cseq);
     let builder = head(record, dialog, &Method::Ack, cseq, &branch, DEFAULT_MAX_FORWARDS);
     match Message::parse(invite.ack.clone()) {
@@ -121,7 +121,7 @@ pub(crate) fn answer(
     record: &CallRecord,
     dialog: &Dialog,
     request: &Message,
-    hop: Hop,
+    flow: Flow,
     answer: &Message,
 ) -> Bytes {
     // Who we are to a peer is nothing that the other one could prove.
@@ -129,15 +129,15 @@ pub(crate) fn answer(
         401 | 407 => (500, ""),
         status => (status, reason_of(answer)),
     };
-    let builder = Builder::response_to(request, status, reason).with_source(hop.peer);
+    let builder = Builder::response_to(request, status, reason).with_source(flow.peer);
     let builder = with_contact(builder, record, dialog, answer);
     let timer = session_timer::within(record, request, answer);
     pass::through(builder, answer, pass::MessageKind::Within, timer).body(answer.body())
 }
 
 /// An answer of ours to a request within a dialog.
-pub(crate) fn own_answer(request: &Message, hop: Hop, status: u16) -> Bytes {
-    Builder::response_to(request, status, "").with_source(hop.peer).finish()
+pub(crate) fn own_answer(request: &Message, flow: Flow, status: u16) -> Bytes {
+    Builder::response_to(request, status, "").with_source(flow.peer).finish()
 }
 
 /// When a session expires that a 2xx to a request has agreed upon at `at` (RFC 4028 section 4).
@@ -171,5 +171,5 @@ fn with_contact(
 }
 
 fn our_contact(record: &CallRecord, dialog: &Dialog) -> OurContact {
-    OurContact { hop: record.seen(dialog.hop), secure: is_sips(&record.admission.to) }
+    OurContact { flow: record.as_advertised(dialog.flow), secure: is_sips(&record.admission.to) }
 }

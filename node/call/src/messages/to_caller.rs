@@ -2,7 +2,7 @@
 //! the callee said, so that the next owner's resend is the very same bytes.
 
 use bytes::Bytes;
-use holdline_model::{CallRecord, Hop};
+use holdline_model::{CallRecord, Flow};
 use holdline_sip::message::{Builder, HeaderName, Message};
 
 use super::{pass, reason_of, status_of};
@@ -11,8 +11,8 @@ use crate::session_timer::to_caller;
 use holdline_routing::{OurContact, is_sips};
 
 /// 100 Trying (RFC 3261 section 8.2.6.1). It has no tag, and says when the INVITE was sent.
-pub(crate) fn trying(invite: &Message, hop: Hop) -> Bytes {
-    let builder = Builder::response_to(invite, 100, "").with_source(hop.peer);
+pub(crate) fn trying(invite: &Message, flow: Flow) -> Bytes {
+    let builder = Builder::response_to(invite, 100, "").with_source(flow.peer);
     match invite.header(HeaderName::Timestamp) {
         Some(sent) => builder.header(HeaderName::Timestamp, sent).finish(),
         None => builder.finish(),
@@ -46,10 +46,10 @@ pub(crate) fn failure(
     // Section 8.2.6.2: the tag that this callee's provisional answers had.
     let tag = match response {
         Some(response) => dialogs::caller_tag(record, record.attempt, response),
-        None => record.tokens().caller_tag(),
+        None => record.identifiers().caller_tag(),
     };
     let builder = Builder::response_to(invite, status, reason)
-        .with_source(record.admission.hop.peer)
+        .with_source(record.admission.flow.peer)
         .to_tag(&tag);
     let Some(response) = response else { return builder.finish() };
     let builder =
@@ -64,10 +64,10 @@ pub(crate) fn failure(
 
 /// An answer that makes a dialog, or an early one (RFC 3261 section 12.1.1).
 fn in_dialog(record: &CallRecord, invite: &Message, attempt: u16, answer: &Message) -> Bytes {
-    let hop = record.seen(record.admission.hop);
-    let contact = OurContact { hop, secure: is_sips(&record.admission.to) };
+    let flow = record.as_advertised(record.admission.flow);
+    let contact = OurContact { flow, secure: is_sips(&record.admission.to) };
     let builder = Builder::response_to(invite, status_of(answer), reason_of(answer))
-        .with_source(record.admission.hop.peer)
+        .with_source(record.admission.flow.peer)
         .to_tag(&dialogs::caller_tag(record, attempt, answer))
         .record_routes_of(invite)
         .header_display(HeaderName::Contact, contact);

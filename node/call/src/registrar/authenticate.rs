@@ -80,7 +80,7 @@ impl ChallengeScope<'_> {
 /// Tells a request from all others, and a retransmission from a replay: by where it came from, and by
 /// all its bytes.
 pub(crate) fn print_of(request: &ReceivedRequest) -> u128 {
-    let peer = request.hop.peer.to_string();
+    let peer = request.flow.peer.to_string();
     fingerprint(&[peer.as_bytes(), request.message.bytes()])
 }
 
@@ -174,7 +174,7 @@ impl Registrar {
             };
         }
         let is_of_another = (nonce.slot, nonce.epoch) != (question.slot, question.epoch);
-        if is_of_another || !nonce.was_given_to(request.hop.peer.ip()) {
+        if is_of_another || !nonce.was_given_to(request.flow.peer.ip()) {
             return CredentialVerdict::Stale;
         }
         match self.replays.note(now, &nonce, credentials.nc, print) {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_model::{Aor, CallId, CallRecord, LocationRecord, TokenKey, UserRecord};
+use holdline_model::{Aor, CallId, CallRecord, LocationRecord, IdentifierKey, UserRecord};
 
 /// The replicated state cannot be read now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,20 +34,20 @@ pub trait Directory: fmt::Debug + Send + Sync {
     fn call(&self, call: CallId) -> Result<Option<CallRecord>, Unreadable>;
 
     /// Returns the key that signs call identifiers, or `None` before the cluster is formed.
-    fn token_key(&self) -> Option<TokenKey>;
+    fn identifier_key(&self) -> Option<IdentifierKey>;
 }
 
 /// A directory of nobody.
 #[derive(Clone, Copy, Debug)]
 pub struct NoUsers {
     /// The key of the tokens of new calls.
-    pub token_key: TokenKey,
+    pub identifier_key: IdentifierKey,
 }
 
 impl Default for NoUsers {
     /// Uses an all-zero key, which is suitable only for tests and simulations.
     fn default() -> Self {
-        Self { token_key: TokenKey::new([0; 16]) }
+        Self { identifier_key: IdentifierKey::new([0; 16]) }
     }
 }
 
@@ -56,8 +56,8 @@ impl Directory for NoUsers {
         Ok(None)
     }
 
-    fn token_key(&self) -> Option<TokenKey> {
-        Some(self.token_key)
+    fn identifier_key(&self) -> Option<IdentifierKey> {
+        Some(self.identifier_key)
     }
 
     fn applied(&self) -> u64 {

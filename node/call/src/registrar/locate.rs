@@ -6,7 +6,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{Binding, Hop, Millis, Target, limits};
+use holdline_model::{Binding, Flow, Millis, Target, limits};
 use holdline_sip::message::{Address, Uri};
 
 use super::{Registrar, USERS, request};
@@ -70,10 +70,10 @@ impl Registrar {
         bindings.sort_by(|a, b| b.q.cmp(&a.q).then(b.at.cmp(&a.at)));
         let (mut before, mut count) = (None, 0);
         let target = |binding: Binding| {
-            let (hop, routes) = self.way_to(&binding, is_taken)?;
-            let together = before.replace(binding.q) == Some(binding.q) && count < at_once;
-            count = if together { count + 1 } else { 1 };
-            Some(Target { together, routes, ..Target::new(USERS.into(), hop, binding.contact) })
+            let (flow, routes) = self.way_to(&binding, is_taken)?;
+            let parallel = before.replace(binding.q) == Some(binding.q) && count < at_once;
+            count = if parallel { count + 1 } else { 1 };
+            Some(Target { parallel, routes, ..Target::new(USERS.into(), flow, binding.contact) })
         };
         bindings.into_iter().filter_map(target).take(limits::MAX_TARGETS).collect()
     }
@@ -86,27 +86,27 @@ impl Registrar {
         &self,
         binding: &Binding,
         is_taken: &dyn Fn(IpAddr) -> bool,
-    ) -> Option<(Hop, Vec<String>)> {
-        let hop = binding.hop;
-        let contact = address(&binding.contact, hop);
-        let routes = self.options.believed(&binding.path, hop);
+    ) -> Option<(Flow, Vec<String>)> {
+        let flow = binding.flow;
+        let contact = address(&binding.contact, flow);
+        let routes = self.options.believed(&binding.path, flow);
         if let Some(first) = routes.first() {
             if contact.is_some_and(|contact| is_taken(contact.ip())) {
                 return None;
             }
             let next = Address::parse(first.as_bytes()).ok();
-            let next = next.and_then(|next| address(next.uri, hop)).unwrap_or(hop.peer);
-            return Some((hop.to(next), routes.into_iter().map(str::to_owned).collect()));
+            let next = next.and_then(|next| address(next.uri, flow)).unwrap_or(flow.peer);
+            return Some((flow.to(next), routes.into_iter().map(str::to_owned).collect()));
         }
         let is_there = |contact: &SocketAddr| {
-            contact.ip() == hop.peer.ip() && !hop.transport.is_reliable() && !is_taken(contact.ip())
+            contact.ip() == flow.peer.ip() && !flow.transport.is_reliable() && !is_taken(contact.ip())
         };
-        Some((contact.filter(is_there).map_or(hop, |contact| hop.to(contact)), Vec::new()))
+        Some((contact.filter(is_there).map_or(flow, |contact| flow.to(contact)), Vec::new()))
     }
 }
 
 /// The address that a URI names.
-fn address(uri: &str, hop: Hop) -> Option<SocketAddr> {
+fn address(uri: &str, flow: Flow) -> Option<SocketAddr> {
     let uri = Uri::parse(uri).ok()?;
-    Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(hop.transport.default_port())))
+    Some(SocketAddr::new(uri.host_ip()?, uri.port.unwrap_or(flow.transport.default_port())))
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use holdline_model::{Cidr, Hop, RegisterBounds, limits};
+use holdline_model::{Cidr, Flow, RegisterBounds, limits};
 use holdline_sip::message::{Address, Uri};
 
 /// Domains, times and limits of the registrar.
@@ -57,8 +57,8 @@ impl RegistrarOptions {
     /// The part of a REGISTER's Path that is believed: what names the host that it came from, which gets the calls
     /// anyway; and if that is a proxy between devices and us, what names such proxies by their addresses. With more a
     /// phone would have us, or them, send calls wherever it likes.
-    pub(crate) fn believed<'a, T: AsRef<str>>(&self, path: &'a [T], hop: Hop) -> Vec<&'a str> {
-        let sender = hop.peer.ip().to_canonical();
+    pub(crate) fn believed<'a, T: AsRef<str>>(&self, path: &'a [T], flow: Flow) -> Vec<&'a str> {
+        let sender = flow.peer.ip().to_canonical();
         let is_edge = |ip: IpAddr| self.edge_proxies.iter().any(|block| block.contains(ip));
         let may_name = |ip: IpAddr| ip.to_canonical() == sender || is_edge(ip) && is_edge(sender);
         let is_believed = |route: &&str| {

@@ -122,10 +122,10 @@ impl CallEngine {
         why: Authentication,
     ) {
         let stale = matches!(why, Authentication::Stale | Authentication::Replayed);
-        let mark = (self.rng.next_u64(), request.hop.peer.ip());
+        let mark = (self.rng.next_u64(), request.flow.peer.ip());
         let fields = self.registrar.challenge(now, question, mark, stale);
-        let bytes = messages::challenge(&request.message, request.hop, question.status(), &fields);
-        let to = messages::reply_hop(&request.message, request.hop);
+        let bytes = messages::challenge(&request.message, request.flow, question.status(), &fields);
+        let to = messages::reply_flow(&request.message, request.flow);
         let method = messages::label(request.message.method());
         self.event(Event::Authenticated { outcome: why });
         self.ctx(now).respond(to, method, question.status(), bytes);
@@ -168,8 +168,8 @@ impl CallEngine {
         outcome: Result<Reply, Undecided>,
     ) {
         let mut ctx = self.env.ctx(now, &mut self.out);
-        if let Some((slot, named)) = self.registrar.decided(&mut ctx, ticket, outcome) {
-            self.deposed(slot, named);
+        if let Some((slot, proposed)) = self.registrar.decided(&mut ctx, ticket, outcome) {
+            self.deposed(slot, proposed);
         }
     }
 }
@@ -270,7 +270,7 @@ impl Registrar {
             // Nothing is said: the device says it again, and apply knows it if it was committed.
             Err(Undecided) => ctx.event(Event::Registered { outcome: Registration::Undecided }),
             Ok(Reply::Rejected(rejection)) => return rejected(ctx, &request, &rejection),
-            Ok(Reply::Admitted(_) | Reply::Refused(_) | Reply::Leased(_) | Reply::Node(_)) => {
+            Ok(Reply::Admitted(_) | Reply::Limited(_) | Reply::Leased(_) | Reply::Node(_)) => {
                 // No REGISTER is answered so.
                 ctx.dropped(DropReason::StrayDecision);
             }
@@ -337,9 +337,9 @@ impl Registrar {
         let bindings: Vec<Binding> =
             location.map(|known| known.live(ctx.now).cloned().collect()).unwrap_or_default();
         let path = request.message.list(HeaderName::Path);
-        let path = self.options.believed(&path, request.hop);
-        let bytes = messages::registered(&request.message, request.hop, ctx.now, &bindings, &path);
-        let to = messages::reply_hop(&request.message, request.hop);
+        let path = self.options.believed(&path, request.flow);
+        let bytes = messages::registered(&request.message, request.flow, ctx.now, &bindings, &path);
+        let to = messages::reply_flow(&request.message, request.flow);
         ctx.event(Event::Registered { outcome });
         ctx.respond(to, "REGISTER", 200, bytes);
     }
@@ -352,7 +352,7 @@ fn rejected(
     rejection: &Rejection,
 ) -> Option<(SlotId, Epoch)> {
     let (refuse, reason) = match rejection {
-        Rejection::StaleEpoch { slot, named, .. } => return Some((*slot, *named)),
+        Rejection::StaleEpoch { slot, proposed, .. } => return Some((*slot, *proposed)),
         // The user went while its REGISTER was on its way.
         Rejection::UnknownUser => (Refuse::Forbidden, Refusal::OtherUser),
         Rejection::OldCSeq { .. } => (Refuse::InternalError, Refusal::OldCSeq),

@@ -98,7 +98,7 @@ fn change(
         Some(q) => thousandths(&q).ok_or(bad)?,
     };
     let path = message.list(HeaderName::Path);
-    let path = options.believed(&path, request.hop).into_iter().map(str::to_owned).collect();
+    let path = options.believed(&path, request.flow).into_iter().map(str::to_owned).collect();
     let granted_ms = u64::from(granted_s).saturating_mul(1_000);
     let binding = Binding {
         key,
@@ -109,7 +109,7 @@ fn change(
         reg_id,
         call_id: message.call_id().to_owned(),
         cseq: message.cseq().number,
-        hop: request.hop,
+        flow: request.flow,
         at: now,
         granted_s,
         until: now.plus_ms(granted_ms.saturating_add(granted_ms / 2)),

@@ -31,7 +31,7 @@ fn hidden(sent: &[Sent]) {
         for line in ours.skip(1) {
             assert!(!line.contains(&bound), "{}: {line}", sent.summary());
         }
-        assert_eq!(sent.hop.local, switch());
+        assert_eq!(sent.flow.local, switch());
     }
 }
 

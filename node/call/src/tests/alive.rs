@@ -8,17 +8,17 @@ use holdline_model::{HangupBy, Transport};
 use holdline_sip::message::Message;
 
 use super::driver::*;
-use holdline_routing::{AliveCheck, Routing, Trunk, TrunkPolicy};
+use holdline_routing::{DialogKeepalive, Routing, Trunk, TrunkPolicy};
 
 /// The carriers' ends are asked every minute; two that they miss end the call.
 fn asking() -> Arc<Routing> {
-    asking_as(AliveCheck {
+    asking_as(DialogKeepalive {
         interval: Duration::from_secs(60),
         failures: NonZeroU16::new(2).unwrap(),
     })
 }
 
-fn asking_as(alive: AliveCheck) -> Arc<Routing> {
+fn asking_as(alive: DialogKeepalive) -> Arc<Routing> {
     let plain = routing_over(Transport::Udp);
     let trunks = plain.trunks().iter().cloned().map(|trunk| {
         let alive = (&*trunk.name != "pbx").then_some(alive);
@@ -36,7 +36,7 @@ fn up() -> (World, Message, Message) {
 
 #[test]
 fn after_an_outage_in_which_a_bye_may_have_been_given_up_each_end_is_asked_soon() {
-    let alive = AliveCheck { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
+    let alive = DialogKeepalive { interval: Duration::from_secs(900), failures: NonZeroU16::MIN };
     for (outage_ms, asked) in [(31_000, 0), (33_000, 1)] {
         let mut world = World::new();
         world.engine.set_routing(asking_as(alive));

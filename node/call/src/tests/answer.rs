@@ -147,7 +147,7 @@ fn both_dialogs_are_recorded_as_rfc_3261_section_12_says() {
     let (invite, ok) = world.up();
     let record = world.record();
     let answer = record.answer.as_ref().unwrap();
-    let tokens = record.tokens();
+    let tokens = record.identifiers();
     assert_eq!(answer.caller.call_id, "call1@192.0.2.10");
     assert_eq!(answer.caller.route_set, ["<sip:192.0.2.10;lr>"]);
     assert_eq!(answer.caller.remote_target, "sip:alice@192.0.2.10:5060");
@@ -158,7 +158,7 @@ fn both_dialogs_are_recorded_as_rfc_3261_section_12_says() {
     assert_eq!(invite.from().tag, Some(tokens.callee_tag().as_str()));
     let tag = ok.to().tag.unwrap();
     assert!(answer.caller.local.ends_with(&format!(";tag={tag}")));
-    assert!(tokens.has(&holdline_model::CallToken::from_tag(tag.as_bytes()).unwrap()));
+    assert!(tokens.has(&holdline_model::CallIdentifier::from_tag(tag.as_bytes()).unwrap()));
     assert_eq!(values(&ok, "Record-Route"), ["<sip:192.0.2.10;lr>"]);
     assert_eq!(values(&ok, "X-Callee"), ["kept"]);
 }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, FormCluster, Hop,
-    Incarnation, Millis, NodeId, NodeUp, Reply, SlotId, SlotMove, TokenKey, TransferReason,
+    CallCommand, CallId, CallRecord, Cdr, ClusterId, Command, Epoch, FormCluster, Flow,
+    Incarnation, Millis, NodeId, NodeUp, Reply, SlotId, SlotMove, IdentifierKey, TransferReason,
     TransferSlots, Transport,
 };
 use holdline_sip::digest::NonceKey;
@@ -39,7 +39,7 @@ pub(super) fn target(index: u8) -> SocketAddr {
 /// A datagram that the engine sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Sent {
-    pub(super) hop: Hop,
+    pub(super) flow: Flow,
     pub(super) to: SocketAddr,
     pub(super) bytes: Bytes,
 }
@@ -126,7 +126,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// One that gives its calls seals.
 fn engine(options: CallOptions, routing: Arc<Routing>) -> CallEngine {
-    let nobody = NoUsers { token_key: TokenKey::new([7; 16]) };
+    let nobody = NoUsers { identifier_key: IdentifierKey::new([7; 16]) };
     let (registrar, key) = (RegistrarOptions::default(), NonceKey::new([7; 32]));
     CallEngine::new(options, routing, [7; 32]).with_registrar(registrar, key, Arc::new(nobody))
 }
@@ -178,7 +178,7 @@ impl World {
             })));
         }
         world.command(Command::FormCluster(FormCluster {
-            token_key: holdline_model::TokenKey::new([7; 16]),
+            identifier_key: holdline_model::IdentifierKey::new([7; 16]),
             cluster: ClusterId(1),
             slots: 2,
             members: vec![NodeId(1), NodeId(2)],
@@ -215,18 +215,18 @@ impl World {
     fn pump(&mut self) {
         while let Some(output) = self.engine.poll() {
             match output {
-                Output::Send { hop, bytes } => {
-                    assert_eq!(hop.local, switch(), "everything leaves from the call's address");
+                Output::Send { flow, bytes } => {
+                    assert_eq!(flow.local, switch(), "everything leaves from the call's address");
                     // At other addresses are the same parties, who have moved.
-                    let known = [caller(), target(0), target(1)].contains(&hop.peer);
+                    let known = [caller(), target(0), target(1)].contains(&flow.peer);
                     // Both targets may answer with the same tag.
                     let is_shared = |leak: &String| {
                         leak.starts_with("tag callee ") || leak.starts_with("tag other ")
                     };
-                    let leak = self.topology.said(&hop.peer.ip().to_string(), &bytes);
+                    let leak = self.topology.said(&flow.peer.ip().to_string(), &bytes);
                     let leak = leak.filter(|leak| known && !is_shared(leak));
                     assert_eq!(leak, None, "{}", String::from_utf8_lossy(&bytes));
-                    self.sent.push(Sent { hop, to: hop.peer, bytes });
+                    self.sent.push(Sent { flow, to: flow.peer, bytes });
                 }
                 Output::Event(event) => self.events.push(event),
                 Output::Register { .. } | Output::CatchUp { .. } => panic!("there is no registrar"),
@@ -302,22 +302,22 @@ impl World {
 
     /// A message arrives.
     pub(super) fn receive(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>) {
-        self.receive_over(Hop::udp(switch(), peer), bytes);
+        self.receive_over(Flow::udp(switch(), peer), bytes);
     }
 
     /// The same, whatever way it came.
-    pub(super) fn receive_over(&mut self, hop: Hop, bytes: impl Into<Bytes>) {
+    pub(super) fn receive_over(&mut self, flow: Flow, bytes: impl Into<Bytes>) {
         let bytes = bytes.into();
-        let (whose, ours) = (hop.peer.ip().to_string(), switch().ip().to_string());
+        let (whose, ours) = (flow.peer.ip().to_string(), switch().ip().to_string());
         self.topology.heard(&whose, &ours, &bytes);
         let message = Message::parse(bytes).unwrap();
-        self.input(Input::Sip { hop, message, slot: SLOT });
+        self.input(Input::Sip { flow, message, slot: SLOT });
     }
 
     /// A message arrives while the node is overloaded.
     pub(super) fn shed(&mut self, peer: SocketAddr, bytes: impl Into<Bytes>, after: Duration) {
         let message = Message::parse(bytes.into()).unwrap();
-        let input = Input::Sip { hop: Hop::udp(switch(), peer), message, slot: SLOT };
+        let input = Input::Sip { flow: Flow::udp(switch(), peer), message, slot: SLOT };
         self.engine.shed(self.now, input, after);
         self.pump();
     }
@@ -325,7 +325,7 @@ impl World {
     /// Whether a message asks for a call that the engine does not know.
     pub(super) fn begins_call(&self, peer: SocketAddr, bytes: impl Into<Bytes>) -> bool {
         let message = Message::parse(bytes.into()).unwrap();
-        let input = Input::Sip { hop: Hop::udp(switch(), peer), message, slot: SLOT };
+        let input = Input::Sip { flow: Flow::udp(switch(), peer), message, slot: SLOT };
         self.engine.new_call(self.now, &input).is_some()
     }
 

@@ -138,10 +138,10 @@ fn what_is_asked_for_as_secure_goes_for_help_anyway() {
 fn a_bye_to_a_callee_that_answered_too_late_is_sent_again_over_the_next_connection() {
     let mut world = World::to_targets_over(Transport::Tcp);
     let out = world.inviting();
-    let hop = holdline_model::Hop { transport: Transport::Tcp, local: switch(), peer: target(0) };
-    world.receive_over(hop, response_tagged(&out, 200, SDP, "one"));
+    let flow = holdline_model::Flow { transport: Transport::Tcp, local: switch(), peer: target(0) };
+    world.receive_over(flow, response_tagged(&out, 200, SDP, "one"));
     world.sent();
-    world.receive_over(hop, response_tagged(&out, 200, SDP, "two"));
+    world.receive_over(flow, response_tagged(&out, 200, SDP, "two"));
     let bye = world.the("BYE > target0");
     world.input(crate::Input::Unsent { message: bye.message() });
     world.pass(600);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_model::{
-    Binding, CallRecord, Disposition, Hop, Listener, LocationRecord, Millis, Transport,
+    Binding, CallRecord, Disposition, Flow, Listener, LocationRecord, Millis, Transport,
 };
 use holdline_routing::Listeners;
 use holdline_sip::message::{Builder, HeaderName, Message};
@@ -46,7 +46,7 @@ impl ForkedCall {
             reg_id: None,
             call_id: format!("r{index}"),
             cseq: 1,
-            hop: Hop::udp(addr(OURS), addr(device)),
+            flow: Flow::udp(addr(OURS), addr(device)),
             at: Millis(START - index),
             granted_s: 3_600,
             until: Millis(u64::MAX),
@@ -69,14 +69,14 @@ impl ForkedCall {
         let sent = self.world.sent.iter();
         let invites = sent
             .filter(|(_, message)| message.is_request() && message.method().as_str() == "INVITE");
-        invites.map(|(hop, message)| (hop.peer.to_string(), message.clone())).collect()
+        invites.map(|(flow, message)| (flow.peer.to_string(), message.clone())).collect()
     }
 
     fn receive(&mut self, peer: &str, bytes: impl Into<bytes::Bytes>) {
         self.world.sent.clear();
         let message = Message::parse(bytes.into()).unwrap();
-        let hop = Hop::udp(addr(OURS), addr(peer));
-        self.world.input(Input::Sip { hop, message, slot: SLOT });
+        let flow = Flow::udp(addr(OURS), addr(peer));
+        self.world.input(Input::Sip { flow, message, slot: SLOT });
     }
 
     /// A device answers its INVITE; what was sent then, in short.
@@ -92,13 +92,13 @@ impl ForkedCall {
     }
 
     fn sent(&self) -> Vec<String> {
-        self.world.sent.iter().map(|(hop, message)| summary(hop, message)).collect()
+        self.world.sent.iter().map(|(flow, message)| summary(flow, message)).collect()
     }
 
     /// The message of the last ones sent that has this summary.
     fn the(&self, what: &str) -> Message {
         let mut sent = self.world.sent.iter();
-        let found = sent.find(|(hop, message)| summary(hop, message) == what);
+        let found = sent.find(|(flow, message)| summary(flow, message) == what);
         found.unwrap_or_else(|| panic!("{what}: {:?}", self.sent())).1.clone()
     }
 
@@ -135,8 +135,8 @@ impl ForkedCall {
     }
 }
 
-fn summary(hop: &Hop, message: &Message) -> String {
-    let who = match hop.peer.to_string().as_str() {
+fn summary(flow: &Flow, message: &Message) -> String {
+    let who = match flow.peer.to_string().as_str() {
         CARRIER => "caller",
         DESK => "desk",
         SOFT => "soft",
@@ -354,8 +354,8 @@ fn the_dialog_is_the_winners() {
 fn of_many_devices_so_many_ring_together_as_may() {
     let call = ForkedCall::with(&[(DESK, 1_000), (SOFT, 1_000), (CELL, 1_000)], "", 2);
     assert_eq!(call.sent(), ["100 INVITE > caller", "INVITE > desk", "INVITE > soft"]);
-    let together: Vec<bool> = call.record().targets.iter().map(|target| target.together).collect();
-    assert_eq!(together, [false, true, false]);
+    let parallel: Vec<bool> = call.record().targets.iter().map(|target| target.parallel).collect();
+    assert_eq!(parallel, [false, true, false]);
 }
 
 #[test]
@@ -370,7 +370,7 @@ fn a_device_that_says_nothing_is_given_up_and_the_others_ring_on() {
     let mut call = ForkedCall::to(&THREE);
     call.answer(SOFT, 180, "");
     call.pass(32_000);
-    assert!(call.record().is_over(0));
+    assert!(call.record().has_branch_ended(0));
     assert_eq!(call.take_over(), Vec::<String>::new(), "nobody is rung anew");
     assert_eq!(call.answer(SOFT, 200, SDP)[..2], ["200 INVITE > caller", "ACK > soft"]);
 }

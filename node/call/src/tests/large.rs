@@ -25,7 +25,7 @@ fn large() -> String {
 }
 
 fn over(sent: &Sent) -> Transport {
-    sent.hop.transport
+    sent.flow.transport
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn a_large_invite_goes_over_tcp_and_says_so() {
     assert_eq!(over(&sent), Transport::Tcp);
     assert_eq!(sent.message().top_via().transport, "TCP");
     let transports: Vec<_> =
-        world.record().targets.iter().map(|target| target.hop.transport).collect();
+        world.record().targets.iter().map(|target| target.flow.transport).collect();
     assert_eq!(transports, [Transport::Tcp, Transport::Udp], "both are committed");
 }
 
@@ -76,7 +76,7 @@ fn one_that_was_answered_over_tcp_is_not_called_again_over_udp() {
         let mut world = world();
         world.receive(caller(), invite_to("1", "+49", &large()));
         let invite = world.the("INVITE > target0");
-        world.receive_over(invite.hop, response(&invite.message(), status, ""));
+        world.receive_over(invite.flow, response(&invite.message(), status, ""));
         let next = if status == 503 { "INVITE > target1" } else { "486 INVITE > caller" };
         assert_eq!(world.summaries(), ["ACK > target0", next], "{status}");
     }

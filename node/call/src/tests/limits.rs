@@ -3,7 +3,7 @@
 
 use holdline_limit::LimitTable;
 use holdline_model::limit::{
-    Borrow, ConcurrentConfig, ClassConfig, Dimension, LimitAction, LimitConfig, Match, Rate, Shortage,
+    Borrow, ConcurrentConfig, ClassConfig, Dimension, LimitAction, LimitConfig, Match, Rate, LimitReason,
     Tokens,
 };
 use holdline_model::{HangupBy, Phase};
@@ -26,7 +26,7 @@ fn class() -> ClassConfig {
         borrow: Borrow::Parent,
         priority: 0,
         weight: 1,
-        action: LimitAction::Drop,
+        action: LimitAction::Reject,
         status: None,
         max_wait_ms: 0,
         mark: None,
@@ -71,7 +71,7 @@ fn a_call_beyond_the_rate_is_refused_with_retry_after_and_leaves_no_record() {
         assert_eq!(world.engine.live_calls(), 1, "nothing is kept of it");
         let event = Event::Limited {
             class: "all".into(),
-            shortage: Shortage::Tokens,
+            shortage: LimitReason::Tokens,
             status: status.unwrap_or(503),
         };
         assert!(world.events.contains(&event), "{:?}", world.events);

@@ -4,7 +4,7 @@ use super::driver::*;
 fn the_outgoing_invite_is_derived_from_the_stored_one() {
     let mut world = World::new();
     let out = world.inviting();
-    let tokens = world.record().tokens();
+    let tokens = world.record().identifiers();
     assert_eq!(out.request_uri(), Some("sip:+1555@198.51.100.1:5060"));
     let branch = tokens.branch("i0");
     assert_eq!(values(&out, "Via"), [format!("SIP/2.0/UDP 192.0.2.1:5060;branch={branch}")]);
@@ -60,7 +60,7 @@ fn the_ack_of_a_2xx_is_a_request_within_the_dialog() {
     let ack = world.the("ACK > target0").message();
     assert_eq!(ack.request_uri(), Some("sip:bob@198.51.100.1:5060"));
     assert_eq!(ack.routes(), ["<sip:198.51.100.1:5060;lr>", "<sip:10.0.0.1;lr>"]);
-    let branch = world.record().tokens().branch("a0");
+    let branch = world.record().identifiers().branch("a0");
     assert_eq!(ack.top_via().branch, Some(branch.as_str()));
     assert_eq!(ack.to().tag, Some("callee"));
 }

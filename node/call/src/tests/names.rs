@@ -87,7 +87,7 @@ fn a_503_leads_to_the_next_address_of_the_name_and_then_to_the_next_trunk() {
     assert_eq!(world.sent()[1].summary(), "INVITE > target1");
     assert!(news(&world).contains(&(target(0), InviteOutcome::AddressFailed)), "{:?}", news(&world));
     let targets: Vec<String> =
-        world.record().targets.iter().map(|target| target.hop.peer.to_string()).collect();
+        world.record().targets.iter().map(|target| target.flow.peer.to_string()).collect();
     assert_eq!(targets, ["198.51.100.1:5060", "198.51.100.2:5060", "198.51.100.9:5060"]);
     world.receive(target(1), response(&first, 100, ""));
 }

@@ -217,7 +217,7 @@ fn a_redirection_leads_to_no_trunk_that_the_caller_does_not_reach() {
     let mut world = World::new();
     let mut trunks = following().trunks().to_vec();
     trunks[2].tenant = "other".into();
-    trunks[0].policy.trust = Trust::Believed;
+    trunks[0].policy.trust = Trust::Trusted;
     let premium =
         Route { prefix: "+1900".into(), trunks: vec!["carrier-b".into()], ..Route::default() };
     let routes = routes().into_iter().chain([premium]).collect();

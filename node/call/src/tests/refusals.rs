@@ -1,4 +1,4 @@
-use holdline_model::Hop;
+use holdline_model::Flow;
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -133,13 +133,13 @@ fn an_answer_that_matches_nothing_is_dropped_and_counted() {
 fn a_malformed_request_is_answered_where_that_can_be_done() {
     let mut world = World::new();
     let parse = |text: String| Message::parse(text.into_bytes().into()).unwrap_err();
-    let hop = Hop::udp(switch(), caller());
+    let flow = Flow::udp(switch(), caller());
     let error = parse(invite("1").replace("Max-Forwards: 70", "Max-Forwards: many"));
-    world.input(Input::Malformed { hop, error });
+    world.input(Input::Malformed { flow, error });
     assert_eq!(world.summaries(), ["400 INVITE > caller"]);
     assert!(was_refused(&world.events, Refusal::Malformed));
     let error = parse("noise".to_owned());
-    world.input(Input::Malformed { hop, error });
+    world.input(Input::Malformed { flow, error });
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert!(world.events.contains(&Event::Dropped { reason: DropReason::Unanswerable }));
 }
@@ -150,7 +150,7 @@ fn a_trunks_answer_that_cannot_be_read_is_told_with_the_field_that_is_wrong() {
     let invite = world.inviting();
     let answer = String::from_utf8(response(&invite, 200, SDP).to_vec()).unwrap();
     let error = Message::parse(answer.replace("To: ", "To: \"").into()).unwrap_err();
-    world.input(Input::Malformed { hop: Hop::udp(switch(), target(0)), error });
+    world.input(Input::Malformed { flow: Flow::udp(switch(), target(0)), error });
     let why = "To: a double quote has no partner".to_owned();
     assert!(world.events.contains(&Event::Unreadable { trunk: "carrier-a".into(), why }));
 }

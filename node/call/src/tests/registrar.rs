@@ -474,8 +474,8 @@ fn a_users_call_is_its_tenants_before_the_password_is_looked_at() {
     let mut world = World::new();
     let tenant_of = |world: &World, device: &mut Device, from: &str| {
         let message = Message::parse(device.invite("sip:+4969@example.com").into()).unwrap();
-        let hop = holdline_model::Hop::udp(addr(OURS), addr(from));
-        let input = Input::Sip { hop, message, slot: SLOT };
+        let flow = holdline_model::Flow::udp(addr(OURS), addr(from));
+        let input = Input::Sip { flow, message, slot: SLOT };
         let call = world.nodes[0].new_call(Millis(world.now), &input);
         call.map(|call| call.tenant.to_string())
     };

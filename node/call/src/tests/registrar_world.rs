@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdline_apply::{LogPosition, apply};
 use holdline_model::{
-    Aor, CallId, CallRecord, ClusterId, Command, Epoch, FormCluster, Hop, Incarnation,
+    Aor, CallId, CallRecord, ClusterId, Command, Epoch, FormCluster, Flow, Incarnation,
     LocationRecord, Millis, NodeId, NodeUp, PutUser, Register, RegisterBounds, Reply, SlotId,
     SlotMove, TransferReason, TransferSlots, UserRecord,
 };
@@ -33,8 +33,8 @@ pub(super) const OURS: &str = "192.0.2.1:5060";
 pub(super) struct Shared(pub(super) Arc<Mutex<MapState>>, pub(super) Arc<AtomicU64>);
 
 impl Directory for Shared {
-    fn token_key(&self) -> Option<holdline_model::TokenKey> {
-        Some(holdline_model::TokenKey::new([7; 16]))
+    fn identifier_key(&self) -> Option<holdline_model::IdentifierKey> {
+        Some(holdline_model::IdentifierKey::new([7; 16]))
     }
 
     fn applied(&self) -> u64 {
@@ -74,7 +74,7 @@ pub(super) struct World {
     pub(super) nodes: Vec<CallEngine>,
     pub(super) owner: usize,
     pub(super) epoch: u64,
-    pub(super) sent: Vec<(Hop, Message)>,
+    pub(super) sent: Vec<(Flow, Message)>,
     pub(super) events: Vec<Event>,
     pub(super) held: Vec<(u64, Register)>,
     /// Requests that wait until a node has caught up.
@@ -175,7 +175,7 @@ impl World {
             })));
         }
         let at = Millis(START);
-        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at };
+        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at };
         self.apply(&Command::FormCluster(form));
     }
 
@@ -210,8 +210,8 @@ impl World {
         self.nodes[node].handle(Millis(self.now), input);
         while let Some(output) = self.nodes[node].poll() {
             match output {
-                Output::Send { hop, bytes } => {
-                    self.sent.push((hop, Message::parse(bytes).unwrap()));
+                Output::Send { flow, bytes } => {
+                    self.sent.push((flow, Message::parse(bytes).unwrap()));
                 }
                 Output::Event(event) => self.events.push(event),
                 Output::Register { ticket, command } => self.held.push((ticket, *command)),
@@ -258,8 +258,8 @@ impl World {
     pub(super) fn receive_at(&mut self, node: usize, peer: &str, text: &str) -> Vec<Message> {
         self.sent.clear();
         let message = Message::parse(text.to_owned().into()).unwrap();
-        let hop = Hop::udp(addr(OURS), addr(peer));
-        self.input_at(node, Input::Sip { hop, message, slot: SLOT });
+        let flow = Flow::udp(addr(OURS), addr(peer));
+        self.input_at(node, Input::Sip { flow, message, slot: SLOT });
         std::mem::take(&mut self.sent).into_iter().map(|(_, message)| message).collect()
     }
 

@@ -200,7 +200,7 @@ fn a_deposed_owner_says_nothing_more() {
     let command = world.held.pop().unwrap();
     let outcome = Ok(Reply::Rejected(Rejection::StaleEpoch {
         slot: SLOT,
-        named: command.epoch,
+        proposed: command.epoch,
         current: command.epoch.next(),
         owner: holdline_model::NodeId(2),
     }));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{HangupBy, Hop};
+use holdline_model::{HangupBy, Flow};
 use holdline_routing::{
     Barring, Conditions, Country, GroupMember, HeaderAction, Hosts, NumberEdit, NumberFormat,
     NumberRule, NumberSet, Policy, RedirectPolicy, Route, Routing, Rules, Trunk, TrunkState,
@@ -326,7 +326,7 @@ fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
     };
     let view =
         TrunksView { trunks: [("carrier-a".into(), health)].into(), ..TrunksView::default() };
-    let found = tester().test_route(START, Hop::udp(switch(), caller()), &view, &tested("069123"));
+    let found = tester().test_route(START, Flow::udp(switch(), caller()), &view, &tested("069123"));
     let steps = [
         "call from trunk \"pbx\", tenant acme, at PoP fra",
         "inbound rules: caller 030555 → +4930555",
@@ -353,6 +353,6 @@ fn a_route_test_says_what_a_call_does_and_spends_no_trial() {
 fn the_service_urn_of_an_emergency_call_stays_in_to() {
     let call = TestedCall { to: "urn:service:sos".into(), ..tested("") };
     let found =
-        tester().test_route(START, Hop::udp(switch(), caller()), &TrunksView::default(), &call);
+        tester().test_route(START, Flow::udp(switch(), caller()), &TrunksView::default(), &call);
     assert!(found.targets[0].1.iter().any(|field| field == "To: <urn:service:sos>"));
 }

@@ -239,7 +239,7 @@ fn a_number_that_runs_far_ahead_is_committed_first() {
     assert_eq!(world.summaries(), Vec::<String>::new());
     assert!(matches!(
         world.held[0].change,
-        CallChange::Counted(holdline_model::Counted { from: Side::Callee, cseq: 31_415 })
+        CallChange::CseqAdvanced(holdline_model::CseqAdvanced { from: Side::Callee, cseq: 31_415 })
     ));
     world.commit_held();
     assert_eq!(world.the("INFO > caller").message().cseq().number, 31_415);

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use holdline_model::{Hop, Phase, Transport};
+use holdline_model::{Flow, Phase, Transport};
 use holdline_sip::message::Message;
 
 use super::driver::*;
@@ -90,7 +90,7 @@ fn what_belongs_to_an_invite_comes_from_where_that_came_from() {
     world.receive(stranger(), cancel("1"));
     assert_eq!(world.the("481 CANCEL > 203.0.113.66:5060").to, stranger());
     // Over a connection he would be told the answer, too.
-    let over = Hop { transport: Transport::Tcp, local: switch(), peer: stranger() };
+    let over = Flow { transport: Transport::Tcp, local: switch(), peer: stranger() };
     world.receive_over(over, invite("1"));
     assert_eq!(world.summaries(), ["482 INVITE > 203.0.113.66:5060"]);
     assert_eq!(world.record().cancel, None);
@@ -120,7 +120,7 @@ fn what_went_over_a_connection_is_not_answered_by_a_datagram() {
     let sent = world.sent();
     let invite: Message = sent.last().unwrap().message();
     let answer = text(&response(&invite, 503, ""));
-    if sent.last().unwrap().hop.transport == Transport::Tls {
+    if sent.last().unwrap().flow.transport == Transport::Tls {
         world.ignores(target(0), &answer, DropReason::Stranger);
     }
 }

@@ -1,16 +1,16 @@
-use holdline_model::{HangupBy, Hop};
+use holdline_model::{HangupBy, Flow};
 use holdline_sip::message::Message;
 
 use super::driver::*;
 use crate::{Input, TestInvite};
 
 fn place(world: &mut World) {
-    let (hop, message) =
-        (Hop::udp(switch(), caller()), Message::parse(invite("1").into()).unwrap());
+    let (flow, message) =
+        (Flow::udp(switch(), caller()), Message::parse(invite("1").into()).unwrap());
     let routing = (*routing()).clone();
     world
         .engine
-        .test_call(world.now, TestInvite { hop, message, slot: SLOT, routing, is_loopback: false });
+        .test_call(world.now, TestInvite { flow, message, slot: SLOT, routing, is_loopback: false });
     world.input(Input::Tick);
 }
 

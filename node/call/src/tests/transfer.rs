@@ -134,8 +134,8 @@ fn the_call_that_is_replaced_may_be_another_nodes() {
     #[derive(Debug)]
     struct Others(CallRecord);
     impl Directory for Others {
-        fn token_key(&self) -> Option<holdline_model::TokenKey> {
-            Some(holdline_model::TokenKey::new([7; 16]))
+        fn identifier_key(&self) -> Option<holdline_model::IdentifierKey> {
+            Some(holdline_model::IdentifierKey::new([7; 16]))
         }
         fn applied(&self) -> u64 {
             0
@@ -271,7 +271,7 @@ fn a_dialog_is_replaced_only_by_its_party_its_tenant_or_whom_that_referred() {
     let alices_call = world.call();
     let made_up = format!(
         "{};to-tag=0;from-tag=0",
-        holdline_model::CallToken::handed_over(alices_call, Side::Caller)
+        holdline_model::CallIdentifier::handed_over(alices_call, Side::Caller)
     );
     for name in [&alices, &bobs, &made_up] {
         assert!(!taken(&mut world, target(1), name), "{name}");

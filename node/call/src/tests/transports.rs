@@ -1,7 +1,7 @@
 //! What a transport changes: nothing is repeated on a reliable one, answers go over the connection
 //! that the request came on, and our Via and Contact say how we are reached.
 
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 use holdline_sip::message::HeaderName;
 
 use super::driver::{
@@ -11,8 +11,8 @@ use super::driver::{
 /// The end of a connection that the caller opened.
 const FLOW: &str = "192.0.2.10:49152";
 
-fn flow(transport: Transport) -> Hop {
-    Hop { transport, local: switch(), peer: FLOW.parse().unwrap() }
+fn flow_over(transport: Transport) -> Flow {
+    Flow { transport, local: switch(), peer: FLOW.parse().unwrap() }
 }
 
 fn over(transport: Transport, text: &str) -> String {
@@ -22,11 +22,11 @@ fn over(transport: Transport, text: &str) -> String {
 /// A call from a caller on `from` to target 0 on `to`, at the moment when the INVITE has left.
 fn inviting(from: Transport, to: Transport) -> (World, holdline_sip::message::Message) {
     let mut world = World::to_targets_over(to);
-    world.receive_over(flow(from), over(from, &invite("1")));
+    world.receive_over(flow_over(from), over(from, &invite("1")));
     let sent = world.sent();
     assert_eq!(sent.len(), 2, "100 and INVITE");
-    assert_eq!(sent[0].hop, flow(from), "answers go over the caller's connection");
-    assert_eq!(sent[1].hop, Hop { transport: to, local: switch(), peer: target(0) });
+    assert_eq!(sent[0].flow, flow_over(from), "answers go over the caller's connection");
+    assert_eq!(sent[1].flow, Flow { transport: to, local: switch(), peer: target(0) });
     let invite = sent[1].message();
     (world, invite)
 }
@@ -38,7 +38,7 @@ fn an_invite_is_resent_over_udp_and_not_over_a_connection() {
         world.pass(4_000);
         let sent = world.sent();
         assert_eq!(sent.len(), again, "{to}");
-        assert!(sent.iter().all(|sent| sent.hop.transport == to));
+        assert!(sent.iter().all(|sent| sent.flow.transport == to));
     }
 }
 
@@ -69,18 +69,18 @@ fn requests_to_a_caller_behind_its_connection_go_over_it_and_are_not_repeated() 
     let (mut world, invite) = inviting(Transport::Tls, Transport::Udp);
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0);
-    assert_eq!(ok.hop, flow(Transport::Tls));
+    assert_eq!(ok.flow, flow_over(Transport::Tls));
     let contact = ok.message().header(HeaderName::Contact).unwrap().to_vec();
     assert_eq!(contact, b"<sip:192.0.2.1:5060;transport=tls>");
     let ack = request_from_caller("ACK", 1, &ok.message(), "");
-    world.receive_over(flow(Transport::Tls), over(Transport::Tls, &ack));
+    world.receive_over(flow_over(Transport::Tls), over(Transport::Tls, &ack));
     let hang_up = crate::Input::HangUp { call: world.call() };
     world.input(hang_up);
-    let bye = world.sent().into_iter().find(|sent| sent.hop.transport == Transport::Tls).unwrap();
-    assert_eq!(bye.hop, flow(Transport::Tls));
+    let bye = world.sent().into_iter().find(|sent| sent.flow.transport == Transport::Tls).unwrap();
+    assert_eq!(bye.flow, flow_over(Transport::Tls));
     assert_eq!(bye.message().top_via().transport, "TLS");
     world.pass(8_000);
-    assert!(world.sent().iter().all(|sent| sent.hop.transport == Transport::Udp));
+    assert!(world.sent().iter().all(|sent| sent.flow.transport == Transport::Udp));
 }
 
 #[test]
@@ -109,15 +109,15 @@ fn a_peer_that_comes_back_over_another_connection_gets_its_requests_over_that_on
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0).message();
     world.take_over();
-    let again = Hop { peer: "192.0.2.10:50001".parse().unwrap(), ..flow(Transport::Tcp) };
+    let again = Flow { peer: "192.0.2.10:50001".parse().unwrap(), ..flow_over(Transport::Tcp) };
     let ack = request_from_caller("ACK", 1, &ok, "");
     world.receive_over(again, over(Transport::Tcp, &ack));
     world.sent();
     let hang_up = crate::Input::HangUp { call: world.call() };
     world.input(hang_up);
     let sent = world.sent();
-    let bye = sent.iter().find(|sent| sent.hop.transport == Transport::Tcp).unwrap();
-    assert_eq!(bye.hop, again);
+    let bye = sent.iter().find(|sent| sent.flow.transport == Transport::Tcp).unwrap();
+    assert_eq!(bye.flow, again);
 }
 
 #[test]
@@ -126,11 +126,11 @@ fn our_bye_over_a_connection_that_broke_is_sent_again_until_it_is_answered() {
     world.receive(target(0), response(&invite, 200, SDP));
     let ok = world.sent().remove(0).message();
     let ack = request_from_caller("ACK", 1, &ok, "");
-    world.receive_over(flow(Transport::Tcp), over(Transport::Tcp, &ack));
+    world.receive_over(flow_over(Transport::Tcp), over(Transport::Tcp, &ack));
     world.sent();
     world.input(crate::Input::HangUp { call: world.call() });
     let sent = world.sent();
-    let bye = sent.iter().find(|sent| sent.hop.transport == Transport::Tcp).unwrap().clone();
+    let bye = sent.iter().find(|sent| sent.flow.transport == Transport::Tcp).unwrap().clone();
     let said_within = |world: &mut World, ms| {
         world.pass(ms);
         world.sent().iter().filter(|sent| **sent == bye).count()
@@ -140,18 +140,18 @@ fn our_bye_over_a_connection_that_broke_is_sent_again_until_it_is_answered() {
     assert_eq!(said_within(&mut world, 1_500), 2);
     world.input(crate::Input::Unsent { message: bye.message() });
     assert_eq!(said_within(&mut world, 2_000), 1, "its intervals go on");
-    world.receive_over(bye.hop, response(&bye.message(), 200, ""));
+    world.receive_over(bye.flow, response(&bye.message(), 200, ""));
     assert_eq!(said_within(&mut world, 20_000), 0);
 }
 
 /// As most stacks do it: in another transaction, and deaf for answers to the first.
 #[test]
 fn a_caller_whose_connection_broke_may_begin_its_invite_anew_at_any_time() {
-    let anew = Hop { peer: "192.0.2.10:50001".parse().unwrap(), ..flow(Transport::Tcp) };
+    let anew = Flow { peer: "192.0.2.10:50001".parse().unwrap(), ..flow_over(Transport::Tcp) };
     let again = over(Transport::Tcp, &invite("1")).replace("z9hG4bKcaller1", "z9hG4bKanew");
     let hears = |world: &mut World, statuses: &[&str]| {
         let sent = world.sent();
-        let sent: Vec<_> = sent.into_iter().filter(|sent| sent.hop == anew).collect();
+        let sent: Vec<_> = sent.into_iter().filter(|sent| sent.flow == anew).collect();
         assert!(sent.iter().all(|it| it.message().top_via().branch == Some("z9hG4bKanew")));
         let said: Vec<_> = sent.iter().map(|sent| sent.message().status().unwrap()).collect();
         assert_eq!(said.iter().map(u16::to_string).collect::<Vec<_>>(), statuses);
@@ -184,9 +184,9 @@ fn a_caller_whose_connection_broke_may_begin_its_invite_anew_at_any_time() {
     world.receive_over(anew, over(Transport::Tcp, &cancel));
     hears(&mut world, &["200", "487"]);
     // Over the same connection, or by another way, it is the same request twice.
-    for hop in [flow(Transport::Tcp), Hop::udp(switch(), caller())] {
+    for flow in [flow_over(Transport::Tcp), Flow::udp(switch(), caller())] {
         let (mut world, _) = inviting(Transport::Tcp, Transport::Udp);
-        world.receive_over(hop, again.clone());
+        world.receive_over(flow, again.clone());
         let said = world.sent();
         assert_eq!(said.iter().map(|it| it.message().status()).collect::<Vec<_>>(), [Some(482)]);
     }

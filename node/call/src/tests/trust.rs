@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{Command, Hop, Millis, PutUser, UserRecord};
+use holdline_model::{Command, Flow, Millis, PutUser, UserRecord};
 use holdline_sip::digest::ha1;
 use holdline_sip::message::Message;
 
@@ -16,11 +16,11 @@ const CARRIER: &str = "198.51.100.1:5060";
 /// Whose number is not to be known.
 const NUMBER: &str = "4930555";
 
-fn receive(world: &mut World, peer: &str, text: &str) -> Vec<(Hop, Message)> {
+fn receive(world: &mut World, peer: &str, text: &str) -> Vec<(Flow, Message)> {
     world.sent.clear();
     let message = Message::parse(text.to_owned().into()).unwrap();
-    let hop = Hop::udp(addr(OURS), addr(peer));
-    world.input(Input::Sip { hop, message, slot: SLOT });
+    let flow = Flow::udp(addr(OURS), addr(peer));
+    world.input(Input::Sip { flow, message, slot: SLOT });
     std::mem::take(&mut world.sent)
 }
 
@@ -36,10 +36,10 @@ fn call(to: &str, id: &str, fields: &str) -> String {
 /// Where a call to alice goes, and its Request-URI; or how it is refused.
 fn rings(world: &mut World, id: &str) -> String {
     let sent = receive(world, CARRIER, &call("alice", id, ""));
-    let (hop, last) = sent.last().unwrap();
+    let (flow, last) = sent.last().unwrap();
     match last.status() {
         Some(status) => status.to_string(),
-        None => format!("{} {} {}", hop.peer, last.request_uri().unwrap(), last.routes().len()),
+        None => format!("{} {} {}", flow.peer, last.request_uri().unwrap(), last.routes().len()),
     }
 }
 
@@ -135,19 +135,19 @@ fn within(peer: &str, cseq: &str, [from, to, call_id]: [&str; 3], fields: &str) 
 
 #[test]
 fn a_carrier_commands_no_phone_and_withholds_once_for_all() {
-    for (trust, passed) in [(Trust::Believed, false), (Trust::Inside, true)] {
+    for (trust, passed) in [(Trust::Trusted, false), (Trust::Internal, true)] {
         let mut world = World::new();
         set_policy(&mut world, |trunk| trunk.policy.trust = trust);
         Device::new().sign_in(&mut world);
         let text = call("alice", "c1", "Privacy: id\r\n");
         let invite = receive(&mut world, CARRIER, &text)[1].1.clone();
         let sent = receive(&mut world, PHONE, &answer(&invite, "200 OK", ""));
-        let ok = sent.iter().find(|(hop, _)| hop.peer == addr(CARRIER)).unwrap().1.clone();
+        let ok = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER)).unwrap().1.clone();
         let (from, to) = (values(&ok, "From")[0].clone(), values(&ok, "To")[0].clone());
         let names = [from.as_str(), to.as_str(), "c1"];
         let mut hears = |cseq: &str, fields: &str| {
             let sent = receive(&mut world, CARRIER, &within(CARRIER, cseq, names, fields));
-            sent.into_iter().find(|(hop, _)| hop.peer == addr(PHONE)).map(|(_, message)| message)
+            sent.into_iter().find(|(flow, _)| flow.peer == addr(PHONE)).map(|(_, message)| message)
         };
         assert_eq!(hears("2 REFER", "Refer-To: <sip:+1900@example.com>\r\n").is_some(), passed);
         assert_eq!(hears("3 NOTIFY", "Event: talk\r\n").is_some(), passed);
@@ -168,8 +168,8 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
     let invite = receive(&mut world, CARRIER, &call("alice", "c1", ""))[1].1.clone();
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
     let sent = receive(&mut world, PHONE, &moved);
-    let told = |sent: &[(Hop, Message)], name: &str| {
-        let (_, message) = sent.iter().find(|(hop, _)| hop.peer == addr(CARRIER))?;
+    let told = |sent: &[(Flow, Message)], name: &str| {
+        let (_, message) = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER))?;
         values(message, name).pop()
     };
     let moved = told(&sent, "Contact");
@@ -195,11 +195,11 @@ fn directed(trust: Trust) -> [Option<String>; 3] {
 
 #[test]
 fn a_phone_has_no_carrier_call_a_number_but_a_trunk_inside() {
-    let [moved, blind, attended] = directed(Trust::Believed);
+    let [moved, blind, attended] = directed(Trust::Trusted);
     assert_eq!([moved, blind], [None, None]);
     let attended = attended.unwrap();
     assert!(attended.starts_with(&format!("<sip:{OURS}?Replaces=")), "{attended}");
-    for told in directed(Trust::Inside) {
+    for told in directed(Trust::Internal) {
         assert!(told.as_ref().is_some_and(|told| told.contains("sip:+1900@")), "{told:?}");
     }
 }
@@ -213,7 +213,7 @@ const CLAIMS: &str = "P-Asserted-Identity: <sip:+1900@x>\r\nP-Preferred-Identity
 #[test]
 fn a_phone_is_believed_nothing_that_only_networks_know() {
     let mut world = World::new();
-    set_policy(&mut world, |trunk| trunk.policy.trust = Trust::Inside);
+    set_policy(&mut world, |trunk| trunk.policy.trust = Trust::Internal);
     let fields = format!("Contact: <sip:alice@{PHONE}>\r\n{CLAIMS}X-Own: kept\r\n");
     let mut device = Device { call_id: "call-1", ..Device::with(&fields) };
     let text = device.invite("sip:+4930;rn=+1900@example.com");
@@ -250,7 +250,7 @@ fn a_number_that_is_withheld_is_shown_to_no_phone_at_any_time() {
     assert_eq!([values(&invite, "Privacy"), values(&invite, "X-Own")], [["id"], ["kept"]]);
     // The phone answers, and claims to be somebody.
     let sent = receive(&mut world, PHONE, &answer(&invite, "200 OK", CLAIMS));
-    let ok = sent.iter().find(|(hop, _)| hop.peer == addr(CARRIER)).unwrap().1.clone();
+    let ok = sent.iter().find(|(flow, _)| flow.peer == addr(CARRIER)).unwrap().1.clone();
     assert!(!String::from_utf8_lossy(ok.bytes()).contains("1900"), "{ok:?}");
     // The carrier says it once more, and not that it is withheld.
     let update = format!(
@@ -261,8 +261,8 @@ fn a_number_that_is_withheld_is_shown_to_no_phone_at_any_time() {
         values(&ok, "To")[0]
     );
     let sent = receive(&mut world, CARRIER, &update);
-    let (hop, update) = &sent[0];
-    assert_eq!((hop.peer, update.method().as_str()), (addr(PHONE), "UPDATE"));
+    let (flow, update) = &sent[0];
+    assert_eq!((flow.peer, update.method().as_str()), (addr(PHONE), "UPDATE"));
     assert!(!shows(update), "{}", String::from_utf8_lossy(update.bytes()));
 }
 
@@ -275,7 +275,7 @@ fn trunks_hear_what_is_withheld_unless_they_are_out_of_the_trust_domain() {
         let sent = receive(&mut world, CARRIER, &call("+49", "c1", fields));
         values(&sent[1].1, "P-Asserted-Identity").len()
     };
-    assert_eq!([Trust::Outside, Trust::Believed, Trust::Inside].map(relayed), [0, 1, 1]);
+    assert_eq!([Trust::Untrusted, Trust::Trusted, Trust::Internal].map(relayed), [0, 1, 1]);
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn told_by_bob(tenant: &str) -> [bool; 2] {
     };
     let [invite, second] = ["c1", "c2"].map(&mut called);
     let moved = answer(&invite, "302 Moved", "").replace("sip:alice@", "sip:+1900@");
-    let names_it = |sent: &[(Hop, Message)]| {
+    let names_it = |sent: &[(Flow, Message)]| {
         sent.iter().any(|(_, it)| String::from_utf8_lossy(it.bytes()).contains("sip:+1900@"))
     };
     let moved = names_it(&receive(&mut world, PHONE, &moved));

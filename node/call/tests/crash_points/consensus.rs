@@ -44,7 +44,7 @@ impl Consensus {
                 role: holdline_model::NodeRole::Full,
             })));
         }
-        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(1), slots: SLOTS, members, at: now };
+        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(1), slots: SLOTS, members, at: now };
         this.run(&Command::FormCluster(form));
         limit.set(&mut this.tables, now);
         this

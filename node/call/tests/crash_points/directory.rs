@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdline_call::{Directory, RegistrarOptions, Unreadable};
 use holdline_model::{
-    Aor, Binding, CallId, CallRecord, Ha1, Hop, LocationRecord, Millis, NodeId, TokenKey,
+    Aor, Binding, CallId, CallRecord, Ha1, Flow, LocationRecord, Millis, NodeId, IdentifierKey,
     UserRecord,
 };
 
@@ -15,13 +15,13 @@ use super::node::address;
 #[derive(Debug)]
 pub(crate) struct Bindings {
     location: LocationRecord,
-    token_key: TokenKey,
+    identifier_key: IdentifierKey,
 }
 
 /// Gives each node a different key, to show that a successor needs only the key in the call's record.
-pub(crate) fn token_key(node: NodeId) -> TokenKey {
+pub(crate) fn identifier_key(node: NodeId) -> IdentifierKey {
     let byte = u8::try_from(node.0).expect("few nodes");
-    TokenKey::new([byte; 16])
+    IdentifierKey::new([byte; 16])
 }
 
 impl Bindings {
@@ -36,7 +36,7 @@ impl Bindings {
             reg_id: None,
             call_id: format!("register-{index}"),
             cseq: 1,
-            hop: Hop::udp(address(NodeId(1)), *callee),
+            flow: Flow::udp(address(NodeId(1)), *callee),
             // The newest comes first.
             at: Millis(1_000 - index),
             granted_s: 3_600,
@@ -47,13 +47,13 @@ impl Bindings {
         let aor = Aor::new("+4930123", &domain).expect("constant");
         Self {
             location: LocationRecord { aor, bindings, requests: Vec::new(), former: Vec::new() },
-            token_key: token_key(NodeId(0)),
+            identifier_key: identifier_key(NodeId(0)),
         }
     }
 
     /// As a node sees it.
     pub(crate) fn of(&self, node: NodeId) -> Arc<Self> {
-        Arc::new(Self { location: self.location.clone(), token_key: token_key(node) })
+        Arc::new(Self { location: self.location.clone(), identifier_key: identifier_key(node) })
     }
 
     /// A registrar for that user's domain.
@@ -68,8 +68,8 @@ impl Directory for Bindings {
         u64::MAX
     }
 
-    fn token_key(&self) -> Option<TokenKey> {
-        Some(self.token_key)
+    fn identifier_key(&self) -> Option<IdentifierKey> {
+        Some(self.identifier_key)
     }
 
     fn user(&self, aor: &Aor) -> Result<Option<UserRecord>, Unreadable> {

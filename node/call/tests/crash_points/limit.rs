@@ -38,7 +38,7 @@ impl Limit {
                 LimitConfig { concurrent: vec![cap(Some(target))], ..LimitConfig::default() }
             }
             Self::NoToken => {
-                LimitConfig { class: vec![class(LimitAction::Drop)], ..LimitConfig::default() }
+                LimitConfig { class: vec![class(LimitAction::Reject)], ..LimitConfig::default() }
             }
             Self::Holds => {
                 LimitConfig { class: vec![class(LimitAction::Delay)], ..LimitConfig::default() }

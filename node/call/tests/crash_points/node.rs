@@ -8,12 +8,12 @@ use std::time::Duration;
 use holdline_call::{CallEngine, CallOptions, Input, NoUsers, RegistrarOptions};
 use holdline_model::{Millis, Name, NodeId, SessionTimer, Transport};
 use holdline_routing::{
-    AliveCheck, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials, TrunkState, TrunkHealth,
+    DialogKeepalive, RedirectPolicy, Route, Routing, Trunk, TrunkCredentials, TrunkState, TrunkHealth,
     TrunkPolicy, TrunkSecret, Reachability, TrunksView,
 };
 use holdline_sip::digest::NonceKey;
 
-use super::directory::{Bindings, token_key};
+use super::directory::{Bindings, identifier_key};
 use super::point::Fault;
 use super::script::{
     ALIVE_MS, ANSWER_TIMEOUT_MS, MAX_ALIVE_MS, MAX_DURATION_MS, Own, Script, TARGET_TIMEOUT_MS,
@@ -57,7 +57,7 @@ impl ModelNode {
         engine = match users {
             Some(users) => engine.with_registrar(users.registrar(), key, users.of(id)),
             None => {
-                let nobody = NoUsers { token_key: token_key(id) };
+                let nobody = NoUsers { identifier_key: identifier_key(id) };
                 engine.with_registrar(RegistrarOptions::default(), key, Arc::new(nobody))
             }
         };
@@ -122,7 +122,7 @@ fn credentials() -> TrunkCredentials {
 
 /// One trunk that calls, and one per target, tried in order.
 pub(crate) fn routing(script: &Script, caller: SocketAddr, callees: &[SocketAddr]) -> Arc<Routing> {
-    let alive = AliveCheck {
+    let alive = DialogKeepalive {
         interval: Duration::from_millis(ALIVE_MS),
         failures: NonZeroU16::new(2).expect("constant"),
     };

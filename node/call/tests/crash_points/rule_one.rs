@@ -17,7 +17,7 @@ struct Committed {
     caller_call_id: String,
     late_offer: bool,
     /// Whether each target is tried together with the one before it.
-    together: Vec<bool>,
+    parallel: Vec<bool>,
     attempt: u16,
     /// Targets of several that have failed.
     over: BTreeSet<u16>,
@@ -53,7 +53,7 @@ impl Committed {
     fn is_tried(&self, target: u16) -> bool {
         let after = usize::from(self.attempt) + 1..=usize::from(target);
         target <= self.attempt
-            || after.into_iter().all(|index| self.together.get(index) == Some(&true))
+            || after.into_iter().all(|index| self.parallel.get(index) == Some(&true))
     }
 }
 
@@ -88,9 +88,9 @@ pub(crate) fn faults(trace: &[Seen]) -> Vec<String> {
 fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply: &Reply) {
     let (limited, first) = match (reply, &command.change) {
         (Reply::Done | Reply::Ended(_), _) => (false, 0),
-        (Reply::Admitted(passage), _) => (false, passage.first),
+        (Reply::Admitted(permit), _) => (false, permit.first),
         // A target that is full changes nothing: the one after it is tried.
-        (Reply::Refused(_), CallChange::Admit(_)) => (true, 0),
+        (Reply::Limited(_), CallChange::Admit(_)) => (true, 0),
         _ => return,
     };
     let call = calls.entry(command.call.to_string()).or_default();
@@ -101,19 +101,19 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
             call.caller_call_id.clone_from(&admit.call_id);
             call.cseq = admit.cseq;
             call.late_offer = admit.invite.ends_with(b"\r\n\r\n");
-            call.together = admit.targets.iter().map(|target| target.together).collect();
+            call.parallel = admit.targets.iter().map(|target| target.parallel).collect();
         }
         CallChange::Attempt(attempt) => {
             call.attempt = call.attempt.max(attempt.index);
-            let at = usize::from(attempt.index).min(call.together.len());
-            call.together.splice(at..at, attempt.targets.iter().map(|target| target.together));
+            let at = usize::from(attempt.index).min(call.parallel.len());
+            call.parallel.splice(at..at, attempt.targets.iter().map(|target| target.parallel));
         }
-        CallChange::BranchOver(over) => {
+        CallChange::BranchFailed(over) => {
             call.over.insert(over.attempt);
             call.declined |= over.best.as_ref().is_some_and(|best| best.status >= 600);
         }
-        CallChange::Settled => {}
-        CallChange::Asked(asked) => {
+        CallChange::BranchesCanceled => {}
+        CallChange::LocalRequest(asked) => {
             call.asked.insert((asked.to, asked.cseq));
         }
         CallChange::Early(early) => call.early.push(early.response.clone()),
@@ -138,7 +138,7 @@ fn commit(calls: &mut BTreeMap<String, Committed>, command: &CallCommand, reply:
             call.updated.insert((change.from, change.cseq));
         }
         CallChange::Pracked(_) => call.pracked = true,
-        CallChange::Counted(_) => {}
+        CallChange::CseqAdvanced(_) => {}
     }
 }
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_call::{Event as EngineEvent, Input, Output, Undecided};
 use holdline_model::{
-    CallCommand, CallId, CallRecord, CallToken, Epoch, Hop, Millis, NodeId, Reply, SlotId, Step,
+    CallCommand, CallId, CallRecord, CallIdentifier, Epoch, Flow, Millis, NodeId, Reply, SlotId, Step,
 };
 use holdline_sip::message::Message;
 
@@ -255,7 +255,7 @@ impl World {
             match Message::parse(bytes) {
                 Ok(message) => {
                     let (slot, answers) = (slot_of(&message), !message.is_request());
-                    self.stimulate(node, Input::Sip { hop: Hop::udp(to, from), message, slot });
+                    self.stimulate(node, Input::Sip { flow: Flow::udp(to, from), message, slot });
                     if answers {
                         self.hear(node, from);
                     }
@@ -304,7 +304,7 @@ impl World {
             let Some(node) = self.node(id).filter(|node| node.alive) else { return };
             let Some(output) = node.engine.poll() else { return };
             match output {
-                Output::Send { hop, bytes } => self.send(id, hop.local, hop.peer, bytes),
+                Output::Send { flow, bytes } => self.send(id, flow.local, flow.peer, bytes),
                 Output::Propose(command) => self.propose(id, command),
                 Output::Event(event) => self.notice(id, &event),
                 Output::Register { .. } | Output::CatchUp { .. } => {
@@ -422,9 +422,9 @@ impl World {
 /// The slot of a message to the first node's address, as the dispatcher finds it
 /// (docs/architecture/messages.md): by a token of ours, else by the Call-ID over the slots whose home is there.
 fn slot_of(message: &Message) -> SlotId {
-    let by_tag = || message.to().tag.and_then(|tag| CallToken::from_tag(tag.as_bytes()));
-    let by_call_id = || CallToken::from_tag(message.call_id().as_bytes());
-    let by_branch = || message.top_via().branch.and_then(|b| CallToken::from_branch(b.as_bytes()));
+    let by_tag = || message.to().tag.and_then(|tag| CallIdentifier::from_tag(tag.as_bytes()));
+    let by_call_id = || CallIdentifier::from_tag(message.call_id().as_bytes());
+    let by_branch = || message.top_via().branch.and_then(|b| CallIdentifier::from_branch(b.as_bytes()));
     let token = if message.is_request() { by_tag().or_else(by_call_id) } else { by_branch() };
     if let Some(token) = token {
         return token.call.slot;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use holdline_apply::{LogPosition, apply};
 use holdline_call::{CallEngine, CallOptions, Input, Output, Undecided};
 use holdline_model::{
-    CallCommand, CallRecord, ClusterId, Command, Epoch, FormCluster, Hop, Incarnation, Millis,
+    CallCommand, CallRecord, ClusterId, Command, Epoch, FormCluster, Flow, Incarnation, Millis,
     Name, NodeId, NodeUp, SlotId, SlotMove, State as _, TransferReason, TransferSlots, Transport,
 };
 use holdline_routing::{
@@ -124,7 +124,7 @@ impl World {
             })));
         }
         let members = vec![NodeId(1), NodeId(2)];
-        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at: Millis(1) };
+        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(1), slots: 2, members, at: Millis(1) };
         world.run(&Command::FormCluster(form));
         world.gain();
         world
@@ -159,11 +159,11 @@ impl World {
                 match output {
                     Output::Propose(command) if self.rng.once_in(8) => self.held.push(command),
                     Output::Propose(command) => inputs.push(self.decide(command)),
-                    Output::Send { hop, bytes } => {
+                    Output::Send { flow, bytes } => {
                         // A refusal of what could not be read says back what could be.
                         let read = Message::parse(bytes.clone());
                         assert!(is_malformed || read.is_ok(), "{read:?}: {}", bytes.escape_ascii());
-                        self.remember(hop.peer, bytes);
+                        self.remember(flow.peer, bytes);
                     }
                     // No registrar here: a REGISTER is refused.
                     Output::Register { .. } | Output::CatchUp { .. } | Output::Event(_) => {}
@@ -188,10 +188,10 @@ impl World {
 
     /// A datagram arrives.
     fn receive(&mut self, peer: SocketAddr, bytes: Vec<u8>) {
-        let hop = Hop { transport: Transport::Udp, local: local(), peer };
+        let flow = Flow { transport: Transport::Udp, local: local(), peer };
         match Message::parse(Bytes::from(bytes)) {
-            Ok(message) => self.input(Input::Sip { hop, message, slot: SLOT }),
-            Err(error) => self.input(Input::Malformed { hop, error }),
+            Ok(message) => self.input(Input::Sip { flow, message, slot: SLOT }),
+            Err(error) => self.input(Input::Malformed { flow, error }),
         }
     }
 

@@ -207,7 +207,7 @@ mod tests {
             let routing = shared.routing().unwrap();
             let targets =
                 routing.targets("sip:4969@127.0.0.11", "127.0.0.11:5060".parse().unwrap());
-            let targets: Vec<_> = targets.iter().map(|target| target.hop.peer.port()).collect();
+            let targets: Vec<_> = targets.iter().map(|target| target.flow.peer.port()).collect();
             assert_eq!(targets, [5070, 5071]);
             let source = routing
                 .source(&std::net::IpAddr::from([127, 0, 0, 1]).into(), &holdline_routing::NoNames)

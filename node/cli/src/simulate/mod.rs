@@ -20,7 +20,7 @@ use std::net::{IpAddr, SocketAddr};
 use holdline_limit::LimitTable;
 use holdline_model::limit::{Demand, LimitConfig, LimitRequest, LimitVerdict, Operation};
 use holdline_model::{
-    Admit, CallId, CallRecord, Epoch, Hop, Millis, Name, NodeId, Rejection, SlotId, Step, Target,
+    Admit, CallId, CallRecord, Epoch, Flow, Millis, Name, NodeId, Rejection, SlotId, Step, Target,
 };
 
 use tally::Tally;
@@ -61,8 +61,8 @@ impl OfferedRequest {
     /// Builds an admission with the fields that limits use. `number` makes it unique.
     fn admit(&self, number: u64) -> Admit {
         let unspecified = SocketAddr::from(([0, 0, 0, 0], 0));
-        let hop = Hop::udp(unspecified, SocketAddr::new(self.source, 0));
-        let target = |trunk: &Name| Target::new(trunk.clone(), hop, String::new());
+        let flow = Flow::udp(unspecified, SocketAddr::new(self.source, 0));
+        let target = |trunk: &Name| Target::new(trunk.clone(), flow, String::new());
         Admit {
             tenant: self.tenant.clone(),
             trunk: self.trunk.clone(),
@@ -75,7 +75,7 @@ impl OfferedRequest {
                 called: self.called.to_string(),
                 emergency_throttled: false,
             },
-            ..Admit::blank(hop)
+            ..Admit::blank(flow)
         }
     }
 }
@@ -153,13 +153,13 @@ impl SimulatedLimits {
         let call = CallId { slot: SlotId(0), nonce: self.calls };
         let admit = offer.admit(self.calls);
         let verdict = self.table.admit(NODE, at, call, &admit);
-        if let LimitVerdict::Admitted(passage) = &verdict
+        if let LimitVerdict::Admitted(permit) = &verdict
             && offer.hold_ms > 0
         {
             let mut record = CallRecord::admitted(call, Step(1), Epoch(1), at, &admit);
-            record.pass(passage);
+            record.set_permit(permit);
             self.table.track_call(&record);
-            let end_ms = self.now_ms + passage.hold_ms + offer.hold_ms;
+            let end_ms = self.now_ms + permit.hold_ms + offer.hold_ms;
             self.active.push(Reverse((end_ms, call)));
         }
         verdict

@@ -110,7 +110,7 @@ impl Tally {
 
     pub(super) fn count(&mut self, offer: &OfferedRequest, verdict: &LimitVerdict) {
         let hold_ms = match verdict {
-            LimitVerdict::Admitted(passage) => Some(passage.hold_ms),
+            LimitVerdict::Admitted(permit) => Some(permit.hold_ms),
             LimitVerdict::Rejected(rejection) => {
                 self.rejected(offer, rejection);
                 None

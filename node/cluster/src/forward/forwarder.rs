@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use holdline_model::{CallId, Hop, NodeId};
+use holdline_model::{CallId, Flow, NodeId};
 use holdline_metrics::Counter;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -147,26 +147,26 @@ impl Forwarder {
 
     /// Forwards a received datagram to the node that owns its slot. `hops` is the number of times
     /// that it has already been forwarded, which is 0 if it came directly from the network.
-    pub fn ingress(&self, node: NodeId, hop: Hop, bytes: Bytes, hops: u8) -> ForwardOutcome {
-        self.forward(node, Direction::Ingress, hop, bytes, hops)
+    pub fn ingress(&self, node: NodeId, flow: Flow, bytes: Bytes, hops: u8) -> ForwardOutcome {
+        self.forward(node, Direction::Ingress, flow, bytes, hops)
     }
 
     /// Forwards an outgoing message to the node that holds the flow's local address. `hops` is as
     /// for [`Self::ingress`].
-    pub fn egress(&self, node: NodeId, hop: Hop, bytes: Bytes, hops: u8) -> ForwardOutcome {
-        self.forward(node, Direction::Egress, hop, bytes, hops)
+    pub fn egress(&self, node: NodeId, flow: Flow, bytes: Bytes, hops: u8) -> ForwardOutcome {
+        self.forward(node, Direction::Egress, flow, bytes, hops)
     }
 
     fn forward(
         &self,
         node: NodeId,
         direction: Direction,
-        hop: Hop,
+        flow: Flow,
         bytes: Bytes,
         hops: u8,
     ) -> ForwardOutcome {
         let Some(link) = self.to(node) else { return ForwardOutcome::UnknownNode };
-        link.forward(ForwardedDatagram { direction, hop, bytes, hops: hops.saturating_add(1) })
+        link.forward(ForwardedDatagram { direction, flow, bytes, hops: hops.saturating_add(1) })
     }
 
     /// Requests that `node` hang up one of its calls.

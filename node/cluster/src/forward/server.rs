@@ -6,7 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
-use holdline_model::{CallId, Certified};
+use holdline_model::{CallId, CertifiedNode};
 use holdline_rpc::{RpcAuthenticator, certified};
 use holdline_metrics::Counter;
 use tokio::sync::mpsc;
@@ -39,7 +39,7 @@ pub trait PeerRequests: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`QueryRejection`] if the query is malformed or this node cannot serve it.
-    async fn handle_query(&self, from: Option<Certified>, query: Bytes) -> Result<Bytes, QueryRejection>;
+    async fn handle_query(&self, from: Option<CertifiedNode>, query: Bytes) -> Result<Bytes, QueryRejection>;
 }
 
 /// A node rejected a query.
@@ -108,8 +108,8 @@ struct ForwardCounters {
 impl Inbox {
     /// Rejects a message that is not addressed to this node, or whose sender does not match the
     /// certificate.
-    fn check(&self, identity: Option<Certified>, route: SenderAndReceiver) -> Result<(), Status> {
-        if let Some(node) = Certified::other_than(identity, route.from) {
+    fn check(&self, identity: Option<CertifiedNode>, route: SenderAndReceiver) -> Result<(), Status> {
+        if let Some(node) = CertifiedNode::other_than(identity, route.from) {
             holdline_metrics::rpc_rejected_total("forward", "identity").increment(1);
             warn!(
                 event = "peer.identity_mismatch", %node, from = %route.from,
@@ -135,7 +135,7 @@ impl Inbox {
     /// Reads one stream until it ends.
     async fn read(
         self,
-        identity: Option<Certified>,
+        identity: Option<CertifiedNode>,
         mut batches: Streaming<DatagramBatch>,
     ) -> Result<(), Status> {
         while let Some(batch) = batches.message().await? {

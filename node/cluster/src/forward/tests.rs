@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use holdline_model::{CallId, Certified, ClusterId, Hop, NodeId, SlotId, Transport};
+use holdline_model::{CallId, CertifiedNode, ClusterId, Flow, NodeId, SlotId, Transport};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::TcpListenerStream;
@@ -36,7 +36,7 @@ impl PeerRequests for Echo {
         }
     }
 
-    async fn handle_query(&self, _: Option<Certified>, query: Bytes) -> Result<Bytes, QueryRejection> {
+    async fn handle_query(&self, _: Option<CertifiedNode>, query: Bytes) -> Result<Bytes, QueryRejection> {
         if query.is_empty() {
             return Err(QueryRejection { reason: "an empty query".to_owned() });
         }
@@ -105,14 +105,14 @@ fn local() -> SocketAddr {
     "127.0.0.11:5060".parse().unwrap()
 }
 
-fn hop() -> Hop {
+fn flow() -> Flow {
     let peer = "[2001:db8::1]:5062".parse().unwrap();
-    Hop { transport: Transport::Tls, local: local(), peer }
+    Flow { transport: Transport::Tls, local: local(), peer }
 }
 
 fn ingress(forwarder: &Forwarder, payload: &str) -> ForwardOutcome {
     let bytes = Bytes::copy_from_slice(payload.as_bytes());
-    forwarder.ingress(NodeId(2), hop(), bytes, 0)
+    forwarder.ingress(NodeId(2), flow(), bytes, 0)
 }
 
 #[tokio::test]
@@ -122,13 +122,13 @@ async fn ingress_and_egress_datagrams_arrive_intact_and_in_order() {
     set_peer(&one, 2, two.rpc, true);
     assert_eq!(ingress(&one, "INVITE"), ForwardOutcome::Queued);
     let big = Bytes::from(vec![7; 65_507]);
-    assert_eq!(one.egress(NodeId(2), hop(), big.clone(), 1), ForwardOutcome::Queued);
+    assert_eq!(one.egress(NodeId(2), flow(), big.clone(), 1), ForwardOutcome::Queued);
     let mut got = two.next().await;
     while got.len() < 2 {
         got.extend(two.next().await);
     }
     let datagram =
-        |direction, bytes, hops| ForwardedDatagram { direction, hop: hop(), bytes, hops };
+        |direction, bytes, hops| ForwardedDatagram { direction, flow: flow(), bytes, hops };
     let expected = [
         datagram(Direction::Ingress, Bytes::from_static(b"INVITE"), 1),
         datagram(Direction::Egress, big, 2),
@@ -160,7 +160,7 @@ async fn a_datagram_is_forwarded_twice_at_most() {
     let mut two = serve(&options(2)).await;
     let (one, ..) = forwarder(options(1));
     set_peer(&one, 2, two.rpc, true);
-    let send = |hops| one.ingress(NodeId(2), hop(), Bytes::from_static(b"x"), hops);
+    let send = |hops| one.ingress(NodeId(2), flow(), Bytes::from_static(b"x"), hops);
     assert_eq!(send(0), ForwardOutcome::Queued);
     assert_eq!(send(1), ForwardOutcome::Queued);
     assert_eq!(send(2), ForwardOutcome::TooManyHops);
@@ -293,7 +293,7 @@ async fn a_wrong_secret_cluster_or_recipient_is_rejected() {
     // A node also rejects datagrams that are addressed to another node.
     let (one, ..) = forwarder(options(1));
     set_peer(&one, 3, two.rpc, true);
-    one.ingress(NodeId(3), hop(), Bytes::from_static(b"misdirected"), 0);
+    one.ingress(NodeId(3), flow(), Bytes::from_static(b"misdirected"), 0);
     tokio::time::sleep(Duration::from_millis(300)).await;
     set_peer(&one, 2, two.rpc, true);
     ingress(&one, "ours");

@@ -3,7 +3,7 @@
 //! Invariant: the order of fields and variants defines the wire format.
 
 use bytes::Bytes;
-use holdline_model::{CallId, ClusterId, Hop, NodeId};
+use holdline_model::{CallId, ClusterId, Flow, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// The direction of a forwarded datagram.
@@ -20,7 +20,7 @@ pub enum Direction {
 pub struct ForwardedDatagram {
     pub direction: Direction,
     /// The flow on which the datagram arrived or must be sent.
-    pub hop: Hop,
+    pub flow: Flow,
     pub bytes: Bytes,
     /// The number of times that it has been forwarded, including this one.
     pub hops: u8,

@@ -75,7 +75,7 @@ fn read_costs(table: &Table<'_>) -> Option<BTreeMap<Operation, Tokens>> {
 
 fn read_class(table: &Table<'_>) -> Option<ClassConfig> {
     let lenders = [("parent", Borrow::Parent), ("sibling", Borrow::Sibling), ("never", Borrow::Never)];
-    let actions = [("reject", LimitAction::Drop), ("delay", LimitAction::Delay), ("mark", LimitAction::Mark)];
+    let actions = [("reject", LimitAction::Reject), ("delay", LimitAction::Delay), ("mark", LimitAction::Mark)];
     keys! { table:
         /// The name, unique among all limits.
         name: ty::string(), required();
@@ -131,7 +131,7 @@ fn read_class(table: &Table<'_>) -> Option<ClassConfig> {
 }
 
 fn read_per_key(table: &Table<'_>) -> Option<PerKeyConfig> {
-    let actions = [("reject", LimitAction::Drop), ("mark", LimitAction::Mark)];
+    let actions = [("reject", LimitAction::Reject), ("mark", LimitAction::Mark)];
     keys! { table:
         /// The name, unique among all limits.
         name: ty::string(), required();

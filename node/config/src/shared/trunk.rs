@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdline_call::USERS;
 use holdline_model::{Name, Transport};
 use holdline_routing::{
-    AliveCheck, Cidr, RedirectPolicy, RuleStage, TrunkAddress, TrunkPolicy, TrunkProxy, Trust,
+    DialogKeepalive, Cidr, RedirectPolicy, RuleStage, TrunkAddress, TrunkPolicy, TrunkProxy, Trust,
 };
 use holdline_sip::locate::LocateRequest;
 use holdline_transport::{ClientCertificates, TlsFiles};
@@ -16,7 +16,7 @@ use super::trunk_auth::{self, AuthMethod};
 use crate::error::{InvalidValue, invalid, is_not};
 use crate::reader::{Table, Type, keys, ty};
 
-const DEFAULT_KEEPALIVE: AliveCheck = AliveCheck {
+const DEFAULT_KEEPALIVE: DialogKeepalive = DialogKeepalive {
     interval: Duration::from_secs(900),
     failures: NonZeroU16::new(3).expect("it is not zero"),
 };
@@ -134,9 +134,9 @@ pub(super) fn read(table: &Table<'_>) -> Option<TrunkConfig> {
         proof.by_certificate = Some(tls_server_name.clone().unwrap_or(next_host));
     }
     let trust = match trusted {
-        None => Trust::Believed,
-        Some(true) => Trust::Inside,
-        Some(false) => Trust::Outside,
+        None => Trust::Trusted,
+        Some(true) => Trust::Internal,
+        Some(false) => Trust::Untrusted,
     };
     let identity = tls_certificate.zip(tls_key).map(|(certificate, key)| TlsFiles {
         certificate,
@@ -174,7 +174,7 @@ pub(super) fn check_sources(root: &Table<'_>, trunks: &[TrunkConfig]) {
     }
 }
 
-fn read_keepalive(table: &Table<'_>) -> Option<AliveCheck> {
+fn read_keepalive(table: &Table<'_>) -> Option<DialogKeepalive> {
     let mut keepalive = DEFAULT_KEEPALIVE;
     keys! { table:
         /// The interval between requests. 0 disables them.

@@ -32,7 +32,7 @@ pub use cost::TrunkDeck;
 pub use destination::Destination;
 pub use error::RoutingError;
 pub use group::{GroupMember, HashOver, Policy, TrunkGroup, WhenDown};
-pub use holdline_model::{AliveCheck, Cidr, InvalidCidr, Trust};
+pub use holdline_model::{DialogKeepalive, Cidr, InvalidCidr, Trust};
 pub use inbound::{InboundCall, ScreenedCall};
 pub use policy::{
     PeerSecret, RedirectPolicy, TrunkCredentials, TrunkPolicy, TrunkAuth, TrunkSecret,
@@ -193,7 +193,7 @@ impl Routing {
     /// Returns the trust level of a party. Users, and trunks that are no longer configured, are
     /// untrusted.
     pub fn trust(&self, party: &Name) -> Trust {
-        self.trunk(party).map_or(Trust::Outside, |trunk| trunk.policy.trust)
+        self.trunk(party).map_or(Trust::Untrusted, |trunk| trunk.policy.trust)
     }
 
     /// Returns the settings of a party's trunk as recorded at admission, or its current settings if
@@ -208,7 +208,7 @@ impl Routing {
     /// Returns the trust level of a party in an admitted call.
     #[must_use]
     pub fn trust_in(&self, record: &CallRecord, party: &Name) -> Trust {
-        self.terms_in(record, party).map_or(Trust::Outside, |terms| terms.trust)
+        self.terms_in(record, party).map_or(Trust::Untrusted, |terms| terms.trust)
     }
 
     /// Returns true if `from` may make `to` call a number, by REFER or redirection.
@@ -218,8 +218,8 @@ impl Routing {
     /// trunk.
     pub fn may_direct(&self, record: &CallRecord, from: &Name, to: &Name) -> bool {
         match [from, to].map(|party| self.terms_in(record, party).map(|terms| terms.trust)) {
-            [Some(Trust::Inside), _] | [_, Some(Trust::Inside)] | [None, None] => true,
-            [Some(from), Some(_)] => from != Trust::Outside,
+            [Some(Trust::Internal), _] | [_, Some(Trust::Internal)] | [None, None] => true,
+            [Some(from), Some(_)] => from != Trust::Untrusted,
             [None, Some(_)] | [Some(_), None] => false,
         }
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdline_model::{AliveCheck, Ha1, Name, Trust};
+use holdline_model::{DialogKeepalive, Ha1, Name, Trust};
 use holdline_sip::digest::{Algorithm, ha1};
 
 use crate::Rules;
@@ -18,7 +18,7 @@ pub struct TrunkPolicy {
     /// How 3xx responses from the trunk are handled.
     pub redirect: RedirectPolicy,
     /// In-dialog keepalive that checks whether the trunk's leg of an established call still exists.
-    pub alive: Option<AliveCheck>,
+    pub alive: Option<DialogKeepalive>,
     /// Whether caller identity is accepted from the trunk and disclosed to it.
     pub trust: Trust,
     /// Other tenants whose users and trunks this trunk may call. `*` means all.

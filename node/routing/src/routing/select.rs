@@ -130,7 +130,7 @@ impl Selector {
         if let Some(first) = usable.first() {
             *self.given.entry(first.name.clone()).or_default() += 1;
         }
-        let is_trusted = request.from.is_some_and(|from| from.policy.trust != Trust::Outside);
+        let is_trusted = request.from.is_some_and(|from| from.policy.trust != Trust::Untrusted);
         let strip = found.route.strip;
         let user = if is_trusted { dialled.stripped(strip) } else { dialled.as_dialled(strip) };
         let mut targets = self.targets(&usable, &user, request.local, names);
@@ -143,7 +143,7 @@ impl Selector {
         }
         // An emergency call to a `sips:` URI may use an insecure trunk rather than fail.
         let mut targets = if is_emergency { targets } else { secured(request.uri, targets) };
-        for target in targets.iter_mut().filter(|target| target.hop.transport.is_secure()) {
+        for target in targets.iter_mut().filter(|target| target.flow.transport.is_secure()) {
             target.uri = as_dialled(request.uri, &target.uri).into_owned();
         }
         if targets.is_empty() { TrunkChoice::NotSecure } else { TrunkChoice::Targets(targets) }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use holdline_model::{Hop, Name, Target, Transport, TrunkTerms, limits};
+use holdline_model::{Flow, Name, Target, Transport, TrunkTerms, limits};
 use holdline_sip::locate::{InvalidHost, LocateRequest, Location, ServerAddress};
 use rand::RngExt as _;
 use rand_xoshiro::SplitMix64;
@@ -54,7 +54,7 @@ impl Trunk {
     #[must_use]
     pub fn terms(&self) -> TrunkTerms {
         let TrunkPolicy { trust, alive, redirect, .. } = self.policy;
-        let follows_redirects = redirect == RedirectPolicy::Follow && trust != Trust::Outside;
+        let follows_redirects = redirect == RedirectPolicy::Follow && trust != Trust::Untrusted;
         TrunkTerms { name: self.name.clone(), trust, alive, follows_redirects }
     }
 
@@ -139,8 +139,8 @@ impl Trunk {
         servers.truncate(limit);
         let (uri, routes) = (self.uri(user), self.routes());
         let target = |ServerAddress { transport, address }: ServerAddress| {
-            let hop = Hop { transport, local, peer: address };
-            Target { routes: routes.clone(), ..Target::new(self.name.clone(), hop, uri.clone()) }
+            let flow = Flow { transport, local, peer: address };
+            Target { routes: routes.clone(), ..Target::new(self.name.clone(), flow, uri.clone()) }
         };
         servers.into_iter().map(target).collect()
     }

@@ -33,7 +33,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Hop, Millis, Name, NodeId, Transport};
+use holdline_model::{Flow, Millis, Name, NodeId, Transport};
 use holdline_sip::locate::ServerAddress;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha20Rng;
@@ -113,7 +113,7 @@ pub enum TrunkOutput {
     /// Send an OPTIONS probe.
     Send {
         /// Transport, local address and destination.
-        hop: Hop,
+        flow: Flow,
         /// The serialized request.
         bytes: Bytes,
     },
@@ -332,13 +332,13 @@ impl Trunks {
             if entry.probe.is_due(now) {
                 let id = ProbeId { node: self.me, number: self.id_rng.next_u64() };
                 let seen = self.listeners.seen(transport, local);
-                let hop = Hop { transport, local: seen, peer };
-                let message = probe_message::probe(id, hop, &entry.host);
+                let flow = Flow { transport, local: seen, peer };
+                let message = probe_message::probe(id, flow, &entry.host);
                 entry.probe.send(now, probe, *timers, transport.is_reliable(), id.number, message);
             }
             while let Some(bytes) = entry.probe.poll() {
-                let hop = Hop { transport, local, peer };
-                self.out.push_back(TrunkOutput::Send { hop, bytes });
+                let flow = Flow { transport, local, peer };
+                self.out.push_back(TrunkOutput::Send { flow, bytes });
             }
         }
     }

@@ -50,7 +50,7 @@ impl fmt::Display for ProbeId {
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::CallToken;
+    use holdline_model::CallIdentifier;
 
     use super::*;
 
@@ -58,7 +58,7 @@ mod tests {
     fn a_branch_identifies_the_probe_and_matches_no_call() {
         let id = ProbeId { node: NodeId(3), number: 0xfeed };
         assert_eq!(ProbeId::from_branch(&id.to_string()), Some(id));
-        assert_eq!(CallToken::from_branch(id.to_string().as_bytes()), None);
+        assert_eq!(CallIdentifier::from_branch(id.to_string().as_bytes()), None);
         for other in ["z9hG4bKhlprobe", "z9hG4bKhlprobe3", "z9hG4bKhlprobex.1", "z9hG4bK3.1"] {
             assert_eq!(ProbeId::from_branch(other), None);
         }

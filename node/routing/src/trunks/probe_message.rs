@@ -1,24 +1,24 @@
 //! The OPTIONS request used to probe a trunk (RFC 3261 section 11).
 
 use bytes::Bytes;
-use holdline_model::Hop;
+use holdline_model::Flow;
 use holdline_sip::message::{Builder, HeaderName, Method};
 
 use super::ProbeId;
 use crate::{OurContact, OurVia};
 
 /// Builds a probe for the trunk at host `trunk`. The local address must be our advertised one.
-pub(crate) fn probe(id: ProbeId, hop: Hop, trunk: &str) -> Bytes {
+pub(crate) fn probe(id: ProbeId, flow: Flow, trunk: &str) -> Bytes {
     let number = id.number;
-    let local = hop.local;
+    let local = flow.local;
     Builder::request(&Method::Options, &format!("sip:{trunk}"))
-        .header_display(HeaderName::Via, OurVia(hop, &id.to_string()))
+        .header_display(HeaderName::Via, OurVia(flow, &id.to_string()))
         .header_display(HeaderName::MaxForwards, 70)
         .header_display(HeaderName::From, format_args!("<sip:{local}>;tag=p{number:016x}"))
         .header_display(HeaderName::To, format_args!("<sip:{trunk}>"))
         .header(HeaderName::CallId, id.call_id())
         .header(HeaderName::CSeq, "1 OPTIONS")
-        .header_display(HeaderName::Contact, OurContact { hop, secure: false })
+        .header_display(HeaderName::Contact, OurContact { flow, secure: false })
         .header(HeaderName::Accept, "application/sdp")
         .finish()
 }

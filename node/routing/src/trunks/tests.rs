@@ -55,8 +55,8 @@ impl Bench {
         self.trunks.handle(self.now, input);
         while let Some(output) = self.trunks.poll() {
             match output {
-                TrunkOutput::Send { hop, bytes } => {
-                    self.sent.push((hop.local, hop.peer, Message::parse(bytes).unwrap()));
+                TrunkOutput::Send { flow, bytes } => {
+                    self.sent.push((flow.local, flow.peer, Message::parse(bytes).unwrap()));
                 }
                 TrunkOutput::View(view) => self.view = view,
                 TrunkOutput::Report(trunk, report) => self.reports.push((trunk, report)),

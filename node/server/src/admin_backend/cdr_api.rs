@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use holdline_admin::cluster_api::{CdrApi, ClusterApi as _, ClusterApiError};
 use holdline_model::{
-    CallId, CallTokens, Cdr, CdrCommand, CdrCursor, CdrId, CdrKeeping, Command, Millis, Name,
+    CallId, CallIdentifiers, Cdr, CdrCommand, CdrCursor, CdrId, CdrRetention, Command, Millis, Name,
 };
 use holdline_raft::{ProposeError, SubmitError, low_priority};
 use holdline_storage::CdrQuery;
@@ -15,8 +15,8 @@ use crate::controller::cdrs::{self, PurgeError};
 impl CdrApi for NodeApi {
     async fn cdr_of(&self, call: CallId) -> Result<Option<Cdr>, ClusterApiError> {
         // CDRs are indexed by Call-ID, and the Call-ID of the callee's leg follows from the call's ID.
-        let Some(key) = self.state.token_key() else { return Ok(None) };
-        let call_id = Some(CallTokens { call, seal: key.seal(call) }.callee_call_id());
+        let Some(key) = self.state.identifier_key() else { return Ok(None) };
+        let call_id = Some(CallIdentifiers { call, signing_key: key.for_call(call) }.callee_call_id());
         let mut query = CdrQuery { call_id, limit: 1, ..CdrQuery::default() };
         loop {
             let page = self.cdrs(&query).await?;
@@ -28,8 +28,8 @@ impl CdrApi for NodeApi {
         }
     }
 
-    async fn cdr_keeping(&self) -> Result<CdrKeeping, ClusterApiError> {
-        Ok(self.state.cdr_keeping())
+    async fn cdr_retention(&self) -> Result<CdrRetention, ClusterApiError> {
+        Ok(self.state.cdr_retention())
     }
 
     async fn set_cdr_cursor(
@@ -42,8 +42,8 @@ impl CdrApi for NodeApi {
     }
 
     async fn purgeable_cdrs(&self, before: Millis, forced: bool) -> Result<u64, ClusterApiError> {
-        let keeping = self.state.cdr_keeping();
-        let last = keeping.slowest().map(|sink| sink.cursor).filter(|_| !forced);
+        let retention = self.state.cdr_retention();
+        let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
         let reader = self.state.clone();
         let count =
             low_priority(&self.tasks, move || reader.oldest_cdrs(before, last, usize::MAX, forced)).await;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use holdline_admin::alarm::NodeReport;
 use holdline_call::Input;
 use holdline_cluster::forward::{QueryRejection, HangUpOutcome, PeerRequests};
-use holdline_model::{CallId, Certified, NodeId, Phase};
+use holdline_model::{CallId, CertifiedNode, NodeId, Phase};
 use holdline_raft::Lease;
 use holdline_storage::StateReader;
 use tokio::sync::{mpsc, watch};
@@ -70,7 +70,7 @@ impl PeerRequests for PeerService {
         }
     }
 
-    async fn handle_query(&self, from: Option<Certified>, question: Bytes) -> Result<Bytes, QueryRejection> {
+    async fn handle_query(&self, from: Option<CertifiedNode>, question: Bytes) -> Result<Bytes, QueryRejection> {
         if question == crate::alarms::REPORT_QUESTION {
             return Ok(serde_json::to_vec(&*self.alarm_report.borrow()).unwrap_or_default().into());
         }

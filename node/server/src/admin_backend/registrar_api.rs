@@ -56,7 +56,7 @@ impl NodeApi {
             | Reply::Ended(_)
             | Reply::Rejected(_)
             | Reply::Admitted(_)
-            | Reply::Refused(_)
+            | Reply::Limited(_)
             | Reply::Leased(_)
             | Reply::Node(_) => Err(ClusterApiError::NoQuorum),
         }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use holdline_admin::cluster_api::{ClusterApiError, ConfigOutcome, RouteApi};
 use holdline_admin::view::{CallMoveView, ReroutedView};
 use holdline_call::{CallEngine, CallOptions, RouteExplanation, TestedCall, USERS};
-use holdline_model::{Cdr, Cidr, Hop, Millis};
+use holdline_model::{Cdr, Cidr, Flow, Millis};
 use holdline_routing::{Destination, Listeners, Routing};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{CdrQuery, CdrReadError, StateError, StateReader};
@@ -27,7 +27,7 @@ impl RouteApi for NodeApi {
         let source = trunk.and_then(|trunk| trunk.sources.first()).map(Cidr::network);
         let local = self.state.node(self.me).and_then(|node| node.sip.first().copied());
         let local = local.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], 5060)));
-        let hop = Hop::udp(local, SocketAddr::new(source.unwrap_or_else(|| local.ip()), 5060));
+        let flow = Flow::udp(local, SocketAddr::new(source.unwrap_or_else(|| local.ip()), 5060));
         let options = CallOptions { pop: self.pop.clone(), ..config.shared.calls.clone() };
         let directory = StateDirectory { state: self.state.clone(), raft: self.raft.clone() };
         // Nothing of this engine leaves the node, so it needs no secrets.
@@ -43,7 +43,7 @@ impl RouteApi for NodeApi {
         engine.set_listeners(Arc::new(Listeners::new(listeners_by_node)));
         let now = self.clock.now();
         self.read(move |state| {
-            let mut found = engine.test_route(now, hop, &view, &call);
+            let mut found = engine.test_route(now, flow, &view, &call);
             if let Some(record) = &found.record {
                 found.limits = state.limits(|table| table.applicable_limits(record))?;
             }

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use holdline_admin::cluster_api::{ClusterApiError, KeyApi, KeyError, KeyStatus};
 use holdline_cluster::forward::{QueryRejection, Forwarder};
 use holdline_config::ClusterKey;
-use holdline_model::{Certified, NodeId};
+use holdline_model::{CertifiedNode, NodeId};
 use holdline_raft::{RaftHandle, offload};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -75,7 +75,7 @@ impl KeyExchange {
     /// Answers another node.
     pub(crate) async fn answer(
         &self,
-        from: Option<Certified>,
+        from: Option<CertifiedNode>,
         question: &[u8],
     ) -> Result<Bytes, QueryRejection> {
         let refused = |reason: &str| QueryRejection { reason: reason.to_owned() };

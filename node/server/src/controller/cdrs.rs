@@ -28,7 +28,7 @@ pub(crate) struct CdrKeeper {
 /// Runs until `stop` is cancelled.
 pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
     let (mut purged_at, mut compacted_at) = (keeper.clock.monotonic(), keeper.clock.monotonic());
-    let mut compacted = keeper.state.cdr_keeping().floor;
+    let mut compacted = keeper.state.cdr_retention().floor;
     let (mut steps, mut is_backlog, mut peak_bytes) =
         (0_u32, false, keeper.state.about_cdr_bytes());
     loop {
@@ -48,7 +48,7 @@ pub(crate) async fn run(keeper: CdrKeeper, stop: CancellationToken) {
                 keeper.purge_old().await;
             }
         }
-        let floor = keeper.state.cdr_keeping().floor;
+        let floor = keeper.state.cdr_retention().floor;
         if floor > compacted
             && now.saturating_duration_since(compacted_at) >= COMPACT_EVERY
             && keeper.raft.has_free_space(1).await
@@ -95,14 +95,14 @@ impl CdrKeeper {
 
     /// Has those purged that are too old, a bounded lot an entry, as long as there are whole lots.
     async fn purge_old(&self) {
-        let keeping = self.state.cdr_keeping();
-        holdline_metrics::cdr_sinks().set(count(keeping.sinks.len()));
+        let retention = self.state.cdr_retention();
+        holdline_metrics::cdr_sinks().set(count(retention.sinks.len()));
         // A retention that may yet be taken back removes nothing.
-        if keeping.keep_ms == 0 || self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
+        if retention.keep_ms == 0 || self.state.config().is_some_and(|it| it.confirm_by.is_some()) {
             return;
         }
         let now = self.clock.now();
-        let cutoff = Millis(self.clock.for_removal().0.saturating_sub(keeping.keep_ms));
+        let cutoff = Millis(self.clock.for_removal().0.saturating_sub(retention.keep_ms));
         loop {
             match purge(&self.raft, &self.state, &self.tasks, cutoff, false, now).await {
                 Ok(PurgedLot { records, .. }) if records < LOT => return,
@@ -182,8 +182,8 @@ pub(crate) async fn purge(
     forced: bool,
     at: Millis,
 ) -> Result<PurgedLot, PurgeError> {
-    let keeping = state.cdr_keeping();
-    let last = keeping.slowest().map(|sink| sink.cursor).filter(|_| !forced);
+    let retention = state.cdr_retention();
+    let last = retention.slowest().map(|sink| sink.cursor).filter(|_| !forced);
     let reader = state.clone();
     // What no node has any more is given up by force only.
     let look = move || reader.oldest_cdrs(cutoff, last, LOT, forced);
@@ -192,7 +192,7 @@ pub(crate) async fn purge(
     if records == 0 {
         return Ok(PurgedLot { records: 0, index: None });
     }
-    let (floor, version) = (keeping.floor, keeping.version);
+    let (floor, version) = (retention.floor, retention.version);
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     let reply = raft.propose(&Command::Cdr(CdrCommand::Purge(purge))).await?;
     let index = reply.entry().ok_or(PurgeError::Unknown)?.map_err(PurgeError::Rejected)?;
@@ -205,7 +205,7 @@ pub(crate) async fn purge(
 /// Until this node has applied a purge, the next lot would be decided by an old floor.
 async fn wait_for_floor(state: &StateReader, floor: CdrId) {
     for _ in 0..FLOOR_LOOKS {
-        if state.cdr_keeping().floor >= floor {
+        if state.cdr_retention().floor >= floor {
             return;
         }
         tokio::time::sleep(PAUSE).await;

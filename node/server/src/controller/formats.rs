@@ -69,8 +69,8 @@ pub(crate) async fn follow(
     let mut is_late = false;
     loop {
         let format = state.format();
-        if let Some(key) = state.token_key() {
-            protection.token_key.get_or_init(|| key);
+        if let Some(key) = state.identifier_key() {
+            protection.identifier_key.get_or_init(|| key);
         }
         holdline_metrics::format_version().set(f64::from(format.0));
         if format > Format::newest() {

@@ -122,8 +122,8 @@ fn has_call_in_set_up(state: &StateReader, slot: SlotId) -> bool {
 /// Whether a call is being set up, and one of its peers is reached over a connection.
 fn needs_connection(call: &CallRecord) -> bool {
     let callees = call.round().filter_map(|attempt| call.targets.get(usize::from(attempt)));
-    let mut hops = std::iter::once(call.admission.hop).chain(callees.map(|target| target.hop));
-    call.phase == Phase::Inviting && hops.any(|hop| hop.transport.is_reliable())
+    let mut hops = std::iter::once(call.admission.flow).chain(callees.map(|target| target.flow));
+    call.phase == Phase::Inviting && hops.any(|flow| flow.transport.is_reliable())
 }
 
 /// How long a drain waits: whoever removes a node, or stops it, waits for the drain.
@@ -134,7 +134,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{Admit, CallId, Epoch, Hop, Millis, Name, Step, Target, Transport};
+    use holdline_model::{Admit, CallId, Epoch, Flow, Millis, Name, Step, Target, Transport};
 
     use super::*;
 
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn only_calls_that_a_broken_connection_would_cost_hold_a_move_up() {
         let address = "192.0.2.1:5060".parse().unwrap();
-        let over = |transport| Hop { transport, ..Hop::udp(address, address) };
+        let over = |transport| Flow { transport, ..Flow::udp(address, address) };
         let call = |caller, callee| {
             let target = Target::new(Name::default(), over(callee), String::new());
             let admit = Admit { targets: vec![target], ..Admit::blank(over(caller)) };

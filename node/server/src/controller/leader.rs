@@ -112,7 +112,7 @@ impl LeaderLoop {
             return;
         }
         let form = FormCluster {
-            token_key: holdline_model::TokenKey::new(key),
+            identifier_key: holdline_model::IdentifierKey::new(key),
             cluster: self.cluster,
             slots: self.slots,
             members: self.owners.clone(),

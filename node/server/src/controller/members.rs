@@ -69,7 +69,7 @@ impl LeaderLoop {
                 && status.members.contains_key(&state.node)
                 && state.verdict == Presence::Alive
                 && state.caught_up
-                && !cluster.roster.is_held(state.node)
+                && !cluster.roster.needs_manual_promotion(state.node)
         };
         let learners: Vec<_> = nodes.iter().filter(may).map(|state| state.node).collect();
         let alive = nodes.iter().filter(|it| it.voter && it.verdict == Presence::Alive).count();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdline_admin::cluster_api::{CdrApi as _, DiagnosticsError, TestCallOrder};
 use holdline_admin::view::{TestCallBody, TestCallView};
 use holdline_call::{TestInvite, USERS};
-use holdline_model::{CallToken, Cdr, TokenKind, Transport};
+use holdline_model::{CallIdentifier, Cdr, IdentifierKind, Transport};
 use holdline_routing::Routing;
 use holdline_sip::message::{Message, reason_phrase};
 use parking_lot::Mutex;
@@ -104,7 +104,7 @@ fn place(api: &NodeApi, call: TestCallBody) -> Result<UserAgent, DiagnosticsErro
         Some((Message::parse(agent.invite()).ok()?, slot, agent))
     });
     let (message, slot, agent) = drawn.ok_or(DiagnosticsError::NoAddress(api.me))?;
-    let invite = TestInvite { hop: agent.hop(), message, slot, routing, is_loopback };
+    let invite = TestInvite { flow: agent.flow(), message, slot, routing, is_loopback };
     let shards = &api.peer_service.shards;
     let sent = shards[shard_of(slot, shards.len())].try_send(ToShard::TestCall(Box::new(invite)));
     sent.map(|()| agent).map_err(|_| DiagnosticsError::Busy(api.me))
@@ -147,7 +147,7 @@ async fn judge(api: &NodeApi, mut agent: UserAgent) -> TestCallView {
 /// Waits for the record of the call with this tag; `None` if that was never admitted.
 async fn record(api: &NodeApi, tag: Option<&str>) -> Option<Cdr> {
     let call =
-        CallToken::from_tag(tag?.as_bytes()).filter(|it| it.kind != TokenKind::Stateless)?.call;
+        CallIdentifier::from_tag(tag?.as_bytes()).filter(|it| it.kind != IdentifierKind::Stateless)?.call;
     loop {
         if let Ok(Some(cdr)) = api.cdr_of(call).await {
             return Some(cdr);

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::Hop;
+use holdline_model::Flow;
 use holdline_sip::message::{Builder, HeaderName, Message, Method};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -56,8 +56,8 @@ impl UserAgent {
     }
 
     /// As the switch sees it.
-    pub(super) fn hop(&self) -> Hop {
-        Hop::udp(self.switch, self.ours)
+    pub(super) fn flow(&self) -> Flow {
+        Flow::udp(self.switch, self.ours)
     }
 
     pub(super) fn invite(&self) -> Bytes {

@@ -26,7 +26,7 @@ impl RegisteredSources for StateReader {
         // What cannot be read is not known.
         let known = self.location(user).ok().flatten();
         known.is_some_and(|known| {
-            known.live(now).any(|binding| binding.hop.peer.ip().to_canonical() == source)
+            known.live(now).any(|binding| binding.flow.peer.ip().to_canonical() == source)
         })
     }
 }

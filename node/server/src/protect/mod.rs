@@ -49,7 +49,7 @@ use holdline_guard::{
     AdmissionGate, Bans, CidrSet, EmergencyNumbers, GateClosed, HashSeed, MinDelays, Meter,
     MeterRate, OverloadState, SourceVerdict,
 };
-use holdline_model::{Cidr, NodeId, TokenKey};
+use holdline_model::{Cidr, NodeId, IdentifierKey};
 use holdline_sip::digest::NonceKey;
 use holdline_storage::{StateError, StateReader};
 use parking_lot::Mutex;
@@ -83,7 +83,7 @@ pub(crate) struct Protection {
     asked: EmergencyCeiling,
     registered: OnceLock<Box<dyn RegisteredSources>>,
     /// Tells the tokens of calls from forged ones, once this node knows it.
-    pub(crate) token_key: OnceLock<TokenKey>,
+    pub(crate) identifier_key: OnceLock<IdentifierKey>,
     /// Messages that the screen has dropped.
     pub(crate) dropped: AtomicU64,
     pub(crate) tops: TopTalkers,
@@ -120,7 +120,7 @@ impl Protection {
             help: [1, 2, 3]
                 .map(|n| EmergencyCeiling::new(config.emergencies, HashSeed::new(seed ^ n))),
             registered: OnceLock::new(),
-            token_key: OnceLock::new(),
+            identifier_key: OnceLock::new(),
             dropped: AtomicU64::new(0),
             tops: TopTalkers::new(HashSeed::new(seed.rotate_left(32))),
             gate: AdmissionGate::new(config.retry_after_s, config.retry_after_s),

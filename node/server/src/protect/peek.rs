@@ -4,11 +4,11 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use holdline_guard::{EmergencyNumbers, Traffic};
-use holdline_model::{Millis, TokenKey, TokenKind};
+use holdline_model::{Millis, IdentifierKey, IdentifierKind};
 use holdline_sip::digest::NonceKey;
 use holdline_sip::message::Message;
 
-use crate::switch::destination::token_of;
+use crate::switch::destination::identifier_of;
 
 /// What a datagram is by its first bytes.
 pub(super) fn traffic(bytes: &[u8]) -> Traffic {
@@ -25,7 +25,7 @@ pub(super) fn is_emergency(bytes: &[u8], emergency: &EmergencyNumbers) -> bool {
 
 /// Whether a datagram belongs to a call that is up. Asked only about what would be refused; parses only what has a
 /// mark of ours in it.
-pub(super) fn is_within(bytes: &Bytes, key: Option<&TokenKey>) -> bool {
+pub(super) fn is_within(bytes: &Bytes, key: Option<&IdentifierKey>) -> bool {
     has_mark(bytes)
         && Message::parse(bytes.clone()).is_ok_and(|message| is_of_a_call(&message, key))
 }
@@ -53,10 +53,10 @@ fn has_mark(bytes: &[u8]) -> bool {
 }
 
 /// Whether its token is one of a call's. Once there is a key, those without a seal are no proof any more.
-fn is_of_a_call(message: &Message, key: Option<&TokenKey>) -> bool {
-    token_of(message).is_some_and(|token| {
-        let is_sealed = |key: &TokenKey| token.is_sealed() && !key.is_forged(&token);
-        token.kind != TokenKind::Stateless && key.is_none_or(is_sealed)
+fn is_of_a_call(message: &Message, key: Option<&IdentifierKey>) -> bool {
+    identifier_of(message).is_some_and(|token| {
+        let is_signed = |key: &IdentifierKey| token.is_signed() && !key.is_forged(&token);
+        token.kind != IdentifierKind::Stateless && key.is_none_or(is_signed)
     })
 }
 
@@ -66,7 +66,7 @@ const MAX_URI: usize = 512;
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{CallId, CallToken, CallTokens, SlotId};
+    use holdline_model::{CallId, CallIdentifier, CallIdentifiers, SlotId};
 
     use super::*;
 
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn what_belongs_to_a_call_is_exempt() {
         let is_within = |bytes: &Bytes| is_within(bytes, None);
-        let tokens = CallTokens { call: CALL, seal: TokenKey::new([7; 16]).seal(CALL) };
+        let tokens = CallIdentifiers { call: CALL, signing_key: IdentifierKey::new([7; 16]).for_call(CALL) };
         let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
         assert!(is_within(&request("BYE", "sip:a@b", &ours, "x")));
         assert!(is_within(&request("ACK", "sip:a@b", &ours, "x")));
@@ -106,7 +106,7 @@ mod tests {
         let theirs = "<sip:b@c>;tag=theirs";
         assert!(is_within(&request("BYE", "sip:a@b", theirs, &on_the_callees_leg)));
         assert!(!is_within(&request("BYE", "sip:a@b", theirs, "x")));
-        let refused = format!("<sip:b@c>;tag={}", CallToken::stateless_tag());
+        let refused = format!("<sip:b@c>;tag={}", CallIdentifier::stateless_tag());
         assert!(!is_within(&request("ACK", "sip:a@b", &refused, "x")));
         assert!(!is_within(&request("INVITE", "sip:hl@b", "<sip:hl@c>", "hl")));
         assert!(!is_within(&Bytes::from_static(b"hl hl hl")));
@@ -114,14 +114,14 @@ mod tests {
 
     #[test]
     fn a_forged_token_is_no_way_around_a_ban() {
-        let key = TokenKey::new([7; 16]);
-        let passes = |seal| {
-            let tokens = CallTokens { call: CALL, seal };
+        let key = IdentifierKey::new([7; 16]);
+        let passes = |signing_key| {
+            let tokens = CallIdentifiers { call: CALL, signing_key };
             let ours = format!("<sip:b@c>;tag={}", tokens.caller_tag());
             is_within(&request("BYE", "sip:a@b", &ours, "x"), Some(&key))
         };
-        assert!(passes(key.seal(CALL)));
-        assert!(!passes(TokenKey::new([8; 16]).seal(CALL)));
+        assert!(passes(key.for_call(CALL)));
+        assert!(!passes(IdentifierKey::new([8; 16]).for_call(CALL)));
         let unsigned = format!("<sip:b@c>;tag=hl{CALL}a");
         assert!(!is_within(&request("BYE", "sip:a@b", &unsigned, "x"), Some(&key)));
     }

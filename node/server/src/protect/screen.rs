@@ -121,7 +121,7 @@ impl DatagramScreen<'_> {
     }
 
     fn is_within(&self, bytes: &Bytes) -> bool {
-        peek::is_within(bytes, self.protection.token_key.get())
+        peek::is_within(bytes, self.protection.identifier_key.get())
     }
 
     /// What is never limited has a ceiling of its own.

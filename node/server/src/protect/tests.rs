@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdline_cluster::gossip::{GossipBroadcast, NodeTexts};
 use holdline_guard::{BanError, BanScope, MeterRate, SourceLimitOptions};
-use holdline_model::{Aor, CallId, CallTokens, Cidr, Millis, SlotId, Transport};
+use holdline_model::{Aor, CallId, CallIdentifiers, Cidr, Millis, SlotId, Transport};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -120,7 +120,7 @@ fn invite() -> Bytes {
 
 fn bye() -> Bytes {
     let call = CallId { slot: SlotId(3), nonce: 9 };
-    let tokens = CallTokens { call, seal: holdline_model::TokenKey::new([7; 16]).seal(call) };
+    let tokens = CallIdentifiers { call, signing_key: holdline_model::IdentifierKey::new([7; 16]).for_call(call) };
     request("BYE", "sip:b@c", &format!("<sip:b@c>;tag={}", tokens.caller_tag()))
 }
 

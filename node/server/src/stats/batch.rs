@@ -42,7 +42,7 @@ impl StatsBatch {
         limit: usize,
     ) -> Result<(), StateError> {
         // A query reports a purge only if it has a cursor.
-        let cursor = cursor.or_else(|| (state.cdr_keeping().purged > 0).then(CdrId::default));
+        let cursor = cursor.or_else(|| (state.cdr_retention().purged > 0).then(CdrId::default));
         loop {
             let after = self.purged.or(cursor);
             match state.cdrs(&CdrQuery { after, limit, scan_limit: limit, ..CdrQuery::default() }) {

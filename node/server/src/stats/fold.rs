@@ -110,7 +110,7 @@ impl CdrFold {
                 || records >= CHECKPOINT_RECORDS
                 || elapsed_ms >= since_ms + CHECKPOINT_MS
                 // A purged CDR cannot be counted again after a crash.
-                || first < self.state.cdr_keeping().floor
+                || first < self.state.cdr_retention().floor
         });
         if is_due && self.rollups.begin_checkpoint() {
             self.unsaved = None;

@@ -71,7 +71,7 @@ impl BackpressureQueue {
 /// Whether its sender will not say it again: it came over a connection.
 const fn is_said_once(input: &Input) -> bool {
     match input {
-        Input::Sip { hop, .. } | Input::Malformed { hop, .. } => hop.transport.is_reliable(),
+        Input::Sip { flow, .. } | Input::Malformed { flow, .. } => flow.transport.is_reliable(),
         Input::Unsent { .. } => true,
         _ => false,
     }
@@ -79,7 +79,7 @@ const fn is_said_once(input: &Input) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{Hop, SlotId, Transport};
+    use holdline_model::{Flow, SlotId, Transport};
     use holdline_sip::message::Message;
     use tokio::sync::mpsc;
 
@@ -93,7 +93,7 @@ mod tests {
              Max-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
         );
         let message = Message::parse(text.into_bytes().into()).unwrap();
-        Input::Sip { hop: Hop { transport, local, peer }, message, slot: SlotId(0) }
+        Input::Sip { flow: Flow { transport, local, peer }, message, slot: SlotId(0) }
     }
 
     fn call_id(taken: ToShard) -> String {

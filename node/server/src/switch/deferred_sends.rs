@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use holdline_model::Hop;
+use holdline_model::Flow;
 use holdline_raft::RaftHandle;
 use holdline_sip::message::Message;
 use tokio::sync::mpsc;
@@ -21,12 +21,12 @@ use super::catch_up;
 use super::egress::Egress;
 
 /// What was put by.
-pub(crate) type PutBy = mpsc::Receiver<(Hop, Message)>;
+pub(crate) type PutBy = mpsc::Receiver<(Flow, Message)>;
 
 /// Where messages are put by. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct DeferredSends {
-    to: mpsc::Sender<(Hop, Message)>,
+    to: mpsc::Sender<(Flow, Message)>,
 }
 
 impl DeferredSends {
@@ -37,8 +37,8 @@ impl DeferredSends {
     }
 
     /// Puts a message by; false if there is no room.
-    pub(crate) fn put(&self, hop: Hop, message: &Message) -> bool {
-        let is_put = self.to.try_send((hop, message.clone())).is_ok();
+    pub(crate) fn put(&self, flow: Flow, message: &Message) -> bool {
+        let is_put = self.to.try_send((flow, message.clone())).is_ok();
         if is_put {
             holdline_metrics::sip_queued_messages("device").increment(1.0);
         }
@@ -70,8 +70,8 @@ pub(crate) async fn run(
         if count == 0 {
             return;
         }
-        for (hop, message) in messages.drain(..) {
-            egress.send_again(hop, &message);
+        for (flow, message) in messages.drain(..) {
+            egress.send_again(flow, &message);
             holdline_metrics::sip_queued_messages("device").decrement(1.0);
         }
     }

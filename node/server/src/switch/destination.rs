@@ -1,6 +1,6 @@
 //! Whose a message is, from the message alone. PURE.
 //!
-//! Our tags, branches and Call-IDs carry the call, and so the slot ([`CallToken`]). What carries none is
+//! Our tags, branches and Call-IDs carry the call, and so the slot ([`CallIdentifier`]). What carries none is
 //! an initial INVITE, its CANCEL or its retransmission: these get their slot by the hash of the
 //! Call-ID over the slots of the address that they arrived at. A REGISTER gets the slot of its address of
 //! record, by its hash over all slots.
@@ -8,7 +8,7 @@
 use std::net::SocketAddr;
 
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{Aor, CallToken, SlotId, TokenKey, TokenKind};
+use holdline_model::{Aor, CallIdentifier, SlotId, IdentifierKey, IdentifierKind};
 use holdline_routing::ProbeId;
 use holdline_sip::message::{Message, Method, Start, Uri};
 
@@ -29,12 +29,12 @@ pub(crate) enum Destination {
 
 /// The token by which a message names a call: of an answer the branch; of a request within a dialog our tag, else
 /// the Call-ID, which is ours on the callee's leg.
-pub(crate) fn token_of(message: &Message) -> Option<CallToken<'_>> {
+pub(crate) fn identifier_of(message: &Message) -> Option<CallIdentifier<'_>> {
     if !message.is_request() {
-        return CallToken::from_branch(message.top_via().branch?.as_bytes());
+        return CallIdentifier::from_branch(message.top_via().branch?.as_bytes());
     }
-    let tag = CallToken::from_tag(message.to().tag?.as_bytes());
-    tag.or_else(|| CallToken::from_tag(message.call_id().as_bytes()))
+    let tag = CallIdentifier::from_tag(message.to().tag?.as_bytes());
+    tag.or_else(|| CallIdentifier::from_tag(message.call_id().as_bytes()))
 }
 
 /// Finds the destination of a message that was sent to `local`. `key`: that of the cluster's tokens, if it is known.
@@ -42,12 +42,12 @@ pub(crate) fn find(
     message: &Message,
     local: SocketAddr,
     table: &SlotTable,
-    key: Option<&TokenKey>,
+    key: Option<&IdentifierKey>,
 ) -> Destination {
-    match token_of(message) {
+    match identifier_of(message) {
         Some(token) if key.is_some_and(|key| key.is_forged(&token)) => return Destination::Forged,
-        Some(CallToken { kind: TokenKind::Stateless, .. }) => return Destination::Anywhere,
-        Some(CallToken { call, .. }) => return Destination::Slot(call.slot),
+        Some(CallIdentifier { kind: IdentifierKind::Stateless, .. }) => return Destination::Anywhere,
+        Some(CallIdentifier { call, .. }) => return Destination::Slot(call.slot),
         None => {}
     }
     let Start::Request { method, .. } = message.start() else {

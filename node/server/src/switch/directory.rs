@@ -1,7 +1,7 @@
 //! Users, bindings and calls for the engines, as this node has applied them.
 
 use holdline_call::{Directory, Unreadable};
-use holdline_model::{Aor, CallId, CallRecord, LocationRecord, TokenKey, UserRecord};
+use holdline_model::{Aor, CallId, CallRecord, LocationRecord, IdentifierKey, UserRecord};
 use holdline_raft::RaftHandle;
 use holdline_storage::{StateError, StateReader};
 
@@ -26,8 +26,8 @@ impl Directory for StateDirectory {
         self.state.call(call).map_err(|error| unreadable(&error))
     }
 
-    fn token_key(&self) -> Option<TokenKey> {
-        self.state.token_key()
+    fn identifier_key(&self) -> Option<IdentifierKey> {
+        self.state.identifier_key()
     }
 
     fn location(&self, aor: &Aor) -> Result<Option<LocationRecord>, Unreadable> {

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use holdline_call::Input;
 use holdline_cluster::forward::{Direction, ForwardedDatagram, Forwarder, ReceivedDatagram};
 use holdline_cluster::ownership::SlotTable;
-use holdline_model::{CallToken, Hop, Millis, NodeId, Transport};
+use holdline_model::{CallIdentifier, Flow, Millis, NodeId, Transport};
 use holdline_routing::ProbeId;
 use holdline_sip::message::{Message, Method, ParseErrorKind, quoted_invite};
 use holdline_transport::{Datagram, Packet, StreamEvents, UnsentMessage};
@@ -83,7 +83,7 @@ pub(crate) async fn run(dispatcher: Dispatcher, mut sources: Sources, stop: Canc
                 dispatcher.screened(&mut batch, &mut watch, !sources.sockets.is_empty());
                 let table = dispatcher.table.load();
                 for Datagram { local, peer, bytes } in batch {
-                    dispatcher.arrived(&table, Hop::udp(local, peer), bytes, 0);
+                    dispatcher.arrived(&table, Flow::udp(local, peer), bytes, 0);
                 }
                 if !sources.sockets.is_empty() {
                     // As in a shard: others must not wait until a flood is over.
@@ -142,17 +142,17 @@ impl Dispatcher {
             return;
         }
         let table = self.table.load();
-        for (hop, bytes) in due {
-            self.arrived(&table, hop, bytes, 0);
+        for (flow, bytes) in due {
+            self.arrived(&table, flow, bytes, 0);
         }
     }
 
     fn stream_event(&self, event: FromStream) {
         let table = self.table.load();
         match event {
-            FromStream::Packet(Packet { hop, bytes }) => {
-                if self.protection.screen().passes(hop.transport, hop.peer, &bytes) {
-                    self.arrived(&table, hop, bytes, 0);
+            FromStream::Packet(Packet { flow, bytes }) => {
+                if self.protection.screen().passes(flow.transport, flow.peer, &bytes) {
+                    self.arrived(&table, flow, bytes, 0);
                 }
             }
             FromStream::Unsent(unsent) => self.unsent(&table, unsent),
@@ -179,7 +179,7 @@ impl Dispatcher {
 
     /// The shard of a call of this node's, by the branch of a request of ours.
     fn shard_for(&self, table: &SlotTable, branch: &str) -> Option<usize> {
-        let slot = CallToken::from_branch(branch.as_bytes())?.call.slot;
+        let slot = CallIdentifier::from_branch(branch.as_bytes())?.call.slot;
         let is_ours = table.ownership(slot)?.owner == self.me;
         is_ours.then(|| shard_of(slot, self.shards.len()))
     }
@@ -187,31 +187,31 @@ impl Dispatcher {
     fn forwarded(&self, batch: Vec<ReceivedDatagram>) {
         let table = self.table.load();
         for ReceivedDatagram { datagram, .. } in batch {
-            let ForwardedDatagram { direction, hop, bytes, hops } = datagram;
+            let ForwardedDatagram { direction, flow, bytes, hops } = datagram;
             match direction {
-                Direction::Ingress => self.arrived(&table, hop, bytes, hops),
-                Direction::Egress => self.egress.send(hop, bytes, hops),
+                Direction::Ingress => self.arrived(&table, flow, bytes, hops),
+                Direction::Egress => self.egress.send(flow, bytes, hops),
             }
         }
     }
 
-    fn arrived(&self, table: &SlotTable, hop: Hop, bytes: Bytes, hops: u8) {
+    fn arrived(&self, table: &SlotTable, flow: Flow, bytes: Bytes, hops: u8) {
         match Message::parse(bytes.clone()) {
-            Ok(message) => self.message(table, hop, message, bytes, hops),
+            Ok(message) => self.message(table, flow, message, bytes, hops),
             Err(error) if error.kind == ParseErrorKind::KeepAlive => {
                 holdline_metrics::sip_keepalives_total().increment(1);
             }
             Err(error) => {
                 let reason = error.kind.as_str();
                 holdline_metrics::sip_malformed_total(reason).increment(1);
-                self.to_shard(0, Input::Malformed { hop, error });
+                self.to_shard(0, Input::Malformed { flow, error });
             }
         }
     }
 
-    fn message(&self, table: &SlotTable, hop: Hop, message: Message, bytes: Bytes, hops: u8) {
-        let key = self.protection.token_key.get();
-        let slot = match destination::find(&message, hop.local, table, key) {
+    fn message(&self, table: &SlotTable, flow: Flow, message: Message, bytes: Bytes, hops: u8) {
+        let key = self.protection.identifier_key.get();
+        let slot = match destination::find(&message, flow.local, table, key) {
             Destination::Slot(slot) => slot,
             Destination::Anywhere => {
                 // Any slot of ours will do; without one, this node has nothing to say.
@@ -219,11 +219,11 @@ impl Dispatcher {
                     dropped("unknown_slot");
                     return;
                 };
-                self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { hop, message, slot });
+                self.to_shard(shard_of(slot, self.shards.len()), Input::Sip { flow, message, slot });
                 return;
             }
             Destination::Probe(probe) => {
-                self.probe_answered(probe, hop, &message);
+                self.probe_answered(probe, flow, &message);
                 return;
             }
             Destination::UnknownAddress => {
@@ -236,14 +236,14 @@ impl Dispatcher {
             }
         };
         if hops == 0 {
-            self.egress.unanswered.came(self.counted(), hop, &message);
+            self.egress.unanswered.came(self.counted(), flow, &message);
         }
         match table.ownership(slot).map(|ownership| ownership.owner) {
             Some(owner) if owner == self.me => {
                 let shard = shard_of(slot, self.shards.len());
-                self.to_shard(shard, Input::Sip { hop, message, slot });
+                self.to_shard(shard, Input::Sip { flow, message, slot });
             }
-            Some(_) if hops == 0 && self.is_proved_here(&message, hop) => {
+            Some(_) if hops == 0 && self.is_proved_here(&message, flow) => {
                 // Its slot, and with it the address that it came to, has just moved: the connection is about
                 // to be closed, and whoever called says it again over the next one. The owner would take it
                 // for a stranger's.
@@ -251,27 +251,27 @@ impl Dispatcher {
             }
             Some(owner) => {
                 // What cannot be forwarded is counted by the forwarder.
-                let _outcome = self.forwarder.ingress(owner, hop, bytes, hops);
+                let _outcome = self.forwarder.ingress(owner, flow, bytes, hops);
             }
             None => dropped("unknown_slot"),
         }
     }
 
     /// Whether only this node can know who starts this call, by the certificate of its connection.
-    fn is_proved_here(&self, message: &Message, hop: Hop) -> bool {
-        hop.transport.is_secure()
+    fn is_proved_here(&self, message: &Message, flow: Flow) -> bool {
+        flow.transport.is_secure()
             && *message.method() == Method::Invite
             && message.is_request()
             && message.to().tag.is_none()
             && self.config.borrow().knows_certificates()
-            && self.egress.ports.identities(&hop).is_some()
+            && self.egress.ports.identities(&flow).is_some()
     }
 
     /// The answer to a probe of ours; one of another node came too late, its address has moved here.
-    fn probe_answered(&self, probe: ProbeId, hop: Hop, message: &Message) {
+    fn probe_answered(&self, probe: ProbeId, flow: Flow, message: &Message) {
         match message.status().filter(|_| probe.matches_response(message)) {
             Some(status) if probe.node == self.me => {
-                let (number, from) = (probe.number, hop.peer.ip());
+                let (number, from) = (probe.number, flow.peer.ip());
                 self.tell_trunks.tell(ToTrunks::Answer { number, status, from });
             }
             Some(_) | None => dropped("stray_probe"),

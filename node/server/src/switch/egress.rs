@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdline_cluster::forward::Forwarder;
-use holdline_model::{Hop, Millis, NodeId, Transport};
+use holdline_model::{Flow, Millis, NodeId, Transport};
 use holdline_sip::message::Message;
 use holdline_transport::{Datagram, Ports, SendOutcome, StreamOutcome, Streams};
 
@@ -41,27 +41,27 @@ impl Egress {
 
     /// The same hop from an address of ours where its transport is open, if it is not open where the
     /// hop says: for what belongs to no call, and may leave from any.
-    pub(crate) fn leaving(&self, hop: Hop) -> Hop {
-        let is_open = |local: &SocketAddr| self.ports.is_open(hop.transport, *local);
-        if is_open(&hop.local) {
-            return hop;
+    pub(crate) fn leaving(&self, flow: Flow) -> Flow {
+        let is_open = |local: &SocketAddr| self.ports.is_open(flow.transport, *local);
+        if is_open(&flow.local) {
+            return flow;
         }
         let mut others = self.table.load().addresses_of(self.me).into_iter();
-        let other = others.find(|addr| addr.is_ipv4() == hop.peer.is_ipv4() && is_open(addr));
-        other.map_or(hop, |local| Hop { local, ..hop })
+        let other = others.find(|addr| addr.is_ipv4() == flow.peer.is_ipv4() && is_open(addr));
+        other.map_or(flow, |local| Flow { local, ..flow })
     }
 
     /// Sends; what cannot be sent is dropped and counted, as UDP allows, or left to [`RestingSends`]. Never waits.
     /// `hops` is how often the datagram was forwarded before: 0 if it is this node's own.
-    pub(crate) fn send(&self, hop: Hop, bytes: Bytes, hops: u8) {
+    pub(crate) fn send(&self, flow: Flow, bytes: Bytes, hops: u8) {
         // The address may go between the question and the send; every other outcome is counted
         // where it is found out.
-        let is_here = self.ports.is_open(hop.transport, hop.local);
-        if is_here && hop.transport.is_reliable() {
-            self.wake((hop.transport, hop.local));
+        let is_here = self.ports.is_open(flow.transport, flow.local);
+        if is_here && flow.transport.is_reliable() {
+            self.wake((flow.transport, flow.local));
         }
-        if !is_here || !self.send_from_here(hop, &bytes) {
-            self.forward(hop, bytes, hops);
+        if !is_here || !self.send_from_here(flow, &bytes) {
+            self.forward(flow, bytes, hops);
         }
     }
 
@@ -73,7 +73,7 @@ impl Egress {
     }
 
     fn wake(&self, listener: Listener) {
-        self.resting.wake(listener, |hop, bytes| self.send_from_here(hop, bytes));
+        self.resting.wake(listener, |flow, bytes| self.send_from_here(flow, bytes));
     }
 
     /// Sends datagrams of this node's own, in order, with as few system calls as can be. The same holds as
@@ -81,73 +81,73 @@ impl Egress {
     pub(crate) fn send_all(&self, outbox: &mut Vec<Datagram>) {
         self.ports.sockets().send_batch(outbox);
         for Datagram { local, peer, bytes } in outbox.drain(..) {
-            self.forward(Hop::udp(local, peer), bytes, 0);
+            self.forward(Flow::udp(local, peer), bytes, 0);
         }
     }
 
     /// False if the address is not here after all.
-    fn send_from_here(&self, hop: Hop, bytes: &Bytes) -> bool {
-        if hop.transport == Transport::Udp {
+    fn send_from_here(&self, flow: Flow, bytes: &Bytes) -> bool {
+        if flow.transport == Transport::Udp {
             let sockets = self.ports.sockets();
-            return sockets.send(hop.local, hop.peer, bytes) != SendOutcome::UnknownFrom;
+            return sockets.send(flow.local, flow.peer, bytes) != SendOutcome::UnknownFrom;
         }
         let Some(streams) = self.ports.streams() else { return false };
         self.unanswered.answered(bytes);
-        if streams.send(hop, bytes.clone()) != StreamOutcome::NoConnection {
+        if streams.send(flow, bytes.clone()) != StreamOutcome::NoConnection {
             return true;
         }
-        let is_here = streams.is_listening(hop.transport, hop.local);
+        let is_here = streams.is_listening(flow.transport, flow.local);
         if is_here && let Ok(message) = Message::parse(bytes.clone()) {
-            self.without_connection(streams, hop, &message, false);
+            self.without_connection(streams, flow, &message, false);
         }
         is_here
     }
 
     /// Sends what was put by: this node has applied everything that was committed then.
-    pub(crate) fn send_again(&self, hop: Hop, message: &Message) {
-        match self.ports.streams().filter(|_| self.ports.is_open(hop.transport, hop.local)) {
-            Some(streams) => self.without_connection(streams, hop, message, true),
-            None => self.forward(hop, message.bytes().clone(), 0),
+    pub(crate) fn send_again(&self, flow: Flow, message: &Message) {
+        match self.ports.streams().filter(|_| self.ports.is_open(flow.transport, flow.local)) {
+            Some(streams) => self.without_connection(streams, flow, message, true),
+            None => self.forward(flow, message.bytes().clone(), 0),
         }
     }
 
     /// The connection of a message is gone: it goes over the one that the peer has opened since, else
     /// over one that is opened to where the message says. `is_current`: the bindings known here are all that
     /// were committed when it was to be sent.
-    fn without_connection(&self, streams: &Streams, hop: Hop, message: &Message, is_current: bool) {
+    fn without_connection(&self, streams: &Streams, flow: Flow, message: &Message, is_current: bool) {
         let bytes = message.bytes();
-        let found = self.flows.find(message, hop);
-        if let KnownFlow::Flow(flow) = found {
-            let is_here = self.ports.is_open(flow.transport, flow.local);
+        let found = self.flows.find(message, flow);
+        if let KnownFlow::Flow(known) = found {
+            let is_here = self.ports.is_open(known.transport, known.local);
             if !is_here {
-                self.forward(flow, bytes.clone(), 0);
+                self.forward(known, bytes.clone(), 0);
                 return;
             }
-            if streams.send(flow, bytes.clone()) != StreamOutcome::NoConnection {
+            if streams.send(known, bytes.clone()) != StreamOutcome::NoConnection {
                 return;
             }
         }
-        if found != KnownFlow::NoDevice && !is_current && self.again.put(hop, message) {
+        if found != KnownFlow::NoDevice && !is_current && self.again.put(flow, message) {
             return;
         }
-        let next = next_hop::find(message, hop);
-        let is_host = message.to().tag.is_some() && next_hop::is_host(message, hop);
-        if let Some(flow) = streams.only_one_from(hop).filter(|_| is_host)
-            && streams.send(flow, bytes.clone()) != StreamOutcome::NoConnection
+        let next = next_hop::find(message, flow);
+        let is_host = message.to().tag.is_some() && next_hop::is_host(message, flow);
+        if let Some(known) = streams.only_one_from(flow).filter(|_| is_host)
+            && streams.send(known, bytes.clone()) != StreamOutcome::NoConnection
         {
             return;
         }
         let TlsPeer { name, identity } = self.tls_peers.find(message, next.ip());
         // What becomes of it is counted there.
-        let _outcome = streams.dial_as(hop.to(next), name.as_deref(), identity, bytes.clone());
+        let _outcome = streams.dial_as(flow.to(next), name.as_deref(), identity, bytes.clone());
     }
 
-    fn forward(&self, hop: Hop, bytes: Bytes, hops: u8) {
-        match self.table.load().holder_of(hop.local) {
+    fn forward(&self, flow: Flow, bytes: Bytes, hops: u8) {
+        match self.table.load().holder_of(flow.local) {
             Some(holder) if holder != self.me => {
-                self.forwarder.egress(holder, hop, bytes, hops);
+                self.forwarder.egress(holder, flow, bytes, hops);
             }
-            Some(_) if hop.transport.is_reliable() && self.resting.put(hop, bytes) => {}
+            Some(_) if flow.transport.is_reliable() && self.resting.put(flow, bytes) => {}
             Some(_) | None => holdline_metrics::sip_no_source_address_total().increment(1),
         }
     }

@@ -8,7 +8,7 @@
 //! takeover as after the first; and once more when this node has applied all that is committed, if nothing is found
 //! ([`super::deferred_sends`]).
 
-use holdline_model::{Aor, Binding, Hop, LocationRecord, Millis};
+use holdline_model::{Aor, Binding, Flow, LocationRecord, Millis};
 use holdline_sip::message::{Message, Method, Uri};
 use holdline_storage::StateReader;
 
@@ -25,7 +25,7 @@ pub(crate) struct FlowLookup {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum KnownFlow {
     /// It can be reached over this connection.
-    Flow(Hop),
+    Flow(Flow),
     /// It is a user's, who has no other connection as far as is known.
     Nowhere,
     /// The request is for none.
@@ -33,9 +33,9 @@ pub(crate) enum KnownFlow {
 }
 
 impl FlowLookup {
-    /// Another way to the device that a request is for, whose connection `hop` is gone.
-    pub(crate) fn find(&self, message: &Message, hop: Hop) -> KnownFlow {
-        if !is_to_a_device(message) || !hop.transport.is_reliable() {
+    /// Another way to the device that a request is for, whose connection `flow` is gone.
+    pub(crate) fn find(&self, message: &Message, flow: Flow) -> KnownFlow {
+        if !is_to_a_device(message) || !flow.transport.is_reliable() {
             return KnownFlow::NoDevice;
         }
         let to = Uri::parse(message.to().uri).ok().filter(Uri::is_sip);
@@ -45,7 +45,7 @@ impl FlowLookup {
         };
         // What cannot be read is not known: then it goes as without registrations.
         match self.state.location(&aor) {
-            Ok(Some(known)) => pick(&known, self.clock.now(), contact, hop)
+            Ok(Some(known)) => pick(&known, self.clock.now(), contact, flow)
                 .map_or(KnownFlow::Nowhere, KnownFlow::Flow),
             Ok(None) if self.state.user(&aor).is_ok_and(|user| user.is_some()) => {
                 KnownFlow::Nowhere
@@ -64,24 +64,24 @@ fn is_to_a_device(message: &Message) -> bool {
     message.is_request() && message.routes().is_empty() && (is_within || begins)
 }
 
-fn pick(known: &LocationRecord, now: Millis, contact: &str, hop: Hop) -> Option<Hop> {
+fn pick(known: &LocationRecord, now: Millis, contact: &str, flow: Flow) -> Option<Flow> {
     let is_usable = |binding: &&Binding| {
-        let is_alike = binding.hop.transport == hop.transport && binding.path.is_empty();
+        let is_alike = binding.flow.transport == flow.transport && binding.path.is_empty();
         binding.until > now && is_alike
     };
-    let same_device = known.device_of(contact).filter(is_usable).map(|binding| binding.hop);
+    let same_device = known.device_of(contact).filter(is_usable).map(|binding| binding.flow);
     let mut same_device = same_device.peekable();
     if same_device.peek().is_some() {
         // The newest of its flows; none if it did not come back.
-        return same_device.filter(|found| *found != hop).last();
+        return same_device.filter(|found| *found != flow).last();
     }
     let live = known.bindings.iter().filter(is_usable);
     let only = |mut found: Box<dyn Iterator<Item = &Binding> + '_>| {
-        found.next().filter(|_| found.next().is_none()).map(|binding| binding.hop)
+        found.next().filter(|_| found.next().is_none()).map(|binding| binding.flow)
     };
-    let same_source = live.clone().filter(|binding| binding.hop.peer.ip() == hop.peer.ip());
+    let same_source = live.clone().filter(|binding| binding.flow.peer.ip() == flow.peer.ip());
     let found = only(Box::new(live)).or_else(|| only(Box::new(same_source)));
-    found.filter(|found| *found != hop)
+    found.filter(|found| *found != flow)
 }
 
 #[cfg(test)]
@@ -90,9 +90,9 @@ mod tests {
 
     use super::*;
 
-    fn hop(peer: &str) -> Hop {
+    fn flow(peer: &str) -> Flow {
         let local = "192.0.2.1:5080".parse().unwrap();
-        Hop { transport: Transport::Ws, local, peer: peer.parse().unwrap() }
+        Flow { transport: Transport::Ws, local, peer: peer.parse().unwrap() }
     }
 
     fn binding(contact: &str, peer: &str) -> Binding {
@@ -105,7 +105,7 @@ mod tests {
             reg_id: None,
             call_id: "c".to_owned(),
             cseq: 1,
-            hop: hop(peer),
+            flow: flow(peer),
             at: Millis(0),
             granted_s: 600,
             until: Millis(600_000),
@@ -146,7 +146,7 @@ mod tests {
     /// Two devices of one user behind one NAT, which both came back under new contacts.
     #[test]
     fn a_device_with_an_instance_is_found_by_the_contact_that_it_had() {
-        let gone = hop("198.51.100.1:1000");
+        let gone = flow("198.51.100.1:1000");
         let now_at = |key: &str, contact: &str, peer: &str| Binding {
             key: key.to_owned(),
             ..binding(contact, peer)
@@ -159,7 +159,7 @@ mod tests {
         };
         let mut known = record(&[one, two]);
         let find = |known: &LocationRecord, contact: &str| {
-            pick(known, Millis(1), contact, gone).map(|hop| hop.peer.to_string())
+            pick(known, Millis(1), contact, gone).map(|flow| flow.peer.to_string())
         };
         assert_eq!(find(&known, "sip:u@old-1.invalid"), None, "whose it is cannot be told");
         known.former = vec![was("one", "sip:u@old-1.invalid"), was("two", "sip:u@old-2.invalid")];
@@ -171,7 +171,7 @@ mod tests {
             ..binding("sip:u@x.invalid", "198.51.100.1:1000")
         };
         let elsewhere = Binding {
-            hop: hop("198.51.100.1:5000"),
+            flow: flow("198.51.100.1:5000"),
             contact: "sip:u@y.invalid".to_owned(),
             ..again.clone()
         };
@@ -187,10 +187,10 @@ mod tests {
 
     #[test]
     fn a_device_is_found_by_its_contact_or_as_the_only_one_or_by_its_source() {
-        let gone = hop("198.51.100.1:1000");
+        let gone = flow("198.51.100.1:1000");
         let (a, b) = ("sip:u@a.invalid", "sip:u@b.invalid");
         let find = |bindings: &[Binding], contact: &str| {
-            pick(&record(bindings), Millis(1), contact, gone).map(|hop| hop.peer.to_string())
+            pick(&record(bindings), Millis(1), contact, gone).map(|flow| flow.peer.to_string())
         };
         let again = binding(a, "198.51.100.1:2000");
         let other = binding(b, "203.0.113.9:3000");
@@ -204,7 +204,7 @@ mod tests {
         assert_eq!(find(&[binding(a, "198.51.100.1:1000")], a), None, "it did not come back");
         let over = Binding { until: Millis(1), ..again.clone() };
         assert_eq!(find(&[over], a), None);
-        let udp = Binding { hop: Hop::udp(gone.local, gone.peer), ..again };
+        let udp = Binding { flow: Flow::udp(gone.local, gone.peer), ..again };
         assert_eq!(find(&[udp], a), None);
     }
 }

@@ -42,8 +42,8 @@ impl PendingLookups {
         input: Input,
         is_expected: impl FnOnce(&Message) -> bool,
     ) -> Option<Input> {
-        let Input::Sip { hop, message, .. } = &input else { return Some(input) };
-        let Some(asked) = next_hop_name(message, *hop) else { return Some(input) };
+        let Input::Sip { flow, message, .. } = &input else { return Some(input) };
+        let Some(asked) = next_hop_name(message, *flow) else { return Some(input) };
         if self.locator.is_fresh(&asked, Duration::ZERO) {
             return Some(input);
         }

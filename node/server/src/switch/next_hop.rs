@@ -9,17 +9,17 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 use holdline_sip::message::{Address, Message, Method, Uri};
 
-/// The address to connect to, in place of the connection `hop`.
-pub(crate) fn find(message: &Message, hop: Hop) -> SocketAddr {
-    let (ip, default) = (hop.peer.ip(), hop.transport.default_port());
+/// The address to connect to, in place of the connection `flow`.
+pub(crate) fn find(message: &Message, flow: Flow) -> SocketAddr {
+    let (ip, default) = (flow.peer.ip(), flow.transport.default_port());
     if !message.is_request() {
         return SocketAddr::new(ip, message.top_via().port.unwrap_or(default));
     }
     if message.to().tag.is_none() || *message.method() == Method::Cancel {
-        return hop.peer;
+        return flow.peer;
     }
     let route = message.routes().into_iter().next();
     let uri = match &route {
@@ -32,7 +32,7 @@ pub(crate) fn find(message: &Message, hop: Hop) -> SocketAddr {
     };
     match uri.filter(is_there) {
         Some(uri) => SocketAddr::new(ip, uri.port.unwrap_or(default)),
-        None => hop.peer,
+        None => flow.peer,
     }
 }
 
@@ -53,11 +53,11 @@ pub(crate) fn host(message: &Message) -> Option<String> {
 
 /// Whether a request says that its peer is the host of a connection. Else it may be one of many behind an address
 /// translator, and another connection from there may be anybody's. A browser's name for itself says nothing.
-pub(crate) fn is_host(request: &Message, hop: Hop) -> bool {
+pub(crate) fn is_host(request: &Message, flow: Flow) -> bool {
     let Some(host) = host(request) else { return false };
     match host.parse::<IpAddr>() {
-        Ok(named) => named.to_canonical() == hop.peer.ip().to_canonical(),
-        Err(_) => !matches!(hop.transport, Transport::Ws | Transport::Wss),
+        Ok(named) => named.to_canonical() == flow.peer.ip().to_canonical(),
+        Err(_) => !matches!(flow.transport, Transport::Ws | Transport::Wss),
     }
 }
 
@@ -68,20 +68,20 @@ mod tests {
     use super::*;
 
     fn found(text: &str) -> String {
-        let hop = Hop {
+        let flow = Flow {
             transport: Transport::Tcp,
             local: "192.0.2.1:5060".parse().unwrap(),
             peer: "192.0.2.7:49152".parse().unwrap(),
         };
         let head = "From: <sip:a@h>;tag=1\r\nCall-ID: c\r\nMax-Forwards: 70\r\nl: 0\r\n\r\n";
         let text = format!("{text}\r\n{head}");
-        find(&Message::parse(text.into_bytes().into()).unwrap(), hop).to_string()
+        find(&Message::parse(text.into_bytes().into()).unwrap(), flow).to_string()
     }
 
     #[test]
     fn another_connection_is_a_peers_only_if_the_peer_is_the_host() {
         let is_host = |transport, uri: &str| {
-            let hop = Hop {
+            let flow = Flow {
                 transport,
                 local: "192.0.2.1:5060".parse().unwrap(),
                 peer: "192.0.2.7:49152".parse().unwrap(),
@@ -90,7 +90,7 @@ mod tests {
                 "BYE {uri} SIP/2.0\r\nVia: SIP/2.0/TCP h;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
                  To: <sip:b@h>;tag=2\r\nCall-ID: c\r\nCSeq: 1 BYE\r\nl: 0\r\n\r\n"
             );
-            super::is_host(&Message::parse(text.into_bytes().into()).unwrap(), hop)
+            super::is_host(&Message::parse(text.into_bytes().into()).unwrap(), flow)
         };
         assert!(is_host(Transport::Tcp, "sip:b@192.0.2.7:5070"));
         assert!(is_host(Transport::Tls, "sips:pbx.example.com"));

@@ -72,20 +72,20 @@ const MOST: usize = 8_192;
 
 #[cfg(test)]
 mod tests {
-    use holdline_model::{CallId, Hop};
+    use holdline_model::{CallId, Flow};
     use holdline_sip::message::Message;
 
     use super::*;
 
     fn input(slot: u16, call_id: &str) -> Input {
-        let hop = Hop::udp("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
+        let flow = Flow::udp("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:5060".parse().unwrap());
         let text = format!(
             "OPTIONS sip:h SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.7;branch=z9hG4bK1\r\n\
              From: <sip:a@h>;tag=1\r\nTo: <sip:b@h>\r\nCall-ID: {call_id}\r\nCSeq: 1 OPTIONS\r\n\
              Max-Forwards: 70\r\nContent-Length: 0\r\n\r\n"
         );
         let message = Message::parse(text.into_bytes().into()).unwrap();
-        Input::Sip { hop, message, slot: SlotId(slot) }
+        Input::Sip { flow, message, slot: SlotId(slot) }
     }
 
     fn call_ids(inputs: Vec<Input>) -> Vec<String> {

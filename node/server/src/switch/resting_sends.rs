@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Hop, Millis, Transport};
+use holdline_model::{Flow, Millis, Transport};
 use parking_lot::Mutex;
 
 use super::report;
@@ -29,17 +29,17 @@ pub(crate) type Listener = (Transport, SocketAddr);
 struct RestingLine {
     /// When it was first looked at.
     since: Option<Millis>,
-    messages: Vec<(Hop, Bytes)>,
+    messages: Vec<(Flow, Bytes)>,
 }
 
 impl RestingSends {
     /// Keeps a message; false if there is no room.
-    pub(crate) fn put(&self, hop: Hop, bytes: Bytes) -> bool {
+    pub(crate) fn put(&self, flow: Flow, bytes: Bytes) -> bool {
         let mut lines = self.lines.lock();
-        let messages = &mut lines.entry((hop.transport, hop.local)).or_default().messages;
+        let messages = &mut lines.entry((flow.transport, flow.local)).or_default().messages;
         let has_room = messages.len() < MOST;
         if has_room {
-            messages.push((hop, bytes));
+            messages.push((flow, bytes));
             report::waiting(REASON, 0, 1);
         }
         has_room
@@ -47,10 +47,10 @@ impl RestingSends {
 
     /// Sends what has waited for a listener, in order; what `send` refuses waits on. Whoever comes meanwhile returns
     /// only after that, so that his message overtakes none.
-    pub(crate) fn wake(&self, listener: Listener, mut send: impl FnMut(Hop, &Bytes) -> bool) {
+    pub(crate) fn wake(&self, listener: Listener, mut send: impl FnMut(Flow, &Bytes) -> bool) {
         let _turn = self.waking.lock();
         let Some(mut line) = self.lines.lock().remove(&listener) else { return };
-        let sent = line.messages.iter().take_while(|(hop, bytes)| send(*hop, bytes)).count();
+        let sent = line.messages.iter().take_while(|(flow, bytes)| send(*flow, bytes)).count();
         line.messages.drain(..sent);
         report::waiting(REASON, sent, 0);
         if !line.messages.is_empty() {
@@ -87,17 +87,17 @@ const LONGEST_MS: u64 = 16_000;
 mod tests {
     use super::*;
 
-    fn hop(port: u16) -> Hop {
+    fn flow(port: u16) -> Flow {
         let local = SocketAddr::from(([192, 0, 2, 1], port));
-        Hop { transport: Transport::Tcp, local, peer: "192.0.2.7:999".parse().unwrap() }
+        Flow { transport: Transport::Tcp, local, peer: "192.0.2.7:999".parse().unwrap() }
     }
 
     #[test]
     fn messages_wait_in_order_while_their_address_is_ours_and_not_for_ever() {
         let resting = RestingSends::default();
-        let listener = |port| (Transport::Tcp, hop(port).local);
+        let listener = |port| (Transport::Tcp, flow(port).local);
         for (port, text) in [(1, "a"), (2, "b"), (1, "c"), (3, "d")] {
-            assert!(resting.put(hop(port), text.into()));
+            assert!(resting.put(flow(port), text.into()));
         }
         let is_ours = |address: SocketAddr| address.port() != 2;
         assert_eq!(resting.look(Millis(5), is_ours), [listener(1), listener(3)]);
@@ -111,6 +111,6 @@ mod tests {
         assert_eq!(tried, b"acc", "the address closed again before the first c");
         assert_eq!(resting.look(Millis(4 + LONGEST_MS), is_ours), [listener(3)]);
         assert_eq!(resting.look(Millis(5 + LONGEST_MS), is_ours), []);
-        assert_eq!((0..=MOST).filter(|_| resting.put(hop(1), "a".into())).count(), MOST);
+        assert_eq!((0..=MOST).filter(|_| resting.put(flow(1), "a".into())).count(), MOST);
     }
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use holdline_call::{Authentication, CallEngine, Event, Input, Output, Undecided};
 use holdline_model::{
-    CallChange, CallId, CallRecord, Command, Epoch, Hop, Millis, Name, Reply, SlotId, Step,
+    CallChange, CallId, CallRecord, Command, Epoch, Flow, Millis, Name, Reply, SlotId, Step,
     Transport,
 };
 use holdline_raft::{DecidedProposal, Lease, RaftHandle, ReplyTo};
@@ -346,8 +346,8 @@ impl Shard {
                 }
             }
             ToShard::TestCall(invite) => {
-                let (hop, message, slot) = (invite.hop, invite.message.clone(), invite.slot);
-                self.parts.tap.input(now, &Input::Sip { hop, message, slot });
+                let (flow, message, slot) = (invite.flow, invite.message.clone(), invite.slot);
+                self.parts.tap.input(now, &Input::Sip { flow, message, slot });
                 self.parts.engine.test_call(now, *invite);
                 self.drain(now);
             }
@@ -370,7 +370,7 @@ impl Shard {
     fn unless_unheard(&mut self, input: Input) -> Option<Input> {
         let message = match &input {
             _ if !self.suspended => return Some(input),
-            Input::Sip { hop, message, .. } if hop.transport.is_reliable() => message,
+            Input::Sip { flow, message, .. } if flow.transport.is_reliable() => message,
             Input::Unsent { message } => message,
             _ => return Some(input),
         };
@@ -418,10 +418,10 @@ impl Shard {
         let protection = &self.parts.protection;
         let now_ns = protection.clock.elapsed_ns();
         protection.tops.call(now_ns, &call.tenant, call.from, call.to);
-        let Input::Sip { hop, .. } = input else { return None };
-        let source = hop.peer.ip();
+        let Input::Sip { flow, .. } = input else { return None };
+        let source = flow.peer.ip();
         let is_known = || {
-            self.parts.engine.trunk(*hop).is_some() || protection.is_registered(call.from, source)
+            self.parts.engine.trunk(*flow).is_some() || protection.is_registered(call.from, source)
         };
         let shut = protection.enter(call.to, source, is_known).err()?;
         Some(Duration::from_secs(shut.retry_after_s.into()))
@@ -440,9 +440,9 @@ impl Shard {
     fn drain(&mut self, now: Millis) {
         while let Some(output) = self.parts.engine.poll() {
             match output {
-                Output::Send { hop, bytes } => {
-                    self.parts.tap.sent(now, &self.parts.engine, hop, &bytes);
-                    self.send(hop, bytes);
+                Output::Send { flow, bytes } => {
+                    self.parts.tap.sent(now, &self.parts.engine, flow, &bytes);
+                    self.send(flow, bytes);
                 }
                 Output::Propose(command) => {
                     self.parts.lookups.let_in();
@@ -474,10 +474,10 @@ impl Shard {
                     report::refused(None, from, "REGISTER or INVITE", reason);
                 }
             }
-            Event::Refused { reason, method, hop } => {
-                let (reason, from) = (reason.as_str(), hop.peer.ip());
+            Event::Refused { reason, method, flow } => {
+                let (reason, from) = (reason.as_str(), flow.peer.ip());
                 if self.refusals.may_tell(now, from, reason) {
-                    report::refused(self.parts.engine.trunk(*hop), from, method, reason);
+                    report::refused(self.parts.engine.trunk(*flow), from, method, reason);
                 }
             }
             _ => {}
@@ -486,15 +486,15 @@ impl Shard {
         report::event(event);
     }
 
-    fn send(&mut self, hop: Hop, bytes: Bytes) {
+    fn send(&mut self, flow: Flow, bytes: Bytes) {
         if !is_rejection(&bytes) {
             self.parts.lookups.let_in();
         }
-        if hop.transport != Transport::Udp {
-            self.parts.egress.send(hop, bytes, 0);
+        if flow.transport != Transport::Udp {
+            self.parts.egress.send(flow, bytes, 0);
             return;
         }
-        self.outbox.push(Datagram { local: hop.local, peer: hop.peer, bytes });
+        self.outbox.push(Datagram { local: flow.local, peer: flow.peer, bytes });
         if self.outbox.len() >= OUTBOX {
             self.parts.egress.send_all(&mut self.outbox);
         }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdline_model::Hop;
+use holdline_model::Flow;
 use holdline_routing::Certificates;
 use holdline_sip::message::Message;
 use holdline_transport::{Ports, Tls};
@@ -24,8 +24,8 @@ use super::next_hop;
 pub(crate) struct ShownCertificates(pub(crate) Ports);
 
 impl Certificates for ShownCertificates {
-    fn identities(&self, hop: Hop) -> Option<Arc<[String]>> {
-        self.0.identities(&hop)
+    fn identities(&self, flow: Flow) -> Option<Arc<[String]>> {
+        self.0.identities(&flow)
     }
 }
 

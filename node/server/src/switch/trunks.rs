@@ -197,8 +197,8 @@ impl TrunkKeeper {
         self.trunks.handle(self.clock.now(), input);
         while let Some(output) = self.trunks.poll() {
             match output {
-                TrunkOutput::Send { hop, bytes } => {
-                    self.egress.send(self.egress.leaving(hop), bytes, 0);
+                TrunkOutput::Send { flow, bytes } => {
+                    self.egress.send(self.egress.leaving(flow), bytes, 0);
                 }
                 TrunkOutput::View(view) => {
                     report::trunks(&view);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdline_model::{Hop, Millis};
+use holdline_model::{Flow, Millis};
 use holdline_sip::message::{Message, Method};
 use holdline_sip::transaction::{
     NonInviteClient, NonInviteClientInput, NonInviteClientOutput, NonInviteClientState, TimerConfig,
@@ -34,7 +34,7 @@ struct UnansweredTable {
 
 #[derive(Debug)]
 struct UnansweredRequest {
-    hop: Hop,
+    flow: Flow,
     bytes: usize,
     /// What its sender would have over UDP.
     client: NonInviteClient,
@@ -42,9 +42,9 @@ struct UnansweredRequest {
 
 impl UnansweredRequests {
     /// Keeps a request that came over a connection, if there is an answer to be waited for.
-    pub(crate) fn came(&self, now: Millis, hop: Hop, message: &Message) {
+    pub(crate) fn came(&self, now: Millis, flow: Flow, message: &Message) {
         let is_answered = message.is_request() && *message.method() != Method::Ack;
-        if !is_answered || !hop.transport.is_reliable() {
+        if !is_answered || !flow.transport.is_reliable() {
             return;
         }
         let (key, bytes) = (self.key(message), message.bytes().len());
@@ -59,7 +59,7 @@ impl UnansweredRequests {
         let mut client = NonInviteClient::new(now, timers, false, message.bytes().clone());
         // Its sender has said it once.
         client.poll();
-        requests.by_transaction.insert(key, UnansweredRequest { hop, bytes, client });
+        requests.by_transaction.insert(key, UnansweredRequest { flow, bytes, client });
     }
 
     /// An answer goes to a peer: after a final one, or any to an INVITE, nothing more hangs on the request.
@@ -79,17 +79,17 @@ impl UnansweredRequests {
     }
 
     /// What is to be said again now; what was given up is forgotten.
-    pub(crate) fn due(&self, now: Millis) -> Vec<(Hop, Bytes)> {
+    pub(crate) fn due(&self, now: Millis) -> Vec<(Flow, Bytes)> {
         let mut requests = self.requests.lock();
         let UnansweredTable { by_transaction, bytes } = &mut *requests;
         let mut due = Vec::new();
-        by_transaction.retain(|_, UnansweredRequest { hop, bytes: own, client }| {
+        by_transaction.retain(|_, UnansweredRequest { flow, bytes: own, client }| {
             if client.next_timer().is_some_and(|at| at <= now) {
                 client.handle(now, NonInviteClientInput::Timer);
             }
             while let Some(output) = client.poll() {
                 if let NonInviteClientOutput::Send(again) = output {
-                    due.push((*hop, again));
+                    due.push((*flow, again));
                 }
             }
             let stays = client.state() != NonInviteClientState::Terminated;
@@ -128,9 +128,9 @@ mod tests {
 
     use super::*;
 
-    fn hop(transport: Transport) -> Hop {
+    fn flow(transport: Transport) -> Flow {
         let (local, peer) = ("192.0.2.1:5060".parse().unwrap(), "192.0.2.7:999".parse().unwrap());
-        Hop { transport, local, peer }
+        Flow { transport, local, peer }
     }
 
     fn message(start: &str, cseq: &str) -> Message {
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn a_request_is_said_again_for_as_long_as_its_sender_would() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
-        requests.came(now, hop(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
+        requests.came(now, flow(Transport::Tcp), &message("BYE sip:h SIP/2.0", "BYE"));
         assert_eq!(repeats(&requests, now), 10, "timer E fires ten times within 32 s");
         assert!(requests.is_empty());
         assert_eq!(requests.requests.lock().bytes, 0);
@@ -160,12 +160,12 @@ mod tests {
     #[test]
     fn an_answer_ends_it_and_what_has_none_or_is_repeated_anyhow_is_not_kept() {
         let (requests, now) = (UnansweredRequests::default(), Millis(7));
-        requests.came(now, hop(Transport::Udp), &message("BYE sip:h SIP/2.0", "BYE"));
-        requests.came(now, hop(Transport::Tcp), &message("ACK sip:h SIP/2.0", "ACK"));
+        requests.came(now, flow(Transport::Udp), &message("BYE sip:h SIP/2.0", "BYE"));
+        requests.came(now, flow(Transport::Tcp), &message("ACK sip:h SIP/2.0", "ACK"));
         assert!(requests.is_empty());
         for (method, provisional_ends_it) in [("INVITE", true), ("BYE", false)] {
             let start = format!("{method} sip:h SIP/2.0");
-            requests.came(now, hop(Transport::Tls), &message(&start, method));
+            requests.came(now, flow(Transport::Tls), &message(&start, method));
             requests.answered(message("SIP/2.0 200 OK", "OPTIONS").bytes());
             assert!(!requests.is_empty(), "another one's answer");
             requests.answered(message("SIP/2.0 100 Trying", method).bytes());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use holdline_call::{Authentication, CallEngine, DropReason, Event, Input, Refusal};
 use holdline_model::limit::LimitRejection;
 use holdline_model::{
-    CallChange, CallCommand, CallId, CallRecord, Epoch, Hop, Millis, Name, Reply, SlotId,
+    CallChange, CallCommand, CallId, CallRecord, Epoch, Flow, Millis, Name, Reply, SlotId,
 };
 use holdline_sip::message::Method;
 use holdline_trace::{CallEnding, AdmittedCall, Handover, Observation, TraceEvent};
@@ -57,11 +57,11 @@ impl TraceTap {
     pub(crate) fn input(&mut self, now: Millis, input: &Input) {
         (self.has_message, self.refusal) = (false, None);
         match input {
-            Input::Sip { hop, message, .. }
+            Input::Sip { flow, message, .. }
                 if matches!(message.method(), Method::Invite | Method::Ack | Method::Cancel)
                     || message.to().tag.is_some() =>
             {
-                self.observe(now, || Observation::Received(*hop, message.bytes().clone()));
+                self.observe(now, || Observation::Received(*flow, message.bytes().clone()));
                 self.has_message = true;
             }
             Input::Gained { slot, epoch, calls } => self.gained(now, *slot, *epoch, calls),
@@ -80,18 +80,18 @@ impl TraceTap {
         }
     }
 
-    pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, hop: Hop, bytes: &Bytes) {
+    pub(crate) fn sent(&mut self, now: Millis, engine: &CallEngine, flow: Flow, bytes: &Bytes) {
         if let Some(cause) = self.refusal.take()
-            && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(hop, bytes)
+            && let Some((trace, status)) = self.traces.reader.keys.rejected_invite(flow, bytes)
         {
             let (trunk, ending) =
-                (engine.trunk(hop), CallEnding::rejected(status, cause, Name::default()));
+                (engine.trunk(flow), CallEnding::rejected(status, cause, Name::default()));
             self.failures.ended(now, trace.as_call(), trunk, &ending);
             let trunk = trunk.and_then(|name| self.config.routing.trunk(name));
             let source = trunk.map(|trunk| (trunk.name.clone(), trunk.tenant.clone()));
             self.observe(now, || Observation::Rejected(trace, Box::new(ending), source));
         }
-        self.observe(now, || Observation::Sent(hop, bytes.clone()));
+        self.observe(now, || Observation::Sent(flow, bytes.clone()));
     }
 
     pub(crate) fn proposed(&mut self, now: Millis, command: &CallCommand) -> TappedProposal {
@@ -112,11 +112,11 @@ impl TraceTap {
     ) {
         let TappedProposal { call, change, trunk } = proposal;
         match reply {
-            Reply::Refused(LimitRejection { class, status, .. }) if trunk.is_some() => {
+            Reply::Limited(LimitRejection { class, status, .. }) if trunk.is_some() => {
                 let ending = CallEnding::rejected(*status, "limited", class.clone());
                 self.ended(now, call, trunk.as_ref(), ending);
             }
-            Reply::Refused(LimitRejection { class, .. }) => {
+            Reply::Limited(LimitRejection { class, .. }) => {
                 self.remark(now, call, format!("limit {class} is reached on the next trunk"));
             }
             Reply::Rejected(why) => {
@@ -145,14 +145,14 @@ impl TraceTap {
                 self.observe(now, || Observation::Ignored(reason.as_str()));
             }
             Event::Admitted { call, .. } => {
-                let Some(passage) = engine.record(*call).map(|it| &it.admission.passage) else {
+                let Some(permit) = engine.record(*call).map(|it| &it.admission.permit) else {
                     return;
                 };
-                let (hold_ms, is_marked) = (passage.hold_ms, !passage.marks.is_empty());
+                let (hold_ms, is_marked) = (permit.hold_ms, !permit.marks.is_empty());
                 self.note(
                     now,
                     *call,
-                    TraceEvent::Passed { hold_ms, is_marked, skipped: passage.first },
+                    TraceEvent::Passed { hold_ms, is_marked, skipped: permit.first },
                 );
             }
             Event::Attempted { call, .. } => {
@@ -205,7 +205,7 @@ impl TraceTap {
 
     fn unsent(&mut self, now: Millis, branch: Option<&str>, why: &str) {
         if let Some(token) =
-            branch.and_then(|it| holdline_model::CallToken::from_branch(it.as_bytes()))
+            branch.and_then(|it| holdline_model::CallIdentifier::from_branch(it.as_bytes()))
         {
             self.remark(now, token.call, why.to_owned());
         }
@@ -247,10 +247,10 @@ const fn name_of(change: &CallChange) -> &'static str {
         CallChange::Reinvited(_) => "Reinvited",
         CallChange::ReinviteAcked(_) => "ReinviteAcked",
         CallChange::Updated(_) => "Updated",
-        CallChange::Counted(_) => "Counted",
+        CallChange::CseqAdvanced(_) => "CseqAdvanced",
         CallChange::Pracked(_) => "Pracked",
-        CallChange::BranchOver(_) => "BranchOver",
-        CallChange::Asked(_) => "Asked",
-        CallChange::Settled => "Settled",
+        CallChange::BranchFailed(_) => "BranchFailed",
+        CallChange::LocalRequest(_) => "LocalRequest",
+        CallChange::BranchesCanceled => "BranchesCanceled",
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use holdline_model::{Certified, NodeId};
+use holdline_model::{CertifiedNode, NodeId};
 use rustls::AlertDescription;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
@@ -97,9 +97,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedConnection<S> {
 
 impl<S> Connected for GuardedConnection<S> {
     /// tonic adds this to the extensions of each request, where `holdline_rpc::certified` reads it.
-    type ConnectInfo = Certified;
+    type ConnectInfo = CertifiedNode;
 
-    fn connect_info(&self) -> Certified {
-        Certified(self.peer)
+    fn connect_info(&self) -> CertifiedNode {
+        CertifiedNode(self.peer)
     }
 }

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdline_model::{MemberStanding, Millis, NodeId, Roster};
+use holdline_model::{MemberState, Millis, NodeId, Roster};
 use holdline_storage::StateReader;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -61,7 +61,7 @@ impl Revocations {
         let removed = roster
             .entries
             .iter()
-            .filter(|it| it.standing == MemberStanding::Removed && it.at.plus_ms(grace_ms) <= now);
+            .filter(|it| it.state == MemberState::Removed && it.at.plus_ms(grace_ms) <= now);
         let removed: BTreeSet<NodeId> = removed.map(|entry| entry.node).collect();
         if **self.removed.load() != removed {
             self.removed.store(Arc::new(removed));
@@ -95,16 +95,16 @@ mod tests {
 
     #[test]
     fn a_removed_node_is_cut_off_after_a_grace() {
-        let entry = |node, standing| RosterEntry {
+        let entry = |node, state| RosterEntry {
             node: NodeId(node),
-            standing,
+            state,
             rpc: ([127, 0, 0, 1], 7060).into(),
             pop: Name::from("a"),
             role: NodeRole::Full,
-            held: false,
+            manual_promotion: false,
             at: Millis(1_000),
         };
-        let entries = vec![entry(4, MemberStanding::Admitted), entry(5, MemberStanding::Removed)];
+        let entries = vec![entry(4, MemberState::Admitted), entry(5, MemberState::Removed)];
         let roster = Roster { highest: NodeId(5), entries };
         let book = Revocations::default();
         book.follow_roster(&roster, Millis(10_999));

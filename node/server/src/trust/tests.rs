@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use holdline_config::ClusterKey;
 use holdline_model::{
-    Certified, ClusterId, MemberStanding, Millis, Name, NodeId, NodeRole, Roster, RosterEntry,
+    CertifiedNode, ClusterId, MemberState, Millis, Name, NodeId, NodeRole, Roster, RosterEntry,
 };
 use holdline_transport::{ClientCertificates, Tls, TlsFiles};
 use tempfile::TempDir;
@@ -88,8 +88,8 @@ async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
     let (address, mut accepted) = listening(one).await;
     let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
     let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
-    assert_eq!(met.connect_info(), Certified(NodeId(2)));
-    assert_eq!(dialled.connect_info(), Certified(NodeId(1)));
+    assert_eq!(met.connect_info(), CertifiedNode(NodeId(2)));
+    assert_eq!(dialled.connect_info(), CertifiedNode(NodeId(1)));
     let mut read = [0; 5];
     dialled.write_all(b"hello").await.unwrap();
     dialled.flush().await.unwrap();
@@ -115,11 +115,11 @@ async fn both_sides_know_the_other_by_its_certificate_until_it_is_removed() {
 fn removed(node: u64) -> Roster {
     let entry = RosterEntry {
         node: NodeId(node),
-        standing: MemberStanding::Removed,
+        state: MemberState::Removed,
         rpc: ([127, 0, 0, 1], 7060).into(),
         pop: Name::from("a"),
         role: NodeRole::Full,
-        held: false,
+        manual_promotion: false,
         at: Millis(0),
     };
     Roster { highest: NodeId(node), entries: vec![entry] }
@@ -174,7 +174,7 @@ async fn whoever_has_the_key_is_known_until_it_is_exchanged() {
     let two = kin(old, 2);
     let (dialled, met) = tokio::join!(two.dial(address), next(&mut accepted));
     let (mut dialled, mut met) = (dialled.unwrap(), met.unwrap());
-    assert_eq!(met.connect_info(), Certified(NodeId(2)));
+    assert_eq!(met.connect_info(), CertifiedNode(NodeId(2)));
     assert!(arrives(&mut dialled, &mut met).await);
     // Node 1 takes a new key, too, then speaks it, then drops the old one.
     let mut ring = ClusterKeys::new(old);

@@ -202,9 +202,9 @@ impl<'a> LadderBuilder<'a> {
         let is_retransmission = !self.seen.insert(message);
         let peer = match message.leg {
             Side::Caller => 0,
-            Side::Callee => self.callee_at(message.hop.peer),
+            Side::Callee => self.callee_at(message.flow.peer),
         };
-        self.participants[peer].address.get_or_insert_with(|| message.hop.peer.to_string());
+        self.participants[peer].address.get_or_insert_with(|| message.flow.peer.to_string());
         let is_response = !message.is_sent && status.is_some() && method == "INVITE";
         if peer > 0 && !is_retransmission && (is_response || head.is_initial_invite()) {
             (self.callee, self.last_status) = (Some(peer), status);

@@ -14,7 +14,7 @@ use holdline_guard::Meter;
 use holdline_limit::LimitPlan;
 use holdline_model::limit::{LimitRequest, Operation};
 use holdline_model::{
-    CallId, CallToken, Hop, Millis, Name, NodeId, Side, SlotId, TokenKind, TransferReason,
+    CallId, CallIdentifier, Flow, Millis, Name, NodeId, Side, SlotId, IdentifierKind, TransferReason,
 };
 
 use self::open_trace::{OpenTrace, TraceDecision};
@@ -75,8 +75,8 @@ impl Recorder {
     /// Adds an observation to the current round.
     pub fn observe(&mut self, at: Millis, observation: Observation) {
         match observation {
-            Observation::Received(hop, bytes) => self.last = self.message(at, false, hop, bytes),
-            Observation::Sent(hop, bytes) => self.last = self.message(at, true, hop, bytes),
+            Observation::Received(flow, bytes) => self.last = self.message(at, false, flow, bytes),
+            Observation::Sent(flow, bytes) => self.last = self.message(at, true, flow, bytes),
             Observation::Ignored(reason) => {
                 let event = TraceEvent::Ignored(reason.into());
                 self.round.extend(self.last.map(|trace| TraceEntry { trace, at, event }));
@@ -143,15 +143,15 @@ impl Recorder {
         batches
     }
 
-    fn message(&mut self, at: Millis, is_sent: bool, hop: Hop, bytes: Bytes) -> Option<TraceId> {
+    fn message(&mut self, at: Millis, is_sent: bool, flow: Flow, bytes: Bytes) -> Option<TraceId> {
         let head = MessageHead::read(&bytes);
         let is_our_request = is_sent == head.status_line().is_none();
-        let ours = CallToken::from_tag(if is_our_request { head.from_tag } else { head.to_tag });
+        let ours = CallIdentifier::from_tag(if is_our_request { head.from_tag } else { head.to_tag });
         let (trace, leg) = match ours.map(|token| (token.kind, token.call)) {
-            Some((TokenKind::CallerTag, call)) => (*self.calls.get(&call)?, Side::Caller),
-            Some((TokenKind::CalleeTag, call)) => (*self.calls.get(&call)?, Side::Callee),
+            Some((IdentifierKind::CallerTag, call)) => (*self.calls.get(&call)?, Side::Caller),
+            Some((IdentifierKind::CalleeTag, call)) => (*self.calls.get(&call)?, Side::Callee),
             Some(_) | None => {
-                let trace = self.keys.trace(head.call_id, head.from_tag, hop.peer.ip());
+                let trace = self.keys.trace(head.call_id, head.from_tag, flow.peer.ip());
                 match head.is_initial_invite() {
                     true => self.open(trace, at)?.saw(&bytes),
                     false => self.traces.get_mut(&trace)?.saw(&bytes),
@@ -160,7 +160,7 @@ impl Recorder {
             }
         };
         let bytes = head.redacted(&bytes, &self.options).unwrap_or(bytes);
-        self.add(trace, at, TraceEvent::Message(CapturedMessage { leg, is_sent, hop, bytes }));
+        self.add(trace, at, TraceEvent::Message(CapturedMessage { leg, is_sent, flow, bytes }));
         Some(trace)
     }
 
@@ -194,13 +194,13 @@ impl Recorder {
         {
             self.add(trace, at, TraceEvent::AfterFailureOf(node));
         }
-        let AdmittedCall { tenant, trunk, hop, demand, decision, targets, .. } = admitted;
+        let AdmittedCall { tenant, trunk, flow, demand, decision, targets, .. } = admitted;
         let request = LimitRequest {
             operation: Operation::Invite,
             pop: &demand.pop,
             tenant: &tenant,
             trunk: &trunk,
-            source: hop.peer.ip(),
+            source: flow.peer.ip(),
             caller: &demand.caller,
             called: &demand.called,
         };
@@ -219,7 +219,7 @@ impl Recorder {
             let bytes =
                 MessageHead::read(&invite).redacted(&invite, &self.options).unwrap_or(invite);
             let invite =
-                CapturedMessage { leg: Side::Caller, is_sent: false, hop: admitted.hop, bytes };
+                CapturedMessage { leg: Side::Caller, is_sent: false, flow: admitted.flow, bytes };
             self.add(trace, started, TraceEvent::RecoveredInvite(invite));
         }
         let target = admitted.targets.into_iter().nth(attempt.into());
@@ -240,8 +240,8 @@ impl Recorder {
     }
 
     fn enter(&mut self, at: Millis, admitted: &AdmittedCall, has_moved: bool) -> Option<TraceId> {
-        let AdmittedCall { call_id, from_tag, hop, .. } = admitted;
-        let trace = self.keys.trace(call_id.as_bytes(), from_tag.as_bytes(), hop.peer.ip());
+        let AdmittedCall { call_id, from_tag, flow, .. } = admitted;
+        let trace = self.keys.trace(call_id.as_bytes(), from_tag.as_bytes(), flow.peer.ip());
         if let Some(oldest) = self.open(trace, at)?.begin(admitted, has_moved) {
             self.calls.remove(&oldest);
         }

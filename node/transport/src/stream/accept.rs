@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -50,7 +50,7 @@ pub(super) async fn run(
         true => inner.quota.without_known_addresses(),
         false => inner.quota.clone(),
     };
-    let start = |(socket, peer)| start(&inner, &handle, Hop { transport, local, peer }, socket);
+    let start = |(socket, peer)| start(&inner, &handle, Flow { transport, local, peer }, socket);
     loop {
         tokio::select! {
             biased;
@@ -68,19 +68,19 @@ pub(super) async fn run(
 fn start(
     inner: &Arc<StreamsShared>,
     listener: &ListenerHandle,
-    hop: Hop,
+    flow: Flow,
     socket: QuotaStream<TcpStream>,
 ) {
-    let (handle, mut queue) = inner.admit(hop, Arc::clone(socket.permit()), listener);
-    StreamCounters::opened(hop.transport, "inbound");
+    let (handle, mut queue) = inner.admit(flow, Arc::clone(socket.permit()), listener);
+    StreamCounters::opened(flow.transport, "inbound");
     tune(socket.socket());
     let inner = Arc::clone(inner);
     let tasks = inner.tasks.clone();
     tasks.spawn(async move {
         let id = handle.id;
-        let connection = inner.connection(hop, handle);
+        let connection = inner.connection(flow, handle);
         let end = Box::pin(serve(&inner, &connection, socket, &mut queue)).await;
-        inner.ended(hop, id, end, &mut queue);
+        inner.ended(flow, id, end, &mut queue);
     });
 }
 
@@ -91,19 +91,19 @@ async fn serve(
     queue: &mut tokio::sync::mpsc::Receiver<bytes::Bytes>,
 ) -> ConnectionEnd {
     let limit = inner.options.handshake_timeout;
-    match connection.hop.transport {
+    match connection.flow.transport {
         Transport::Udp | Transport::Tcp => connection.run_bytes(socket, queue).await,
         Transport::Tls => match timeout(limit, encrypted(inner, connection, socket)).await {
             Ok(Some(stream)) => connection.run_bytes(stream, queue).await,
             Ok(None) | Err(_) => ConnectionEnd::Handshake,
         },
-        Transport::Ws => match timeout(limit, web_socket(inner, connection.hop, socket)).await {
+        Transport::Ws => match timeout(limit, web_socket(inner, connection.flow, socket)).await {
             Ok(Some(stream)) => connection.run_web_socket(stream, queue).await,
             Ok(None) | Err(_) => ConnectionEnd::Handshake,
         },
         Transport::Wss => {
             let handshakes = async {
-                web_socket(inner, connection.hop, encrypted(inner, connection, socket).await?).await
+                web_socket(inner, connection.flow, encrypted(inner, connection, socket).await?).await
             };
             match timeout(limit, handshakes).await {
                 Ok(Some(stream)) => connection.run_web_socket(stream, queue).await,
@@ -126,7 +126,7 @@ async fn encrypted(
 
 /// Performs the WebSocket handshake. The client must offer the `sip` subprotocol (RFC 7118 section
 /// 4), and its origin must be allowed (RFC 6455 section 10.2).
-async fn web_socket<S>(inner: &StreamsShared, hop: Hop, stream: S) -> Option<WebSocketStream<S>>
+async fn web_socket<S>(inner: &StreamsShared, flow: Flow, stream: S) -> Option<WebSocketStream<S>>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -141,7 +141,7 @@ where
         let headers = request.headers();
         let domains = inner.domains.read();
         let allowed = inner.options.web_origins.as_deref().unwrap_or(&domains);
-        if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, hop.peer.ip()) {
+        if !origin::may_connect(headers.get_all(ORIGIN).iter(), allowed, flow.peer.ip()) {
             StreamCounters::rejected("origin");
             let text = "this origin is not allowed; see sip.connections.web_origins\n";
             return Err(rejection(StatusCode::FORBIDDEN, text));

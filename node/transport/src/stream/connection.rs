@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Sink, SinkExt, Stream, StreamExt};
-use holdline_model::{Hop, Millis};
+use holdline_model::{Flow, Millis};
 use holdline_sip::framing::{Framer, FramingError, StreamFrame};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
@@ -63,7 +63,7 @@ impl ConnectionEnd {
 
 /// The state of a connection's task.
 pub(super) struct Connection {
-    pub(super) hop: Hop,
+    pub(super) flow: Flow,
     pub(super) options: Arc<StreamOptions>,
     pub(super) handle: ConnectionHandle,
     pub(super) packets: mpsc::Sender<Packet>,
@@ -178,7 +178,7 @@ impl Connection {
     async fn deliver(&self, bytes: Bytes) -> bool {
         self.counters.received.increment(1);
         self.counters.received_bytes.increment(bytes.len() as u64);
-        self.packets.send(Packet { hop: self.hop, bytes }).await.is_ok()
+        self.packets.send(Packet { flow: self.flow, bytes }).await.is_ok()
     }
 
     async fn write(

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 use rustls::pki_types::ServerName;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::mpsc;
@@ -20,38 +20,38 @@ use super::{StreamOutcome, StreamsShared, Tls};
 /// Starts opening a connection and queues `first` on it.
 pub(super) fn start(
     inner: &Arc<StreamsShared>,
-    hop: Hop,
+    flow: Flow,
     name: Option<&str>,
     identity: Option<Tls>,
     first: Bytes,
 ) -> StreamOutcome {
-    let name = match hop.transport {
+    let name = match flow.transport {
         Transport::Tcp => None,
         Transport::Tls => {
-            Some((server_name(hop.peer, name), identity.unwrap_or_else(|| inner.tls.clone())))
+            Some((server_name(flow.peer, name), identity.unwrap_or_else(|| inner.tls.clone())))
         }
         Transport::Udp | Transport::Ws | Transport::Wss => {
             StreamCounters::unsent("no_connection");
             return StreamOutcome::Rejected;
         }
     };
-    let Ok(permit) = inner.quota.acquire_outbound(hop.peer.ip()) else {
+    let Ok(permit) = inner.quota.acquire_outbound(flow.peer.ip()) else {
         return StreamOutcome::Rejected;
     };
-    let Some(listener) = inner.read().listeners.get(&(hop.transport, hop.local)).cloned() else {
+    let Some(listener) = inner.read().listeners.get(&(flow.transport, flow.local)).cloned() else {
         StreamCounters::rejected("no_listener");
         return StreamOutcome::Rejected;
     };
-    let (handle, mut queue) = inner.admit(hop, permit, &listener);
-    StreamCounters::opened(hop.transport, "outbound");
-    let outcome = inner.enqueue(hop, &handle, first);
+    let (handle, mut queue) = inner.admit(flow, permit, &listener);
+    StreamCounters::opened(flow.transport, "outbound");
+    let outcome = inner.enqueue(flow, &handle, first);
     let inner = Arc::clone(inner);
     let tasks = inner.tasks.clone();
     tasks.spawn(async move {
         let id = handle.id;
-        let connection = inner.connection(hop, handle);
+        let connection = inner.connection(flow, handle);
         let end = Box::pin(serve(&inner, &connection, name, &mut queue)).await;
-        inner.ended(hop, id, end, &mut queue);
+        inner.ended(flow, id, end, &mut queue);
     });
     outcome
 }
@@ -62,16 +62,16 @@ async fn serve(
     name: Option<(ServerName<'static>, Tls)>,
     queue: &mut mpsc::Receiver<Bytes>,
 ) -> ConnectionEnd {
-    let hop = connection.hop;
+    let flow = connection.flow;
     let stop = &connection.handle.stop;
     let opened = tokio::select! {
         () = stop.cancelled() => return ConnectionEnd::Unbound,
-        opened = timeout(inner.options.connect_timeout, open(hop)) => opened,
+        opened = timeout(inner.options.connect_timeout, open(flow)) => opened,
     };
     let socket = match opened {
         Ok(Ok(socket)) => socket,
         Ok(Err(error)) => {
-            debug!(%hop, %error, "cannot connect");
+            debug!(%flow, %error, "cannot connect");
             return ConnectionEnd::Unreachable;
         }
         Err(_) => return ConnectionEnd::Unreachable,
@@ -87,7 +87,7 @@ async fn serve(
         }
         Ok(Err(error)) => {
             holdline_metrics::tls_handshake_failures_total().increment(1);
-            warn!(event = "tls.handshake_failed", %hop, %error, "TLS handshake failed on an outbound connection");
+            warn!(event = "tls.handshake_failed", %flow, %error, "TLS handshake failed on an outbound connection");
             ConnectionEnd::Handshake
         }
         Err(_) => ConnectionEnd::Handshake,
@@ -95,13 +95,13 @@ async fn serve(
 }
 
 /// Connects from the listener's IP address and an ephemeral port.
-async fn open(hop: Hop) -> std::io::Result<TcpStream> {
-    let socket = match hop.peer {
+async fn open(flow: Flow) -> std::io::Result<TcpStream> {
+    let socket = match flow.peer {
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
-    socket.bind(SocketAddr::new(hop.local.ip(), 0))?;
-    socket.connect(hop.peer).await
+    socket.bind(SocketAddr::new(flow.local.ip(), 0))?;
+    socket.connect(flow.peer).await
 }
 
 fn server_name(peer: SocketAddr, name: Option<&str>) -> ServerName<'static> {

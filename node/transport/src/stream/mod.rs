@@ -11,7 +11,7 @@
 //! | `identity` | server certificate verification |
 //! | `origin` | the WebSocket origin check |
 //!
-//! A connection is identified by its [`Hop`]: the transport, the local listener address and the
+//! A connection is identified by its [`Flow`]: the transport, the local listener address and the
 //! peer address. [`Streams::send`] uses an existing connection, and [`Streams::dial`] opens one if
 //! necessary.
 //!
@@ -37,7 +37,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdline_model::{Cidr, Hop, Transport};
+use holdline_model::{Cidr, Flow, Transport};
 use holdline_sip::message::is_rejection;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::mpsc;
@@ -60,7 +60,7 @@ pub use tls::{ClientCertificates, Tls, TlsError, TlsFiles, TlsIdentity};
 /// A message received on a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
-    pub hop: Hop,
+    pub flow: Flow,
     /// The message, in its own allocation.
     pub bytes: Bytes,
 }
@@ -69,7 +69,7 @@ pub struct Packet {
 /// write queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsentMessage {
-    pub hop: Hop,
+    pub flow: Flow,
     pub bytes: Bytes,
 }
 
@@ -244,15 +244,15 @@ impl Streams {
     /// Returns the connection with the same transport, listener and peer IP address, ignoring the
     /// peer's port. Returns `None` unless there is exactly one.
     #[must_use]
-    pub fn only_one_from(&self, hop: Hop) -> Option<Hop> {
-        self.inner.read().only_one_from(hop)
+    pub fn only_one_from(&self, flow: Flow) -> Option<Flow> {
+        self.inner.read().only_one_from(flow)
     }
 
     /// Returns the SIP identities in the peer's certificate (RFC 5922 section 7.1), or `None` if
     /// the connection is not open or the peer presented no certificate.
     #[must_use]
-    pub fn identities(&self, hop: &Hop) -> Option<Arc<[String]>> {
-        self.inner.read().get(hop)?.identities.get().cloned()
+    pub fn identities(&self, flow: &Flow) -> Option<Arc<[String]>> {
+        self.inner.read().get(flow)?.identities.get().cloned()
     }
 
     /// Returns the TLS configuration.
@@ -262,15 +262,15 @@ impl Streams {
     }
 
     /// Queues a message on an existing connection. Never waits.
-    pub fn send(&self, hop: Hop, bytes: Bytes) -> StreamOutcome {
-        let handle = self.inner.read().get(&hop).cloned();
+    pub fn send(&self, flow: Flow, bytes: Bytes) -> StreamOutcome {
+        let handle = self.inner.read().get(&flow).cloned();
         match handle {
             Some(handle) => {
                 // Anything other than a rejection is only ever sent to an authenticated peer.
                 if !is_rejection(&bytes) {
                     handle.permit.mark_trusted();
                 }
-                self.inner.enqueue(hop, &handle, bytes)
+                self.inner.enqueue(flow, &handle, bytes)
             }
             None => StreamOutcome::NoConnection,
         }
@@ -279,21 +279,21 @@ impl Streams {
     /// Like [`Streams::send`], but opens the connection if there is none. `name` is the identity
     /// expected in the peer's certificate, and defaults to the peer's IP address. If the connection
     /// cannot be established, the message is returned through [`StreamEvents::unsent`].
-    pub fn dial(&self, hop: Hop, name: Option<&str>, bytes: Bytes) -> StreamOutcome {
-        self.dial_as(hop, name, None, bytes)
+    pub fn dial(&self, flow: Flow, name: Option<&str>, bytes: Bytes) -> StreamOutcome {
+        self.dial_as(flow, name, None, bytes)
     }
 
     /// Like [`Streams::dial`], but uses the TLS configuration `identity` instead of the node's
     /// default.
     pub fn dial_as(
         &self,
-        hop: Hop,
+        flow: Flow,
         name: Option<&str>,
         identity: Option<Tls>,
         bytes: Bytes,
     ) -> StreamOutcome {
-        match self.send(hop, bytes.clone()) {
-            StreamOutcome::NoConnection => dial::start(&self.inner, hop, name, identity, bytes),
+        match self.send(flow, bytes.clone()) {
+            StreamOutcome::NoConnection => dial::start(&self.inner, flow, name, identity, bytes),
             outcome @ (StreamOutcome::Queued | StreamOutcome::Slow | StreamOutcome::Rejected) => {
                 outcome
             }
@@ -310,42 +310,42 @@ impl StreamsShared {
         self.table.write()
     }
 
-    fn enqueue(&self, hop: Hop, handle: &ConnectionHandle, bytes: Bytes) -> StreamOutcome {
+    fn enqueue(&self, flow: Flow, handle: &ConnectionHandle, bytes: Bytes) -> StreamOutcome {
         if handle.stop.is_cancelled() {
             return StreamOutcome::NoConnection;
         }
         if handle.enqueue(bytes.clone(), self.options.write_queue_bytes) {
             return StreamOutcome::Queued;
         }
-        self.report_unsent("slow", hop, bytes);
+        self.report_unsent("slow", flow, bytes);
         StreamOutcome::Slow
     }
 
-    fn report_unsent(&self, reason: &'static str, hop: Hop, bytes: Bytes) {
+    fn report_unsent(&self, reason: &'static str, flow: Flow, bytes: Bytes) {
         StreamCounters::unsent(reason);
         // If this queue is also full, the sender's transaction times out instead.
-        let _full = self.unsent.try_send(UnsentMessage { hop, bytes });
+        let _full = self.unsent.try_send(UnsentMessage { flow, bytes });
     }
 
     /// Registers a connection. It is cancelled together with its listener, which may already be
     /// closed.
     fn admit(
         &self,
-        hop: Hop,
+        flow: Flow,
         permit: Arc<ConnectionPermit>,
         listener: &ListenerHandle,
     ) -> (ConnectionHandle, mpsc::Receiver<Bytes>) {
         let mut table = self.write();
         let messages = self.options.write_queue_bytes / SMALL_MESSAGE_BYTES;
         let (queue, queued) = mpsc::channel(messages.max(1));
-        let handle = table.insert(hop, queue, listener.all.child_token(), permit);
+        let handle = table.insert(flow, queue, listener.all.child_token(), permit);
         self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
         (handle, queued)
     }
 
-    fn connection(&self, hop: Hop, handle: ConnectionHandle) -> Connection {
+    fn connection(&self, flow: Flow, handle: ConnectionHandle) -> Connection {
         Connection {
-            hop,
+            flow,
             options: Arc::clone(&self.options),
             handle,
             packets: self.packets.clone(),
@@ -357,18 +357,18 @@ impl StreamsShared {
 
     /// Unregisters a connection and reports its queued messages as unsent. If the local address was
     /// released they are discarded instead, because the new owner resends them.
-    fn ended(&self, hop: Hop, id: u64, end: ConnectionEnd, queue: &mut mpsc::Receiver<Bytes>) {
+    fn ended(&self, flow: Flow, id: u64, end: ConnectionEnd, queue: &mut mpsc::Receiver<Bytes>) {
         let mut table = self.write();
-        table.remove(&hop, id);
+        table.remove(&flow, id);
         self.counters.connections.set(u32::try_from(table.len()).unwrap_or(u32::MAX));
         drop(table);
         StreamCounters::closed(end.as_str());
-        debug!(%hop, reason = end.as_str(), "connection closed");
+        debug!(%flow, reason = end.as_str(), "connection closed");
         queue.close();
         while end != ConnectionEnd::Unbound
             && let Ok(bytes) = queue.try_recv()
         {
-            self.report_unsent(end.as_str(), hop, bytes);
+            self.report_unsent(end.as_str(), flow, bytes);
         }
     }
 }

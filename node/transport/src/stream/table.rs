@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use holdline_model::{Hop, Transport};
+use holdline_model::{Flow, Transport};
 use rustls::pki_types::CertificateDer;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +24,7 @@ pub(super) struct ConnectionTable {
     pub(super) listeners: HashMap<(Transport, SocketAddr), ListenerHandle>,
     /// The tokens that close the connections of suspended listeners.
     pub(super) suspended: HashMap<(Transport, SocketAddr), CancellationToken>,
-    connections: HashMap<Hop, ConnectionHandle>,
+    connections: HashMap<Flow, ConnectionHandle>,
     last_id: u64,
 }
 
@@ -51,16 +51,16 @@ pub(super) struct ConnectionHandle {
 
 impl ConnectionTable {
     /// Returns a connection, unless its listener is suspended.
-    pub(super) fn get(&self, hop: &Hop) -> Option<&ConnectionHandle> {
-        let handle = self.connections.get(hop)?;
-        self.listeners.contains_key(&(hop.transport, hop.local)).then_some(handle)
+    pub(super) fn get(&self, flow: &Flow) -> Option<&ConnectionHandle> {
+        let handle = self.connections.get(flow)?;
+        self.listeners.contains_key(&(flow.transport, flow.local)).then_some(handle)
     }
 
-    pub(super) fn only_one_from(&self, hop: Hop) -> Option<Hop> {
-        let is_alike = |known: &&Hop| {
-            known.transport == hop.transport
-                && known.local == hop.local
-                && known.peer.ip() == hop.peer.ip()
+    pub(super) fn only_one_from(&self, flow: Flow) -> Option<Flow> {
+        let is_alike = |known: &&Flow| {
+            known.transport == flow.transport
+                && known.local == flow.local
+                && known.peer.ip() == flow.peer.ip()
         };
         let mut alike = self.connections.keys().filter(is_alike);
         alike.next().copied().filter(|_| alike.next().is_none())
@@ -79,7 +79,7 @@ impl ConnectionTable {
     /// cancelled.
     pub(super) fn insert(
         &mut self,
-        hop: Hop,
+        flow: Flow,
         queue: mpsc::Sender<Bytes>,
         stop: CancellationToken,
         permit: Arc<ConnectionPermit>,
@@ -89,16 +89,16 @@ impl ConnectionTable {
         let identities = Arc::default();
         let handle =
             ConnectionHandle { id: self.last_id, queue, queued_bytes, stop, permit, identities };
-        if let Some(old) = self.connections.insert(hop, handle.clone()) {
+        if let Some(old) = self.connections.insert(flow, handle.clone()) {
             old.stop.cancel();
         }
         handle
     }
 
     /// Removes a connection, unless a newer one has replaced it.
-    pub(super) fn remove(&mut self, hop: &Hop, id: u64) {
-        if self.connections.get(hop).is_some_and(|handle| handle.id == id) {
-            self.connections.remove(hop);
+    pub(super) fn remove(&mut self, flow: &Flow, id: u64) {
+        if self.connections.get(flow).is_some_and(|handle| handle.id == id) {
+            self.connections.remove(flow);
         }
     }
 }

@@ -1,6 +1,6 @@
 use holdline_model::access::{
     AccessCommand, AccessRole, ApiToken, AuditEntry, AuditEvent, AuditKind, AuditLog,
-    AuditRetention, TokenFault,
+    AuditRetention, ApiTokenError,
 };
 use holdline_model::{Rejection, State as _};
 
@@ -47,8 +47,8 @@ impl Cluster {
 #[test]
 fn token_names_are_unique_and_a_revoked_token_cannot_be_renewed() {
     let mut cluster = Cluster::new();
-    let exists = Err(Rejection::Token(TokenFault::Exists("ann".into())));
-    let gone = Err(Rejection::Token(TokenFault::Gone));
+    let exists = Err(Rejection::Token(ApiTokenError::Exists("ann".into())));
+    let gone = Err(Rejection::Token(ApiTokenError::Gone));
     assert_eq!(cluster.put_token("ann", 1, None), Ok(()));
     assert_eq!(cluster.put_token("ann", 1, None), Ok(()), "a repetition");
     assert_eq!(cluster.put_token("ann", 2, None), exists);

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use holdline_model::{
     AckSeen, Attempt, CallChange, CalleeAnswer, Cancel, CancelCause, Cause, CdrId, Command,
     CseqShift, Dialog, Disposition, Early, End, Fail, HangupBy, Millis, Name, Phase,
-    Rejection, Reply, Sweep, TokenKey, limits,
+    Rejection, Reply, Sweep, IdentifierKey, limits,
 };
 
-use super::{CALL, Cluster, admit, hop};
+use super::{CALL, Cluster, admit, flow};
 
 pub(super) fn dialog(tag: &str) -> Dialog {
     Dialog {
@@ -19,7 +19,7 @@ pub(super) fn dialog(tag: &str) -> Dialog {
         remote_cseq: 1,
         remote_target: format!("sip:{tag}@127.0.0.31"),
         route_set: Vec::new(),
-        hop: hop("127.0.0.31:5060"),
+        flow: flow("127.0.0.31:5060"),
     }
 }
 
@@ -238,13 +238,13 @@ fn tombstones_are_kept_for_32_seconds() {
 #[test]
 fn a_call_keeps_the_signing_key_of_its_admission() {
     let mut cluster = Cluster::new();
-    let key = TokenKey::new([2; 16]);
+    let key = IdentifierKey::new([2; 16]);
     let CallChange::Admit(mut admit) = admit() else { panic!("not an admission") };
-    admit.seal = key.seal(CALL);
+    admit.signing_key = key.for_call(CALL);
     assert_eq!(cluster.call(1, 1, 2_000, CallChange::Admit(admit)), Reply::Done);
     let record = &cluster.state.calls[&CALL];
-    assert_eq!(record.admission.seal, key.seal(CALL), "the cluster's key must not replace it");
-    let call_id = record.tokens().callee_call_id();
+    assert_eq!(record.admission.signing_key, key.for_call(CALL), "the cluster's key must not replace it");
+    let call_id = record.identifiers().callee_call_id();
     cluster.call(1, 2, 2_100, answer());
     cluster.call(1, 3, 2_200, end(HangupBy::Caller));
     assert_eq!(cluster.state.cdrs[0].callee_call_id, call_id);

@@ -43,7 +43,7 @@ fn cursor(cluster: &mut Cluster, sink: &str, cursor: Option<CdrId>) -> Reply {
 }
 
 fn purge(cluster: &mut Cluster, before: CdrId, forced: bool) -> Reply {
-    let (floor, version) = (cluster.state.keeping.floor, cluster.state.keeping.version);
+    let (floor, version) = (cluster.state.retention.floor, cluster.state.retention.version);
     let (records, at) = (1, Millis(9_000));
     let purge = PurgeCdrs { before, records, floor, version, forced, at };
     cluster.run(&Command::Cdr(CdrCommand::Purge(purge)))
@@ -56,11 +56,11 @@ fn took_effect(reply: &Reply) -> bool {
 #[test]
 fn records_are_kept_for_90_days_unless_it_is_said_otherwise() {
     let mut cluster = Cluster::new();
-    assert_eq!(cluster.state.keeping.keep_ms, 90 * 86_400_000);
+    assert_eq!(cluster.state.retention.keep_ms, 90 * 86_400_000);
     assert!(took_effect(&retain(&mut cluster, 86_400_000)));
-    assert_eq!((cluster.state.keeping.version, cluster.state.keeping.keep_ms), (1, 86_400_000));
+    assert_eq!((cluster.state.retention.version, cluster.state.retention.keep_ms), (1, 86_400_000));
     assert!(took_effect(&retain(&mut cluster, 86_400_000)), "the same, said again");
-    assert_eq!(cluster.state.keeping.version, 1);
+    assert_eq!(cluster.state.retention.version, 1);
     let short = retain(&mut cluster, limits::MIN_CDR_KEEP_MS - 1);
     assert!(matches!(short, Reply::Rejected(Rejection::OutOfBounds { .. })));
     assert!(took_effect(&retain(&mut cluster, 0)), "for ever");
@@ -72,8 +72,8 @@ fn a_purge_removes_earlier_cdrs_and_is_idempotent() {
     let all = ids(&cluster);
     assert!(took_effect(&purge(&mut cluster, all[2], false)));
     assert_eq!(ids(&cluster), all[2..]);
-    let keeping = cluster.state.keeping.clone();
-    assert_eq!((keeping.floor, keeping.purged), (all[2], 1));
+    let retention = cluster.state.retention.clone();
+    assert_eq!((retention.floor, retention.purged), (all[2], 1));
     let again = PurgeCdrs {
         before: all[2],
         records: 1,
@@ -83,10 +83,10 @@ fn a_purge_removes_earlier_cdrs_and_is_idempotent() {
         at: Millis(9_000),
     };
     assert!(took_effect(&cluster.run(&Command::Cdr(CdrCommand::Purge(again)))));
-    assert_eq!(cluster.state.keeping, keeping, "a retry changes nothing");
+    assert_eq!(cluster.state.retention, retention, "a retry changes nothing");
     let other = PurgeCdrs { before: all[3], ..again };
-    let refused = cluster.run(&Command::Cdr(CdrCommand::Purge(other)));
-    assert_eq!(refused, Reply::Rejected(Rejection::CdrsPurged { floor: all[2] }));
+    let rejected = cluster.run(&Command::Cdr(CdrCommand::Purge(other)));
+    assert_eq!(rejected, Reply::Rejected(Rejection::CdrsPurged { floor: all[2] }));
 }
 
 #[test]
@@ -102,8 +102,8 @@ fn a_purge_based_on_an_outdated_retention_is_rejected() {
         at: Millis(9_000),
     };
     retain(&mut cluster, 0);
-    let refused = cluster.run(&Command::Cdr(CdrCommand::Purge(old)));
-    assert_eq!(refused, Reply::Rejected(Rejection::CdrRetention { expected: 0, current: 1 }));
+    let rejected = cluster.run(&Command::Cdr(CdrCommand::Purge(old)));
+    assert_eq!(rejected, Reply::Rejected(Rejection::CdrRetention { expected: 0, current: 1 }));
     assert_eq!(ids(&cluster), all);
     let far = purge(&mut cluster, CdrId { index: 1_000_000, position: 0 }, true);
     assert!(matches!(far, Reply::Rejected(Rejection::OutOfBounds { .. })));
@@ -135,12 +135,12 @@ fn a_cursor_only_moves_forward_until_its_sink_is_removed() {
     let all = ids(&cluster);
     cursor(&mut cluster, "billing", Some(all[1]));
     let back = cursor(&mut cluster, "billing", Some(all[0]));
-    let (committed, named) = (all[1], all[0]);
-    let expected = Rejection::CursorGoesBack { sink: "billing".into(), committed, named };
+    let (committed, proposed) = (all[1], all[0]);
+    let expected = Rejection::CursorGoesBack { sink: "billing".into(), committed, proposed };
     assert_eq!(back, Reply::Rejected(expected));
     assert!(took_effect(&cursor(&mut cluster, "billing", Some(all[1]))), "a retry");
     assert!(took_effect(&cursor(&mut cluster, "billing", None)));
-    assert_eq!(cluster.state.keeping.sinks, []);
+    assert_eq!(cluster.state.retention.sinks, []);
     let beyond = cursor(&mut cluster, "billing", Some(CdrId { index: 1_000, position: 0 }));
     assert!(matches!(beyond, Reply::Rejected(Rejection::OutOfBounds { .. })), "{beyond:?}");
     for n in 0..limits::MAX_CDR_SINKS {

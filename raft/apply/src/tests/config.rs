@@ -38,7 +38,7 @@ fn text_limits_and_retention_change_atomically() {
         cluster.run(&command);
         let state = &mut cluster.state;
         let status = holdline_limit::LimitState::limits(state, |it| it.settings().config.status);
-        (state.configs.len(), status.unwrap(), state.cdr_keeping().unwrap().keep_ms)
+        (state.configs.len(), status.unwrap(), state.cdr_retention().unwrap().keep_ms)
     };
     let good = SetConfig { limits: limits(429), cdr_keep_ms: 0, ..command(version(1)) };
     for bad in [
@@ -68,10 +68,10 @@ fn the_first_of_two_conflicting_changes_wins() {
     let mut cluster = Cluster::new();
     assert!(matches!(set(&mut cluster, version(1)), Reply::At(_)));
     let late = set(&mut cluster, ConfigVersion { text: "late".to_owned(), ..version(1) });
-    assert_eq!(late, Reply::Rejected(Rejection::ConfigVersion { named: 1, current: 1 }));
+    assert_eq!(late, Reply::Rejected(Rejection::ConfigVersion { proposed: 1, current: 1 }));
     assert_eq!(cluster.state.configs[&1].text, "# 1");
     let early = set(&mut cluster, version(3));
-    assert_eq!(early, Reply::Rejected(Rejection::ConfigVersion { named: 3, current: 1 }));
+    assert_eq!(early, Reply::Rejected(Rejection::ConfigVersion { proposed: 3, current: 1 }));
 }
 
 #[test]
@@ -80,11 +80,11 @@ fn only_the_newest_version_can_be_confirmed() {
     let confirm = |cluster: &mut Cluster, version| {
         cluster.run(&Command::ConfirmConfig(ConfirmConfig { version, at: Millis(20) }))
     };
-    let none = Reply::Rejected(Rejection::ConfigVersion { named: 1, current: 0 });
+    let none = Reply::Rejected(Rejection::ConfigVersion { proposed: 1, current: 0 });
     assert_eq!(confirm(&mut cluster, 1), none);
     set(&mut cluster, version(1));
     set(&mut cluster, version(2));
-    let old = Reply::Rejected(Rejection::ConfigVersion { named: 1, current: 2 });
+    let old = Reply::Rejected(Rejection::ConfigVersion { proposed: 1, current: 2 });
     assert_eq!(confirm(&mut cluster, 1), old);
     assert!(matches!(confirm(&mut cluster, 2), Reply::At(_)));
     assert_eq!(cluster.state.configs[&2].confirm_by, None);

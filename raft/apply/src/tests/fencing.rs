@@ -26,7 +26,7 @@ fn a_deposed_owner_changes_nothing() {
     let stale = cluster.call(1, 3, 5_000, end(HangupBy::Caller));
     let expected = Rejection::StaleEpoch {
         slot: CALL.slot,
-        named: Epoch(1),
+        proposed: Epoch(1),
         current: Epoch(2),
         owner: NodeId(2),
     };
@@ -66,7 +66,7 @@ fn a_duplicate_step_gets_the_original_reply_and_changes_nothing() {
 fn an_out_of_order_step_is_rejected() {
     let mut cluster = Cluster::new();
     cluster.call(1, 1, 2_000, admit());
-    let gap = Rejection::StepGap { call: CALL, committed: Step(1), named: Step(3) };
+    let gap = Rejection::StepGap { call: CALL, committed: Step(1), proposed: Step(3) };
     assert_eq!(cluster.call(1, 3, 3_000, answer()), Reply::Rejected(gap));
 }
 

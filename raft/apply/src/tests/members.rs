@@ -1,7 +1,7 @@
 //! Node IDs, preferred owners and the removal of nodes.
 
 use holdline_model::{
-    AdmitNode, Command, HoldNode, MemberStanding, Millis, Name, NodeId, NodeRole, Rejection,
+    AdmitNode, Command, SetManualPromotion, MemberState, Millis, Name, NodeId, NodeRole, Rejection,
     Removal, RemoveNode, Reply, SetDraining, SetPreferredOwners, PreferredOwnerChange, SlotId, SlotMove, TransferReason,
     TransferSlots,
 };
@@ -16,7 +16,7 @@ fn admit(node: Option<u64>, port: u16) -> Command {
         rpc: ([127, 0, 0, 9], port).into(),
         pop: Name::from("pop-b"),
         role: NodeRole::Full,
-        held: false,
+        manual_promotion: false,
         at: Millis(2_000),
     }))
 }
@@ -60,10 +60,10 @@ fn an_expected_node_gets_its_reserved_id_and_a_used_address_is_rejected() {
     let expect = Command::AdmitNode(Box::new(AdmitNode { expected: true, ..*node }));
     assert_eq!(cluster.run(&expect), Reply::Node(NodeId(4)));
     let roster = |cluster: &Cluster| cluster.state.cluster.clone().unwrap().roster;
-    assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().standing, MemberStanding::Expected);
+    assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().state, MemberState::Expected);
     assert_eq!(cluster.run(&admit(None, 2)), Reply::Node(NodeId(5)), "another node");
     assert_eq!(cluster.run(&admit(None, 1)), Reply::Node(NodeId(4)));
-    assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().standing, MemberStanding::Admitted);
+    assert_eq!(roster(&cluster).entry(NodeId(4)).unwrap().state, MemberState::Admitted);
     // All nodes of the test cluster have this RPC address.
     let rpc = "127.0.0.1:7060".parse().unwrap();
     let mut taken = admit(None, 3);
@@ -131,13 +131,13 @@ fn a_preferred_owner_changes_only_from_the_expected_one() {
 fn manual_promotion_can_be_set_and_cleared() {
     let mut cluster = Cluster::new();
     let hold =
-        |node, held| Command::HoldNode(HoldNode { node: NodeId(node), held, at: Millis(2_000) });
-    let is_held =
-        |cluster: &Cluster| cluster.state.cluster.clone().unwrap().roster.is_held(NodeId(2));
+        |node, manual_promotion| Command::SetManualPromotion(SetManualPromotion { node: NodeId(node), manual_promotion, at: Millis(2_000) });
+    let needs_manual_promotion =
+        |cluster: &Cluster| cluster.state.cluster.clone().unwrap().roster.needs_manual_promotion(NodeId(2));
     assert!(matches!(cluster.run(&hold(2, true)), Reply::At(_)));
-    assert!(is_held(&cluster));
+    assert!(needs_manual_promotion(&cluster));
     assert!(matches!(cluster.run(&hold(2, false)), Reply::At(_)));
-    assert!(!is_held(&cluster));
+    assert!(!needs_manual_promotion(&cluster));
     let unknown = Reply::Rejected(Rejection::UnknownNode { node: NodeId(9) });
     assert_eq!(cluster.run(&hold(9, true)), unknown);
     empty(&mut cluster, 2, 1);

@@ -15,7 +15,7 @@ mod trunks;
 
 use bytes::Bytes;
 use holdline_model::{
-    Admit, CallChange, CallCommand, CallId, ClusterId, Command, Epoch, FormCluster, Hop,
+    Admit, CallChange, CallCommand, CallId, ClusterId, Command, Epoch, FormCluster, Flow,
     Incarnation, Millis, Name, NodeId, NodeUp, Reply, SlotId, Step, Target,
 };
 
@@ -38,7 +38,7 @@ impl Cluster {
         for node in &members {
             cluster.run(&node_up(*node, 1));
         }
-        let form = FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: ClusterId(7), slots: 6, members, at: Millis(1_000) };
+        let form = FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: ClusterId(7), slots: 6, members, at: Millis(1_000) };
         assert_eq!(cluster.run(&Command::FormCluster(form)), Reply::Done);
         cluster.actions.clear();
         cluster
@@ -82,9 +82,9 @@ fn node_up(node: NodeId, incarnation: u64) -> Command {
     }))
 }
 
-pub(super) fn hop(peer: &str) -> Hop {
+pub(super) fn flow(peer: &str) -> Flow {
     let address = |text: &str| text.parse().expect("an address");
-    Hop::udp(address("127.0.0.11:5060"), address(peer))
+    Flow::udp(address("127.0.0.11:5060"), address(peer))
 }
 
 fn admit() -> CallChange {
@@ -99,10 +99,10 @@ fn admit() -> CallChange {
         invite: Bytes::from_static(b"INVITE ..."),
         targets: vec![target("out-1"), target("out-2")],
         answer_by: Millis(60_000),
-        ..Admit::blank(hop("127.0.0.31:5060"))
+        ..Admit::blank(flow("127.0.0.31:5060"))
     }))
 }
 
 fn target(trunk: &str) -> Target {
-    Target::new(trunk.into(), hop("127.0.0.21:5080"), "sip:+1415@127.0.0.21:5080".to_owned())
+    Target::new(trunk.into(), flow("127.0.0.21:5080"), "sip:+1415@127.0.0.21:5080".to_owned())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, Asked, BranchOver, CallChange, Cancel, CancelCause, Command, Counted, Disposition,
+    AckSeen, LocalRequest, BranchFailed, CallChange, Cancel, CancelCause, Command, CseqAdvanced, Disposition,
     Early, Epoch, HangupBy, Millis, NodeId, Phase, Side, SlotId, SlotMove, TransferReason,
     TransferSlots,
 };
@@ -18,13 +18,13 @@ fn change() -> impl Strategy<Value = CallChange> {
     prop_oneof![
         Just(admit()),
         (0u16..3).prop_map(attempt),
-        (0u16..3).prop_map(|attempt| CallChange::BranchOver(Box::new(BranchOver {
+        (0u16..3).prop_map(|attempt| CallChange::BranchFailed(Box::new(BranchFailed {
             attempt,
             best: None
         }))),
-        Just(CallChange::Settled),
+        Just(CallChange::BranchesCanceled),
         (1u32..99, 0u32..9)
-            .prop_map(|(cseq, seen)| { CallChange::Asked(Asked { to: Side::Callee, cseq, seen }) }),
+            .prop_map(|(cseq, seen)| { CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq, seen }) }),
         Just(CallChange::Early(Early {
             attempt: 0,
             status: 180,
@@ -36,7 +36,7 @@ fn change() -> impl Strategy<Value = CallChange> {
         Just(CallChange::AckSeen(AckSeen { ack: Bytes::new() })),
         (0u32..3_000, any::<bool>()).prop_map(|(cseq, caller)| {
             let from = if caller { Side::Caller } else { Side::Callee };
-            CallChange::Counted(Counted { from, cseq })
+            CallChange::CseqAdvanced(CseqAdvanced { from, cseq })
         }),
         (0u32..9, 1u16..7).prop_map(|(cseq, class)| super::session::reinvited(cseq, class * 100)),
         Just(CallChange::ReinviteAcked(AckSeen { ack: Bytes::from_static(b"ACK") })),

@@ -1,7 +1,7 @@
 //! Users and bindings.
 
 use holdline_model::{
-    Aor, Binding, BindingChange, Format, Ha1, Hop, LocationRecord, PutUser, Register,
+    Aor, Binding, BindingChange, Format, Ha1, Flow, LocationRecord, PutUser, Register,
     RegisterBounds, RegistrarTotals, Rejection, RemoveBindings, RemoveUser, SetFormat,
     SweepBindings, UserRecord, limits,
 };
@@ -32,7 +32,7 @@ fn binding(contact: &str, call_id: &str, cseq: u32, until: u64) -> Binding {
         reg_id: None,
         call_id: call_id.to_owned(),
         cseq,
-        hop: Hop::udp(
+        flow: Flow::udp(
             "127.0.0.11:5060".parse().expect("an address"),
             "127.0.0.31:5060".parse().expect("an address"),
         ),
@@ -146,7 +146,7 @@ fn a_lower_cseq_with_the_same_call_id_changes_nothing() {
     let mut cluster = with_users();
     run(&mut cluster, register(1, 5, vec![put("sip:a", 5, 9_000)]));
     let before = cluster.state.clone();
-    let old = Reply::Rejected(Rejection::OldCSeq { committed: 5, named: 4 });
+    let old = Reply::Rejected(Rejection::OldCSeq { committed: 5, proposed: 4 });
     for change in [
         put("sip:a", 4, 9_900),
         BindingChange::Remove { key: "sip:a".to_owned() },
@@ -170,15 +170,15 @@ fn a_register_with_a_stale_epoch_or_unknown_slot_or_user_is_rejected() {
     let stale = Register { epoch: Epoch(0), ..register(1, 1, vec![put("sip:a", 1, 9_000)]) };
     assert!(matches!(
         run(&mut cluster, stale),
-        Reply::Rejected(Rejection::StaleEpoch { named: Epoch(0), current: Epoch(1), .. })
+        Reply::Rejected(Rejection::StaleEpoch { proposed: Epoch(0), current: Epoch(1), .. })
     ));
     let nowhere = Register { slot: SlotId(99), ..register(1, 1, vec![]) };
     assert_eq!(
         run(&mut cluster, nowhere),
         Reply::Rejected(Rejection::UnknownSlot { slot: SlotId(99) })
     );
-    let nobody = Register { aor: aor("carol"), ..register(1, 1, vec![put("sip:c", 1, 9_000)]) };
-    assert_eq!(run(&mut cluster, nobody), Reply::Rejected(Rejection::UnknownUser));
+    let unknown = Register { aor: aor("carol"), ..register(1, 1, vec![put("sip:c", 1, 9_000)]) };
+    assert_eq!(run(&mut cluster, unknown), Reply::Rejected(Rejection::UnknownUser));
     assert_eq!(cluster.state, before);
 }
 

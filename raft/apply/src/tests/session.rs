@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use holdline_model::{
-    AckSeen, CallChange, Counted, Early, HangupBy, Hop, Millis, NewTarget, Phase, Pracked,
+    AckSeen, CallChange, CseqAdvanced, Early, HangupBy, Flow, Millis, NewTarget, Phase, Pracked,
     Reinvited, Reinviting, Rejection, Reply, Side, Updated,
 };
 
@@ -10,15 +10,15 @@ use super::calls::{answer, end};
 use super::{CALL, Cluster, admit};
 
 fn target(port: u16) -> NewTarget {
-    let hop = Hop::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, 31], port).into());
-    NewTarget { uri: format!("sip:alice@127.0.0.31:{port}"), hop }
+    let flow = Flow::udp(([127, 0, 0, 11], 5060).into(), ([127, 0, 0, 31], port).into());
+    NewTarget { uri: format!("sip:alice@127.0.0.31:{port}"), flow }
 }
 
 pub(super) fn reinvited(cseq: u32, status: u16) -> CallChange {
     CallChange::Reinvited(Box::new(Reinvited {
         from: Side::Caller,
         cseq,
-        hop: target(5060).hop,
+        flow: target(5060).flow,
         request: Bytes::from_static(b"INVITE ..."),
         status,
         response: Bytes::from_static(b"SIP/2.0 200 OK"),
@@ -68,7 +68,7 @@ fn the_previous_reinvite_is_kept_in_case_its_ack_was_lost() {
     let pending = Reinviting {
         from: Side::Callee,
         cseq: 101,
-        hop: target(5080).hop,
+        flow: target(5080).flow,
         request: Bytes::from_static(b"INVITE ..."),
     };
     cluster.call(1, 4, 4_100, CallChange::Reinviting(Box::new(pending)));
@@ -117,7 +117,7 @@ fn reliable_provisional_responses_are_numbered_and_record_their_prack() {
 #[test]
 fn ending_a_call_sets_the_cseq_numbers_of_our_byes() {
     let mut cluster = answered();
-    cluster.call(1, 3, 4_000, CallChange::Counted(Counted { from: Side::Callee, cseq: 5 }));
+    cluster.call(1, 3, 4_000, CallChange::CseqAdvanced(CseqAdvanced { from: Side::Callee, cseq: 5 }));
     cluster.call(1, 4, 5_000, end(HangupBy::Admin));
     let dialogs = cluster.state.calls[&CALL].answer.clone().expect("answered");
     assert_eq!((dialogs.caller.local_cseq, dialogs.callee.local_cseq), (6, 7));

@@ -33,7 +33,7 @@ fn a_cluster_is_formed_only_once() {
     let mut cluster = Cluster::new();
     let before = cluster.state.clone();
     let mut form = FormCluster {
-        token_key: holdline_model::TokenKey::new([7; 16]),
+        identifier_key: holdline_model::IdentifierKey::new([7; 16]),
         cluster: ClusterId(7),
         slots: 9,
         members: vec![NodeId(3)],

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{AdmitNode, Certified, ClusterId, Millis, NodeId, Rejection};
+use holdline_model::{AdmitNode, CertifiedNode, ClusterId, Millis, NodeId, Rejection};
 use holdline_rpc::certified;
 use tonic::{Request, Response, Status};
 
@@ -119,7 +119,7 @@ impl JoinService {
             rpc: request.rpc,
             pop: request.pop.clone(),
             role: request.role,
-            held: false,
+            manual_promotion: false,
             at: self.wall.now(),
         };
         let node = admit(&self.handle, admit_node).await.map_err(|error| to_response(&error))?;
@@ -213,7 +213,7 @@ impl join_rpc_server::JoinRpc for JoinService {
         let identity = certified(&request);
         let RollbackCheck { cluster, from, synced } = request.into_inner();
         let shared = &self.handle.shared;
-        if cluster != self.cluster || Certified::other_than(identity, from).is_some() {
+        if cluster != self.cluster || CertifiedNode::other_than(identity, from).is_some() {
             return Err(Status::permission_denied("the request names another cluster, or does not match its certificate"));
         }
         if shared.peers.is_cut(from) {
@@ -229,7 +229,7 @@ impl join_rpc_server::JoinRpc for JoinService {
         let request = request.into_inner();
         // A node may request only the ID that its certificate names.
         let other = identity.filter(|identity| request.node.unwrap_or_default() != identity.0);
-        if let Some(Certified(node)) = other {
+        if let Some(CertifiedNode(node)) = other {
             return Ok(Response::new(reject(JoinRejection::OtherCertificate { node }, &request)));
         }
         Ok(Response::new(self.handle_join(request).await))

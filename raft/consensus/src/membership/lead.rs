@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdline_model::{
-    AdmitNode, Command, HoldNode, Name, NodeId, NodeRole, RemoveNode, Reply, SetDraining, limits,
+    AdmitNode, Command, SetManualPromotion, Name, NodeId, NodeRole, RemoveNode, Reply, SetDraining, limits,
 };
 use openraft::ChangeMembers;
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
@@ -122,7 +122,7 @@ impl MembershipLeader {
     ) -> Result<ChangedMembership, ChangeError> {
         self.check_capacity()?;
         let at = self.shared().wall.now();
-        let admit = AdmitNode { node: None, expected: true, rpc, pop, role, held: false, at };
+        let admit = AdmitNode { node: None, expected: true, rpc, pop, role, manual_promotion: false, at };
         let node = admit_node(&self.handle, admit).await?;
         Ok(self.unchanged(node))
     }
@@ -135,7 +135,7 @@ impl MembershipLeader {
         self.check_eligible(&status, node)?;
         let (before, after) = self.check(Some(node), None)?;
         self.write(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true).await?;
-        let is_held = self.state().cluster().is_some_and(|record| record.roster.is_held(node));
+        let is_held = self.state().cluster().is_some_and(|record| record.roster.needs_manual_promotion(node));
         if is_held {
             self.hold(node, false).await?;
         }
@@ -398,9 +398,9 @@ impl MembershipLeader {
         self.propose(&Command::SetDraining(SetDraining { node, draining, at })).await.map(drop)
     }
 
-    async fn hold(&self, node: NodeId, held: bool) -> Result<(), ChangeError> {
+    async fn hold(&self, node: NodeId, manual_promotion: bool) -> Result<(), ChangeError> {
         let at = self.shared().wall.now();
-        self.propose(&Command::HoldNode(HoldNode { node, held, at })).await.map(drop)
+        self.propose(&Command::SetManualPromotion(SetManualPromotion { node, manual_promotion, at })).await.map(drop)
     }
 
     /// If `node` is this leader, transfers leadership and fails with `NotLeader`, so that the

@@ -4,7 +4,7 @@ use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::stream::BoxStream;
-use holdline_model::Certified;
+use holdline_model::CertifiedNode;
 use holdline_rpc::{ClusterSecret, ActiveFormat, RpcAuthenticator, certified};
 use openraft::raft;
 use tokio::sync::Semaphore;
@@ -91,7 +91,7 @@ impl RaftService {
             .add_service(InterceptedService::new(join_service, check))
     }
 
-    fn open<T>(&self, identity: Option<Certified>, envelope: Envelope<T>) -> Result<T, Status> {
+    fn open<T>(&self, identity: Option<CertifiedNode>, envelope: Envelope<T>) -> Result<T, Status> {
         open(&self.peers, &self.participation, identity, envelope)
     }
 
@@ -105,7 +105,7 @@ impl RaftService {
 impl RaftService {
     async fn propose(
         &self,
-        identity: Option<Certified>,
+        identity: Option<CertifiedNode>,
         proposal: Propose,
     ) -> Result<ProposeResponse, Status> {
         let proposal = self.open(identity, proposal)?;
@@ -122,7 +122,7 @@ impl RaftService {
 
     fn lease(
         &self,
-        identity: Option<Certified>,
+        identity: Option<CertifiedNode>,
         request: LeaseRequest,
     ) -> Result<LeaseResponse, Status> {
         let from = request.from;
@@ -151,10 +151,10 @@ impl RaftService {
 pub(crate) fn open<T>(
     peers: &Peers,
     participation: &Participation,
-    identity: Option<Certified>,
+    identity: Option<CertifiedNode>,
     envelope: Envelope<T>,
 ) -> Result<T, Status> {
-    if let Some(node) = Certified::other_than(identity, envelope.from) {
+    if let Some(node) = CertifiedNode::other_than(identity, envelope.from) {
         let from = envelope.from;
         holdline_metrics::rpc_rejected_total("raft", "identity").increment(1);
         tracing::warn!(

@@ -1,6 +1,6 @@
 //! Authentication and addressing of RPCs.
 
-use holdline_model::{Certified, ClusterId, NodeId};
+use holdline_model::{CertifiedNode, ClusterId, NodeId};
 use holdline_rpc::ActiveFormat;
 use holdline_storage::NumberFile;
 use tonic::Code;
@@ -60,8 +60,8 @@ async fn the_sender_must_match_its_certificate() {
     participation.open();
     let open_as = |identity| open(&me, &participation, identity, other.envelope(NodeId(1), ()));
     assert!(open_as(None).is_ok(), "without certificates, the secret suffices");
-    assert!(open_as(Some(Certified(NodeId(2)))).is_ok());
-    let rejected = open_as(Some(Certified(NodeId(3)))).unwrap_err();
+    assert!(open_as(Some(CertifiedNode(NodeId(2)))).is_ok());
+    let rejected = open_as(Some(CertifiedNode(NodeId(3)))).unwrap_err();
     assert_eq!(rejected.code(), Code::PermissionDenied);
     let expected = "the message claims to be from node 2, but the certificate is for node 3";
     assert_eq!(rejected.message(), expected);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdline_model::{
     Admit, CallChange, CallCommand, CallId, Cause, ClusterId, Command, Disposition, Epoch, Fail,
-    FormCluster, HangupBy, Hop, Millis, NodeId, SlotId, Step,
+    FormCluster, HangupBy, Flow, Millis, NodeId, SlotId, Step,
 };
 
 pub(super) const CLUSTER: ClusterId = ClusterId(77);
@@ -13,7 +13,7 @@ pub(super) const SLOTS: u16 = 8;
 
 pub(super) fn form(members: impl IntoIterator<Item = NodeId>) -> Command {
     let members = members.into_iter().collect();
-    Command::FormCluster(FormCluster { token_key: holdline_model::TokenKey::new([7; 16]), cluster: CLUSTER, slots: SLOTS, members, at: Millis(1) })
+    Command::FormCluster(FormCluster { identifier_key: holdline_model::IdentifierKey::new([7; 16]), cluster: CLUSTER, slots: SLOTS, members, at: Millis(1) })
 }
 
 /// Returns the ID of call `number`. Calls are assigned to slots round-robin.
@@ -26,7 +26,7 @@ pub(super) fn admit(number: u64) -> Command {
     let admit = Admit {
         call_id: format!("c{number}"),
         invite: Bytes::from_static(&[b'i'; 600]),
-        ..Admit::blank(Hop::udp(address, address))
+        ..Admit::blank(Flow::udp(address, address))
     };
     change(number, 1, CallChange::Admit(Box::new(admit)))
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdline_model::limit::{
-    ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitFault, Match, Operation,
+    ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitConfigError, Match, Operation,
     Rate, Tokens,
 };
 use holdline_model::{Name, limits};
@@ -11,7 +11,7 @@ use holdline_model::{Name, limits};
 use super::{Class, Penalty};
 
 /// Validates sizes, names, statuses and match lists.
-pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitFault> {
+pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitConfigError> {
     for (what, count, max) in [
         ("classes", config.class.len(), limits::MAX_LIMIT_CLASSES),
         ("per-key limits", config.per_key.len(), limits::MAX_PER_KEY_LIMITS),
@@ -22,7 +22,7 @@ pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitFault> {
     }
     if !(MIN_LEASE_MS..=MAX_LEASE_MS).contains(&config.lease_ms) {
         let (lease_ms, min, max) = (config.lease_ms, MIN_LEASE_MS, MAX_LEASE_MS);
-        return Err(LimitFault::LeaseTime { lease_ms, min, max });
+        return Err(LimitConfigError::LeaseTime { lease_ms, min, max });
     }
     names(config)?;
     status(&"default".into(), Some(config.status))?;
@@ -45,14 +45,14 @@ pub(super) fn whole(config: &LimitConfig) -> Result<(), LimitFault> {
     Ok(())
 }
 
-fn at_most(what: Name, count: usize, max: usize) -> Result<(), LimitFault> {
+fn at_most(what: Name, count: usize, max: usize) -> Result<(), LimitConfigError> {
     if count <= max {
         return Ok(());
     }
-    Err(LimitFault::TooMany { what, count: count as u64, max: max as u64 })
+    Err(LimitConfigError::TooMany { what, count: count as u64, max: max as u64 })
 }
 
-fn names(config: &LimitConfig) -> Result<(), LimitFault> {
+fn names(config: &LimitConfig) -> Result<(), LimitConfigError> {
     let classes = config.class.iter().map(|class| ("class", &class.name));
     let per_key = config.per_key.iter().map(|per_key| ("per-key limit", &per_key.name));
     let concurrent = config.concurrent.iter().map(|concurrent| ("concurrent call limit", &concurrent.name));
@@ -61,16 +61,16 @@ fn names(config: &LimitConfig) -> Result<(), LimitFault> {
         if name.is_empty() || name.len() > limits::MAX_LIMIT_TEXT {
             let len = u32::try_from(name.len()).unwrap_or(u32::MAX);
             let max = u32::try_from(limits::MAX_LIMIT_TEXT).unwrap_or(u32::MAX);
-            return Err(LimitFault::Name { what: what.into(), len, max });
+            return Err(LimitConfigError::Name { what: what.into(), len, max });
         }
         if !seen.insert(name) {
-            return Err(LimitFault::DuplicateName { name: name.clone() });
+            return Err(LimitConfigError::DuplicateName { name: name.clone() });
         }
     }
     Ok(())
 }
 
-fn list(name: &Name, matches: &Match) -> Result<(), LimitFault> {
+fn list(name: &Name, matches: &Match) -> Result<(), LimitConfigError> {
     let count = matches.operation.len()
         + matches.pop.len()
         + matches.tenant.len()
@@ -82,23 +82,23 @@ fn list(name: &Name, matches: &Match) -> Result<(), LimitFault> {
     at_most(format!("entries in the match of \"{name}\"").into(), count, limits::MAX_LIMIT_MATCHES)
 }
 
-fn no_trunk_out(name: &Name, matches: &Match, by: Option<Dimension>) -> Result<(), LimitFault> {
+fn no_trunk_out(name: &Name, matches: &Match, by: Option<Dimension>) -> Result<(), LimitConfigError> {
     if matches.trunk_out.is_empty() && by != Some(Dimension::TrunkOut) {
         return Ok(());
     }
-    Err(LimitFault::TrunkOut { class: name.clone() })
+    Err(LimitConfigError::TrunkOut { class: name.clone() })
 }
 
-fn status(name: &Name, status: Option<u16>) -> Result<(), LimitFault> {
+fn status(name: &Name, status: Option<u16>) -> Result<(), LimitConfigError> {
     match status {
         None | Some(429 | 503) => Ok(()),
-        Some(status) => Err(LimitFault::Status { class: name.clone(), status }),
+        Some(status) => Err(LimitConfigError::Status { class: name.clone(), status }),
     }
 }
 
 /// Checks that `mark` is a single-line header field whose name starts with `X-`, so that it cannot
 /// inject or override SIP headers.
-fn mark(name: &Name, mark: Option<&Name>) -> Result<(), LimitFault> {
+fn mark(name: &Name, mark: Option<&Name>) -> Result<(), LimitConfigError> {
     let Some(mark) = mark else { return Ok(()) };
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"-.!%*_+`'~".contains(&byte);
     let is_field = mark.split_once(": ").is_some_and(|(field, value)| {
@@ -110,12 +110,12 @@ fn mark(name: &Name, mark: Option<&Name>) -> Result<(), LimitFault> {
     if is_field && mark.len() <= 2 * limits::MAX_LIMIT_TEXT {
         return Ok(());
     }
-    Err(LimitFault::Mark { class: name.clone(), mark: mark.clone() })
+    Err(LimitConfigError::Mark { class: name.clone(), mark: mark.clone() })
 }
 
 /// Sorts the classes so that parents precede their children. Otherwise the configured order is
 /// kept.
-pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitFault> {
+pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitConfigError> {
     let by_name: BTreeMap<&Name, &ClassConfig> =
         classes.iter().map(|class| (&class.name, class)).collect();
     let mut ordered = Vec::with_capacity(classes.len());
@@ -126,7 +126,7 @@ pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitF
         while let Some(class) = next.filter(|class| !placed.contains(&class.name)) {
             if chain.iter().any(|other| other.name == class.name) {
                 let parent = class.parent.clone().unwrap_or_default();
-                return Err(LimitFault::Cycle { class: class.name.clone(), parent });
+                return Err(LimitConfigError::Cycle { class: class.name.clone(), parent });
             }
             chain.push(class);
             next = match &class.parent {
@@ -135,7 +135,7 @@ pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitF
                     Some(parent) => Some(*parent),
                     None => {
                         let (class, parent) = (class.name.clone(), parent.clone());
-                        return Err(LimitFault::UnknownParent { class, parent });
+                        return Err(LimitConfigError::UnknownParent { class, parent });
                     }
                 },
             };
@@ -150,10 +150,10 @@ pub(super) fn order(classes: &[ClassConfig]) -> Result<Vec<&ClassConfig>, LimitF
 
 /// Converts a rate, which may be a percentage of the parent's, to billionths of a token per
 /// millisecond.
-pub(super) fn resolve(name: &Name, rate: Rate, parent: Option<u64>) -> Result<u64, LimitFault> {
+pub(super) fn resolve(name: &Name, rate: Rate, parent: Option<u64>) -> Result<u64, LimitConfigError> {
     match (rate, parent) {
         (Rate::Share(_), None) => {
-            Err(LimitFault::ShareOfNothing { class: name.clone(), share: rate })
+            Err(LimitConfigError::ShareOfNothing { class: name.clone(), share: rate })
         }
         (Rate::Absolute(_) | Rate::Share(_), _) => Ok(rate.resolve(parent.unwrap_or(0))),
     }
@@ -182,10 +182,10 @@ pub(super) fn class(
     assured: u64,
     ceiling: Option<u64>,
     max_cost: Tokens,
-) -> Result<(), LimitFault> {
+) -> Result<(), LimitConfigError> {
     let name = || class.name.clone();
     if !(1..=MAX_WEIGHT).contains(&class.weight) {
-        return Err(LimitFault::Weight { class: name(), weight: class.weight, max: MAX_WEIGHT });
+        return Err(LimitConfigError::Weight { class: name(), weight: class.weight, max: MAX_WEIGHT });
     }
     if assured > 0 || class.parent.is_none() {
         bounds(&class.name, assured)?;
@@ -195,13 +195,13 @@ pub(super) fn class(
         bounds(&class.name, ceiling)?;
         if ceiling < assured {
             let (ceiling, assured) = (Rate::Absolute(ceiling), Rate::Absolute(assured));
-            return Err(LimitFault::CeilingBelowAssured { class: name(), ceiling, assured });
+            return Err(LimitConfigError::CeilingBelowAssured { class: name(), ceiling, assured });
         }
         let bursts = Bursts::new(class, assured);
         if ceiling > assured && bursts.borrowed(ceiling, assured) < max_cost.0 {
             let (burst, ceiling_burst) = (Tokens(bursts.own), Tokens(bursts.ceiling));
             let error =
-                LimitFault::CeilingBurst { class: name(), ceiling_burst, burst, cost: max_cost };
+                LimitConfigError::CeilingBurst { class: name(), ceiling_burst, burst, cost: max_cost };
             return Err(error);
         }
     }
@@ -212,9 +212,9 @@ pub(super) fn class(
         LimitAction::Delay if !(1..=MAX_WAIT_MS).contains(&class.max_wait_ms) => {
             "but max_wait_ms is not between 1 and 30000"
         }
-        LimitAction::Drop | LimitAction::Delay | LimitAction::Mark => return Ok(()),
+        LimitAction::Reject | LimitAction::Delay | LimitAction::Mark => return Ok(()),
     };
-    Err(LimitFault::Action { class: name(), action: "delay".into(), why: why.into() })
+    Err(LimitConfigError::Action { class: name(), action: "delay".into(), why: why.into() })
 }
 
 /// The burst sizes of a class.
@@ -241,12 +241,12 @@ impl Bursts {
 }
 
 /// Validates one per-key limit.
-pub(super) fn per_key_limit(config: &LimitConfig, per_key: &PerKeyConfig, rate: u64) -> Result<(), LimitFault> {
+pub(super) fn per_key_limit(config: &LimitConfig, per_key: &PerKeyConfig, rate: u64) -> Result<(), LimitConfigError> {
     bounds(&per_key.name, rate)?;
     enough(&per_key.name, rate, (per_key.burst, per_key.debt), max_cost(config, &per_key.matches))?;
     match per_key.action {
-        LimitAction::Drop | LimitAction::Mark => Ok(()),
-        LimitAction::Delay => Err(LimitFault::Action {
+        LimitAction::Reject | LimitAction::Mark => Ok(()),
+        LimitAction::Delay => Err(LimitConfigError::Action {
             class: per_key.name.clone(),
             action: "delay".into(),
             why: "which only classes support".into(),
@@ -254,12 +254,12 @@ pub(super) fn per_key_limit(config: &LimitConfig, per_key: &PerKeyConfig, rate: 
     }
 }
 
-fn bounds(name: &Name, rate: u64) -> Result<(), LimitFault> {
+fn bounds(name: &Name, rate: u64) -> Result<(), LimitConfigError> {
     if rate > 0 && rate <= Rate::MAX_PER_MS {
         return Ok(());
     }
     let max = Rate::Absolute(Rate::MAX_PER_MS);
-    Err(LimitFault::RateBounds { class: name.clone(), rate: Rate::Absolute(rate), max })
+    Err(LimitConfigError::RateBounds { class: name.clone(), rate: Rate::Absolute(rate), max })
 }
 
 fn enough(
@@ -267,18 +267,18 @@ fn enough(
     rate: u64,
     (burst, debt): (Tokens, Tokens),
     cost: Tokens,
-) -> Result<(), LimitFault> {
+) -> Result<(), LimitConfigError> {
     let total = burst.0.saturating_add(debt.0);
     if burst.0 > 0 && total >= cost.0 && total <= Tokens::MAX.0 {
         return Ok(());
     }
     let (class, rate) = (name.clone(), Rate::Absolute(rate));
-    Err(LimitFault::Burst { class, rate, burst: Tokens(total), cost })
+    Err(LimitConfigError::Burst { class, rate, burst: Tokens(total), cost })
 }
 
 /// Checks that children fit within their parent's rate and burst, and computes the share that each
 /// class keeps for itself.
-pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), LimitFault> {
+pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), LimitConfigError> {
     let mut children: Vec<(u64, u64)> = vec![(0, 0); classes.len()];
     for class in classes.iter() {
         if let Some(sum) = class.parent.and_then(|parent| children.get_mut(parent)) {
@@ -291,21 +291,21 @@ pub(super) fn sums(classes: &mut [Class], config: &LimitConfig) -> Result<(), Li
         let name = class.name.clone();
         if assured > class.assured {
             let (own, children) = (Rate::Absolute(class.assured), Rate::Absolute(assured));
-            return Err(LimitFault::AssuredSum { class: name, assured: own, children });
+            return Err(LimitConfigError::AssuredSum { class: name, assured: own, children });
         }
         if burst > class.burst {
             let (own, children) = (Tokens(class.burst), Tokens(burst));
-            return Err(LimitFault::BurstSum { class: name, burst: own, children });
+            return Err(LimitConfigError::BurstSum { class: name, burst: own, children });
         }
         if matches!(class.penalty, Penalty::Delay { .. }) && !class.children.is_empty() {
             let why = "but it has children: only leaf classes can delay requests".into();
-            return Err(LimitFault::Action { class: name, action: "delay".into(), why });
+            return Err(LimitConfigError::Action { class: name, action: "delay".into(), why });
         }
         class.own_rate = class.assured - assured;
         class.size = class.burst - burst;
         if class.assured > 0 && !class.children.is_empty() && class.size < cost.0 {
             let (burst, children) = (Tokens(class.burst), Tokens(burst));
-            return Err(LimitFault::NoRoomToLend { class: name, burst, children, cost });
+            return Err(LimitConfigError::NoRoomToLend { class: name, burst, children, cost });
         }
     }
     Ok(())

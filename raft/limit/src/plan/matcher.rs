@@ -1,6 +1,6 @@
 //! Matching of requests against a `match` table.
 
-use holdline_model::limit::{LimitFault, LimitRequest, Match, Operation};
+use holdline_model::limit::{LimitConfigError, LimitRequest, Match, Operation};
 use holdline_model::{Cidr, Name};
 
 /// A [`Match`] with its CIDR prefixes parsed.
@@ -17,10 +17,10 @@ pub(crate) struct Matcher {
 }
 
 impl Matcher {
-    pub(crate) fn new(name: &Name, matches: &Match) -> Result<Self, LimitFault> {
+    pub(crate) fn new(name: &Name, matches: &Match) -> Result<Self, LimitConfigError> {
         let block = |text: &String| {
             let error =
-                || LimitFault::Source { class: name.clone(), source_text: text.as_str().into() };
+                || LimitConfigError::Source { class: name.clone(), source_text: text.as_str().into() };
             text.parse::<Cidr>().map_err(|_| error())
         };
         Ok(Self {

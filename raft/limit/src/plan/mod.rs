@@ -7,7 +7,7 @@ mod matcher;
 use std::collections::BTreeMap;
 
 use holdline_model::limit::{
-    Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitFault,
+    Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, LimitConfigError,
     LimitRequest, Operation, Tokens,
 };
 use holdline_model::{Name, limits};
@@ -105,7 +105,7 @@ pub(crate) enum Penalty {
 ///
 /// # Errors
 /// The first error found, with the values that conflict.
-pub fn check(config: &LimitConfig) -> Result<LimitPlan, LimitFault> {
+pub fn check(config: &LimitConfig) -> Result<LimitPlan, LimitConfigError> {
     LimitPlan::new(config)
 }
 
@@ -114,7 +114,7 @@ impl LimitPlan {
     ///
     /// # Errors
     /// The first error found, with the values that conflict.
-    pub fn new(config: &LimitConfig) -> Result<Self, LimitFault> {
+    pub fn new(config: &LimitConfig) -> Result<Self, LimitConfigError> {
         check::whole(config)?;
         let order = check::order(&config.class)?;
         let mut classes: Vec<Class> = Vec::with_capacity(order.len());
@@ -268,7 +268,7 @@ fn make_class(
     config: &LimitConfig,
     class: &ClassConfig,
     parent: Option<&Class>,
-) -> Result<Class, LimitFault> {
+) -> Result<Class, LimitConfigError> {
     let max_cost = check::max_cost(config, &class.matches);
     let resolve = |rate| check::resolve(&class.name, rate, parent.map(|parent| parent.assured));
     let assured = resolve(class.assured)?;
@@ -301,7 +301,7 @@ fn make_class(
     })
 }
 
-fn make_per_key(config: &LimitConfig, per_key: &PerKeyConfig) -> Result<PerKeyLimit, LimitFault> {
+fn make_per_key(config: &LimitConfig, per_key: &PerKeyConfig) -> Result<PerKeyLimit, LimitConfigError> {
     let rate = check::resolve(&per_key.name, per_key.rate, None)?;
     check::per_key_limit(config, per_key, rate)?;
     let status = per_key.status.unwrap_or(config.status);
@@ -314,7 +314,7 @@ fn make_per_key(config: &LimitConfig, per_key: &PerKeyConfig) -> Result<PerKeyLi
     })
 }
 
-fn make_concurrent(config: &LimitConfig, concurrent: &ConcurrentConfig) -> Result<ConcurrentLimit, LimitFault> {
+fn make_concurrent(config: &LimitConfig, concurrent: &ConcurrentConfig) -> Result<ConcurrentLimit, LimitConfigError> {
     Ok(ConcurrentLimit {
         name: concurrent.name.clone(),
         matcher: Matcher::new(&concurrent.name, &concurrent.matches)?,
@@ -331,7 +331,7 @@ fn penalty(
     name: &Name,
 ) -> Penalty {
     match action {
-        LimitAction::Drop => Penalty::Drop { status },
+        LimitAction::Reject => Penalty::Drop { status },
         LimitAction::Delay => Penalty::Delay { max_wait_ms, status },
         LimitAction::Mark => {
             let header = mark.cloned().unwrap_or_else(|| format!("X-Limit: {name}").into());

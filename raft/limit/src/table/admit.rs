@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use holdline_model::limit::{
-    Demand, LimitRejection, LimitRequest, LimitVerdict, Operation, Passage, Shortage,
+    Demand, LimitRejection, LimitRequest, LimitVerdict, Operation, LimitPermit, LimitReason,
 };
 use holdline_model::{Admit, CallId, CallRecord, Millis, Name, NodeId};
 
@@ -31,7 +31,7 @@ struct AdmissionTokens {
     classes: Vec<(usize, TokenSources)>,
     /// For each per-key limit: its index, the bucket's key, and the bucket after the deduction.
     buckets: Vec<(usize, BucketKey, Bucket)>,
-    passage: Passage,
+    permit: LimitPermit,
 }
 
 impl<'a> AdmissionRequest<'a> {
@@ -39,7 +39,7 @@ impl<'a> AdmissionRequest<'a> {
     #[must_use]
     pub const fn new(admit: &'a Admit) -> Self {
         let Admit { tenant, trunk, demand, .. } = admit;
-        Self { tenant, trunk, source: admit.hop.peer.ip(), demand }
+        Self { tenant, trunk, source: admit.flow.peer.ip(), demand }
     }
 
     pub(super) const fn of_record(record: &'a CallRecord) -> Self {
@@ -47,7 +47,7 @@ impl<'a> AdmissionRequest<'a> {
         Self {
             tenant: &admission.tenant,
             trunk: &admission.trunk,
-            source: admission.hop.peer.ip(),
+            source: admission.flow.peer.ip(),
             demand: &admission.demand,
         }
     }
@@ -100,7 +100,7 @@ impl LimitTable {
     /// so the same INVITE is rejected again no matter which node proposes it.
     pub fn admit(&mut self, node: NodeId, at: Millis, call: CallId, admit: &Admit) -> LimitVerdict {
         if self.settings.version == 0 {
-            return LimitVerdict::Admitted(Passage::default());
+            return LimitVerdict::Admitted(LimitPermit::default());
         }
         self.advance(node, at);
         self.evict(EVICTION_CHECKS);
@@ -110,12 +110,12 @@ impl LimitTable {
         }
         let request = AdmissionRequest::new(admit).request();
         if self.plan.is_emergency(request.called) && !admit.demand.emergency_throttled {
-            return LimitVerdict::Admitted(Passage::default());
+            return LimitVerdict::Admitted(LimitPermit::default());
         }
         match self.first_available_target(call, &request, admit).and_then(|first| {
             let mut tokens = self.check_rate_limits(&request)?;
-            tokens.passage.first = first;
-            tokens.passage.late_ms = self.clock.late_ms(node, at);
+            tokens.permit.first = first;
+            tokens.permit.late_ms = self.clock.late_ms(node, at);
             Ok(tokens)
         }) {
             Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
@@ -157,7 +157,7 @@ impl LimitTable {
         self.advance(node, at);
         self.evict(EVICTION_CHECKS);
         if self.plan.is_emergency(request.called) {
-            return LimitVerdict::Admitted(Passage::default());
+            return LimitVerdict::Admitted(LimitPermit::default());
         }
         match self.check_rate_limits(request) {
             Ok(tokens) => LimitVerdict::Admitted(self.take(tokens)),
@@ -181,10 +181,10 @@ impl LimitTable {
                 self.levels.level_mut(short.class, |level| level.rejected += 1);
                 short.rejection(&plan)
             })?;
-            tokens.passage.hold_ms = tokens.passage.hold_ms.max(sources.hold_ms);
+            tokens.permit.hold_ms = tokens.permit.hold_ms.max(sources.hold_ms);
             for at in &sources.marks {
                 if let Some(Penalty::Mark { header }) = plan.classes.get(*at).map(|c| &c.penalty) {
-                    tokens.passage.marks.push(header.clone());
+                    tokens.permit.marks.push(header.clone());
                 }
             }
             tokens.classes.push((leaf, sources));
@@ -203,11 +203,11 @@ impl LimitTable {
                     bucket.take(cost);
                     tokens.buckets.push((at, key, bucket));
                 }
-                Penalty::Mark { header } => tokens.passage.marks.push(header.clone()),
+                Penalty::Mark { header } => tokens.permit.marks.push(header.clone()),
                 Penalty::Drop { status } | Penalty::Delay { status, .. } => {
                     return Err(LimitRejection {
                         class: per_key.name.clone(),
-                        shortage: Shortage::Tokens,
+                        shortage: LimitReason::Tokens,
                         status: *status,
                         retry_after_ms: wait_ms.clamp(1, MAX_RETRY_AFTER_MS),
                     });
@@ -217,7 +217,7 @@ impl LimitTable {
         Ok(tokens)
     }
 
-    fn take(&mut self, tokens: AdmissionTokens) -> Passage {
+    fn take(&mut self, tokens: AdmissionTokens) -> LimitPermit {
         for (leaf, sources) in &tokens.classes {
             self.levels.take(&self.plan, *leaf, sources);
         }
@@ -227,7 +227,7 @@ impl LimitTable {
                 self.buckets.put(per_key, key, bucket);
             }
         }
-        tokens.passage
+        tokens.permit
     }
 }
 

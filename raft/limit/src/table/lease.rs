@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdline_model::Rejection;
-use holdline_model::limit::{LeaseTokens, LimitFault, TokenGrant, Tokens};
+use holdline_model::limit::{LeaseTokens, LimitConfigError, TokenGrant, Tokens};
 
 use super::LimitTable;
 use crate::change::LimitRecord;
@@ -19,7 +19,7 @@ impl LimitTable {
     /// [`Rejection::Limits`] if the class does not exist.
     pub fn lease(&mut self, command: &LeaseTokens) -> Result<TokenGrant, Rejection> {
         let Some(at) = self.plan.class_named(&command.class) else {
-            let error = LimitFault::UnknownClass { class: command.class.clone() };
+            let error = LimitConfigError::UnknownClass { class: command.class.clone() };
             return Err(Rejection::Limits(Box::new(error)));
         };
         self.advance(command.node, command.at);

@@ -10,7 +10,7 @@ mod store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use holdline_model::limit::{LimitConfig, LimitFault, LimitRejection};
+use holdline_model::limit::{LimitConfig, LimitConfigError, LimitRejection};
 use holdline_model::{CallId, CallRecord, Millis, Name, NodeId, Rejection};
 use serde::{Deserialize, Serialize};
 
@@ -173,7 +173,7 @@ impl LimitTable {
             && class.is_none()
             && !is_per_key
         {
-            let error = LimitFault::UnknownClass { class: name.clone() };
+            let error = LimitConfigError::UnknownClass { class: name.clone() };
             return Err(Rejection::Limits(Box::new(error)));
         }
         if !is_per_key {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::limit::LimitFault;
+use holdline_model::limit::LimitConfigError;
 use holdline_model::{CallRecord, Phase};
 
 use super::LimitTable;
@@ -44,7 +44,7 @@ impl LimitTable {
     /// # Errors
     /// The stored configuration is invalid, which can happen only if another version of Holdline
     /// wrote it.
-    pub fn restore(stored: impl IntoIterator<Item = TableChange>) -> Result<Self, LimitFault> {
+    pub fn restore(stored: impl IntoIterator<Item = TableChange>) -> Result<Self, LimitConfigError> {
         let mut table = Self::default();
         let mut rejections = Vec::new();
         for change in stored {

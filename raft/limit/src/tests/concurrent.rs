@@ -1,6 +1,6 @@
 //! Concurrent call limits and remembered rejections.
 
-use holdline_model::limit::{Dimension, LimitConfig, LimitVerdict, Passage, Shortage};
+use holdline_model::limit::{Dimension, LimitConfig, LimitVerdict, LimitPermit, LimitReason};
 use holdline_model::{CallRecord, Epoch, Millis, Step, limits};
 
 use super::{World, concurrent, class, config, is_admitted};
@@ -18,7 +18,7 @@ fn a_call_counts_from_its_admission_to_its_end() {
     let LimitVerdict::Rejected(rejection) = world.admit(calls[2].0, &calls[2].1) else {
         panic!("admitted")
     };
-    assert_eq!((rejection.class.as_str(), rejection.shortage), ("up", Shortage::Calls));
+    assert_eq!((rejection.class.as_str(), rejection.shortage), ("up", LimitReason::Calls));
     world.table.untrack_call(calls[0].0);
     world.table.untrack_call(calls[0].0);
     let (call, admit) = world.invite(&["out"]);
@@ -31,9 +31,9 @@ fn a_call_counts_from_its_admission_to_its_end() {
 fn a_trunk_at_its_limit_is_skipped_in_favour_of_the_next_target() {
     let mut world = World::new(&limited(Some(Dimension::TrunkOut), 1));
     let (first, admit) = world.invite(&["a", "b"]);
-    assert_eq!(world.admit(first, &admit), LimitVerdict::Admitted(Passage::default()));
+    assert_eq!(world.admit(first, &admit), LimitVerdict::Admitted(LimitPermit::default()));
     let (second, admit) = world.invite(&["a", "b"]);
-    let passed = Passage { first: 1, ..Passage::default() };
+    let passed = LimitPermit { first: 1, ..LimitPermit::default() };
     assert_eq!(world.admit(second, &admit), LimitVerdict::Admitted(passed));
     let (third, admit) = world.invite(&["a", "b"]);
     assert!(!is_admitted(&world.admit(third, &admit)), "both trunks are at their limit");
@@ -52,7 +52,7 @@ fn a_call_counts_against_its_current_outbound_trunk() {
     assert!(is_admitted(&world.admit(other, &admit)), "trunk a has capacity again");
     let record = CallRecord::admitted(other, Step(1), Epoch(1), Millis(0), &admit);
     let rejection = world.table.attempt(&record, 1).expect("trunk b is at its limit");
-    assert_eq!(rejection.shortage, Shortage::Calls);
+    assert_eq!(rejection.shortage, LimitReason::Calls);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use holdline_model::limit::{
     Borrow, ConcurrentConfig, ClassConfig, Demand, PerKeyConfig, LimitAction, LimitConfig, LimitRejection,
     LimitRequest, LimitVerdict, Match, Operation, Rate, Tokens,
 };
-use holdline_model::{Admit, CallId, CallRecord, Epoch, Hop, Millis, NodeId, SlotId, Step, Target};
+use holdline_model::{Admit, CallId, CallRecord, Epoch, Flow, Millis, NodeId, SlotId, Step, Target};
 
 use crate::LimitTable;
 
@@ -35,7 +35,7 @@ fn class(name: &str, parent: Option<&str>, assured: u64, burst: u64) -> ClassCon
         borrow: Borrow::Parent,
         priority: 0,
         weight: 1,
-        action: LimitAction::Drop,
+        action: LimitAction::Reject,
         status: None,
         max_wait_ms: 0,
         mark: None,
@@ -101,7 +101,7 @@ impl World {
     fn rejection(&mut self, tenant: &str) -> LimitRejection {
         match self.send(tenant) {
             LimitVerdict::Rejected(rejection) => rejection,
-            LimitVerdict::Admitted(passage) => panic!("admitted: {passage:?}"),
+            LimitVerdict::Admitted(permit) => panic!("admitted: {permit:?}"),
         }
     }
 
@@ -113,9 +113,9 @@ impl World {
 
     fn admit(&mut self, call: CallId, admit: &Admit) -> LimitVerdict {
         let verdict = self.table.admit(self.node, Millis(self.now), call, admit);
-        if let LimitVerdict::Admitted(passage) = &verdict {
+        if let LimitVerdict::Admitted(permit) = &verdict {
             let mut record = CallRecord::admitted(call, Step(1), Epoch(1), Millis(self.now), admit);
-            record.pass(passage);
+            record.set_permit(permit);
             self.table.track_call(&record);
         }
         verdict
@@ -128,8 +128,8 @@ fn is_admitted(verdict: &LimitVerdict) -> bool {
 
 fn invite(number: u64, targets: &[&str]) -> Admit {
     let address = "192.0.2.1:5060".parse().expect("an address");
-    let hop = Hop::udp(address, address);
-    let target = |trunk: &&str| Target::new((*trunk).into(), hop, String::new());
+    let flow = Flow::udp(address, address);
+    let target = |trunk: &&str| Target::new((*trunk).into(), flow, String::new());
     Admit {
         tenant: "acme".into(),
         trunk: "pbx".into(),
@@ -137,7 +137,7 @@ fn invite(number: u64, targets: &[&str]) -> Admit {
         branch: format!("z9hG4bK{number}"),
         targets: targets.iter().map(target).collect(),
         demand: Demand { pop: "fra".into(), caller: "200".to_owned(), called: "100".to_owned(), emergency_throttled: false },
-        ..Admit::blank(hop)
+        ..Admit::blank(flow)
     }
 }
 
@@ -149,7 +149,7 @@ fn per_key(name: &str, by: holdline_model::limit::Dimension, rate: u64, burst: u
         rate: Rate::per_second(rate),
         burst: Tokens::whole(burst),
         debt: Tokens(0),
-        action: LimitAction::Drop,
+        action: LimitAction::Reject,
         status: None,
         mark: None,
     }

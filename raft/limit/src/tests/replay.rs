@@ -44,7 +44,7 @@ fn a_restored_replica_returns_the_same_verdicts() {
         let mut other = disk.read();
         assert_eq!(other, one.table, "round {round}");
         let mut admit = invite(round / 2, &[]);
-        admit.hop.peer.set_ip(std::net::Ipv4Addr::from(u32::try_from(round % 5).unwrap()).into());
+        admit.flow.peer.set_ip(std::net::Ipv4Addr::from(u32::try_from(round % 5).unwrap()).into());
         let (call, _) = one.invite(&[]);
         let verdict = one.table.admit(one.node, holdline_model::Millis(one.now), call, &admit);
         let same = other.admit(one.node, holdline_model::Millis(one.now), call, &admit);

@@ -1,7 +1,7 @@
 //! Validating, replacing and resetting limits.
 
 use holdline_model::limit::{
-    ClassConfig, Dimension, LimitAction, LimitConfig, LimitFault, Match, Rate, Tokens,
+    ClassConfig, Dimension, LimitAction, LimitConfig, LimitConfigError, Match, Rate, Tokens,
 };
 use holdline_model::{Millis, Name, Rejection};
 
@@ -16,7 +16,7 @@ fn error(classes: Vec<ClassConfig>) -> String {
 fn errors_name_the_conflicting_values() {
     let all = || class("all", None, 100, 40);
     for (classes, words) in [
-        (vec![all(), all()], ["\"all\"", "twice"]),
+        (vec![all(), all()], ["\"all\"", "two limits"]),
         (vec![class("a", Some("b"), 1, 1)], ["\"a\"", "\"b\""]),
         (vec![class("a", Some("b"), 1, 1), class("b", Some("a"), 1, 1)], ["\"a\"", "\"b\""]),
         (
@@ -24,14 +24,14 @@ fn errors_name_the_conflicting_values() {
             ["120/s", "100/s"],
         ),
         (vec![all(), class("a", Some("all"), 10, 50)], ["50", "40"]),
-        (vec![all(), class("a", Some("all"), 10, 40)], ["a burst of 40", "have 40"]),
+        (vec![all(), class("a", Some("all"), 10, 40)], ["its burst of 40", "children's 40"]),
         (
             vec![ClassConfig { ceiling: Some(Rate::per_second(9)), ..class("all", None, 10, 1) }],
             ["9/s", "10/s"],
         ),
-        (vec![class("all", None, 10, 0)], ["10/s", "burst of 0"]),
+        (vec![class("all", None, 10, 0)], ["10/s", "burst is 0"]),
         (vec![class("all", None, 0, 10)], ["0/s", "1000000/s"]),
-        (vec![ClassConfig { assured: Rate::Share(2_500), ..all() }], ["25%", "no parent"]),
+        (vec![ClassConfig { assured: Rate::Share(2_500), ..all() }], ["25%", "requires a parent"]),
         (vec![ClassConfig { weight: 0, ..all() }], ["weight 0", "1000000"]),
         (vec![ClassConfig { status: Some(404), ..all() }], ["404", "503"]),
         (vec![ClassConfig { action: LimitAction::Delay, ..all() }], ["delay", "max_wait_ms"]),
@@ -60,7 +60,7 @@ fn errors_name_the_conflicting_values() {
                 ceiling_burst: Some(Tokens::whole(40)),
                 ..all()
             }],
-            ["ceiling_burst of 40", "40 are"],
+            ["ceiling_burst of 40", "its burst of 40"],
         ),
         (vec![class("", None, 1, 1)], ["0 bytes", "64"]),
     ] {
@@ -119,6 +119,6 @@ fn a_reset_refills_a_class_and_its_descendants() {
     world.table.reset(Some(&"source".into())).unwrap();
     assert_eq!(world.table.view().per_key[0].count, 0);
     let unknown: Name = "c".into();
-    let error = LimitFault::UnknownClass { class: unknown.clone() };
+    let error = LimitConfigError::UnknownClass { class: unknown.clone() };
     assert_eq!(world.table.reset(Some(&unknown)), Err(Rejection::Limits(Box::new(error))));
 }

@@ -2,8 +2,8 @@
 
 use holdline_model::{Millis, NodeId};
 use holdline_model::limit::{
-    Borrow, ClassConfig, Dimension, LimitAction, LimitConfig, LimitVerdict, Passage, Rate,
-    Shortage, Tokens,
+    Borrow, ClassConfig, Dimension, LimitAction, LimitConfig, LimitVerdict, LimitPermit, Rate,
+    LimitReason, Tokens,
 };
 
 use super::{START, World, class, config, per_key, invite, is_admitted, tenant};
@@ -13,7 +13,7 @@ fn a_single_bucket_holds_its_burst_and_refills_at_its_rate() {
     let mut world = World::new(&config(vec![class("all", None, 10, 5)]));
     assert_eq!(world.admitted("acme", 9), 5);
     let rejection = world.rejection("acme");
-    assert_eq!((rejection.class.as_str(), rejection.shortage), ("all", Shortage::Tokens));
+    assert_eq!((rejection.class.as_str(), rejection.shortage), ("all", LimitReason::Tokens));
     assert_eq!((rejection.status, rejection.retry_after_ms), (503, 100));
     world.pass(99);
     assert_eq!(world.admitted("acme", 1), 0);
@@ -94,7 +94,7 @@ fn a_ceiling_applies_even_when_the_parent_has_spare_tokens() {
     let rejection = world.rejection("low");
     assert_eq!(
         (rejection.shortage, rejection.status, rejection.retry_after_ms),
-        (Shortage::Ceiling, 429, 100)
+        (LimitReason::Ceiling, 429, 100)
     );
     world.pass(1_000);
     assert_eq!(world.admitted("low", 100), 7, "the ceiling burst");
@@ -144,14 +144,14 @@ fn an_operation_uses_its_configured_cost() {
 fn a_marking_class_admits_excess_requests_with_a_header() {
     let mark = ClassConfig { action: LimitAction::Mark, ..class("all", None, 1, 2) };
     let mut world = World::new(&config(vec![mark]));
-    assert_eq!(world.send("acme"), LimitVerdict::Admitted(Passage::default()));
+    assert_eq!(world.send("acme"), LimitVerdict::Admitted(LimitPermit::default()));
     world.send("acme");
-    let passage = Passage { marks: vec!["X-Limit: all".into()], ..Passage::default() };
-    assert_eq!(world.send("acme"), LimitVerdict::Admitted(passage));
+    let permit = LimitPermit { marks: vec!["X-Limit: all".into()], ..LimitPermit::default() };
+    assert_eq!(world.send("acme"), LimitVerdict::Admitted(permit));
     world.pass(1_000);
     assert_eq!(
         world.send("acme"),
-        LimitVerdict::Admitted(Passage::default()),
+        LimitVerdict::Admitted(LimitPermit::default()),
         "marked requests consumed no tokens"
     );
     let view = world.table.view();
@@ -165,9 +165,9 @@ fn a_delaying_class_spaces_requests_evenly_and_rejects_above_the_maximum_wait() 
     let mut world = World::new(&config(vec![shaped]));
     let holds: Vec<Option<u64>> = (0..5)
         .map(|_| match world.send("acme") {
-            LimitVerdict::Admitted(passage) => Some(passage.hold_ms),
+            LimitVerdict::Admitted(permit) => Some(permit.hold_ms),
             LimitVerdict::Rejected(rejection) => {
-                assert_eq!((rejection.shortage, rejection.retry_after_ms), (Shortage::Queue, 100));
+                assert_eq!((rejection.shortage, rejection.retry_after_ms), (LimitReason::Queue, 100));
                 None
             }
         })

@@ -7,7 +7,7 @@
 mod refill;
 pub(crate) mod take;
 
-use holdline_model::limit::{LimitRejection, Shortage};
+use holdline_model::limit::{LimitRejection, LimitReason};
 use serde::{Deserialize, Serialize};
 
 use crate::bucket::wait_ms;
@@ -59,7 +59,7 @@ pub(crate) struct TokenSources {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ClassShortage {
     pub(crate) class: usize,
-    pub(crate) shortage: Shortage,
+    pub(crate) shortage: LimitReason,
     pub(crate) retry_after_ms: u64,
     pub(crate) status: u16,
 }

@@ -1,7 +1,7 @@
 //! Taking tokens in two phases: find the buckets that can supply the amount, then take all of it or
 //! nothing.
 
-use holdline_model::limit::{Borrow, Shortage};
+use holdline_model::limit::{Borrow, LimitReason};
 
 use super::{BORROWS_MS, ClassLevels, ClassShortage, TokenSources, retry_ms};
 use crate::bucket::wait_ms;
@@ -40,8 +40,8 @@ impl ClassLevels {
         let ceiling = search.lowest.filter(|_| search.allowed == 0);
         let class = ceiling.unwrap_or(search.last);
         let (shortage, rate) = match ceiling.and_then(|at| plan.classes.get(at)?.ceiling) {
-            Some(ceiling) => (Shortage::Ceiling, ceiling.rate),
-            None => (Shortage::Tokens, lending_rate(plan, leaf, class)),
+            Some(ceiling) => (LimitReason::Ceiling, ceiling.rate),
+            None => (LimitReason::Tokens, lending_rate(plan, leaf, class)),
         };
         match plan.classes.get(class).map(|class| &class.penalty) {
             Some(Penalty::Drop { status } | Penalty::Delay { status, .. }) => {
@@ -112,7 +112,7 @@ impl ClassLevels {
         let owed = missing.saturating_add(search.missing).saturating_sub(class.size);
         let wait = wait_ms(owed, class.own_rate);
         if wait > max_wait_ms {
-            let (class, shortage) = (leaf, Shortage::Queue);
+            let (class, shortage) = (leaf, LimitReason::Queue);
             let retry_after_ms = wait - max_wait_ms;
             return Some(Err(ClassShortage { class, shortage, retry_after_ms, status }));
         }

@@ -20,15 +20,15 @@ pub struct IdempotencyRecord {
     pub state: AttemptState,
 }
 
-/// The progress of an attempt. It leaves `Begun` at most once.
+/// The progress of an attempt. It leaves `InProgress` at most once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttemptState {
     /// The request is in progress, or its node died while serving it.
-    Begun,
+    InProgress,
     /// The request had no effect, so the next attempt may take the key.
     Released,
     /// The request is complete.
-    Answered {
+    Completed {
         /// The HTTP status.
         status: u16,
         /// The headers of the response.
@@ -59,7 +59,7 @@ impl Keyed for IdempotencyRecord {
 
 /// An entry of the queue that expires attempts, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct IdempotencyTurn {
+pub struct IdempotencyExpiry {
     /// The sequence number of the attempt.
     pub number: u64,
     /// The storage key of the attempt's [`IdempotencyRecord`].
@@ -68,6 +68,6 @@ pub struct IdempotencyTurn {
     pub attempt: u64,
 }
 
-impl Keyed for IdempotencyTurn {
+impl Keyed for IdempotencyExpiry {
     const KEYSPACE: Keyspace = Keyspace::IdempotencyExpiry;
 }

@@ -5,7 +5,7 @@ mod idempotency;
 mod token;
 
 pub use audit::{AuditChain, AuditEntry, AuditEvent, AuditKind, AuditLog, AuditRetention};
-pub use idempotency::{AttemptState, IdempotencyRecord, IdempotencyTurn};
+pub use idempotency::{AttemptState, IdempotencyRecord, IdempotencyExpiry};
 pub use token::{AccessRole, ApiToken};
 
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ pub enum AccessCommand {
 
 /// The reason why a change to an API token was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum TokenFault {
+pub enum ApiTokenError {
     /// The named token has the same name or certificate.
     #[error("token \"{0}\" already has that name or certificate")]
     Exists(Name),

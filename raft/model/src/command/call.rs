@@ -12,8 +12,8 @@ use crate::record::{
     Target,
 };
 use crate::{
-    Asked, CallId, Counted, Epoch, Hop, Listener, Millis, Name, Pracked, Reinvited, Reinviting,
-    Seal, Step, TrunkAttempts, Updated,
+    LocalRequest, CallId, CseqAdvanced, Epoch, Flow, Listener, Millis, Name, Pracked, Reinvited, Reinviting,
+    CallKey, Step, TrunkAttempts, Updated,
 };
 
 /// A change to one call. The slot's epoch fences it, and the step makes it idempotent.
@@ -65,17 +65,17 @@ pub enum CallChange {
     Updated(Box<Updated>),
     /// Records the CSeq of relayed requests. Committed before the CSeq gets too far ahead of the
     /// record.
-    Counted(Counted),
+    CseqAdvanced(CseqAdvanced),
     /// Records a PRACK. Committed before the 200 to the PRACK is sent.
     Pracked(Pracked),
     /// Records the failure of one branch of a parallel fork. Committed before the failure is
     /// acknowledged.
-    BranchOver(Box<BranchOver>),
+    BranchFailed(Box<BranchFailed>),
     /// Records that all losing branches have been canceled.
-    Settled,
+    BranchesCanceled,
     /// Records an in-dialog request that the switch originates. Committed before the request is
     /// sent.
-    Asked(Asked),
+    LocalRequest(LocalRequest),
 }
 
 /// The admission of a new call.
@@ -98,7 +98,7 @@ pub struct Admit {
     /// The branch of the INVITE's top Via.
     pub branch: String,
     /// The flow on which the INVITE arrived.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The INVITE as received.
     pub invite: Bytes,
     /// The targets in order of preference, at most [`crate::limits::MAX_TARGETS`]. The first is
@@ -113,7 +113,7 @@ pub struct Admit {
     /// The listeners at the receiving address that have a different advertised address.
     pub advertised: Vec<Listener>,
     /// The key that signs the call identifiers of this call.
-    pub seal: Seal,
+    pub signing_key: CallKey,
     /// The 3xx response that led to this call, with the contacts that remain to be tried.
     pub redirect: Option<Bytes>,
     /// What the configuration decided for the call. `None` if it was routed by a configuration
@@ -125,7 +125,7 @@ impl Admit {
     /// Returns an empty admission on the given flow. Simulations and tests use it as a base and set
     /// the fields that they need.
     #[must_use]
-    pub fn blank(hop: Hop) -> Self {
+    pub fn blank(flow: Flow) -> Self {
         Self {
             tenant: Name::default(),
             trunk: Name::default(),
@@ -135,14 +135,14 @@ impl Admit {
             from_tag: String::new(),
             cseq: 1,
             branch: String::new(),
-            hop,
+            flow,
             invite: Bytes::new(),
             targets: Vec::new(),
             answer_by: Millis(u64::MAX),
             demand: Demand::default(),
             timer: SessionTimer::default(),
             advertised: Vec::new(),
-            seal: Seal::BLANK,
+            signing_key: CallKey::BLANK,
             redirect: None,
             terms: None,
         }
@@ -162,7 +162,7 @@ pub struct Attempt {
 
 /// The failure of one branch of a parallel fork.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BranchOver {
+pub struct BranchFailed {
     /// The index of the target.
     pub attempt: u16,
     /// The failure, if it is better than all earlier ones.

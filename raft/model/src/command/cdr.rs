@@ -34,9 +34,9 @@ pub struct PurgeCdrs {
     pub before: CdrId,
     /// The number of CDRs to remove, at most [`crate::limits::PURGE_LIMIT`].
     pub records: u32,
-    /// The [`crate::CdrKeeping::floor`] that the proposer saw.
+    /// The [`crate::CdrRetention::floor`] that the proposer saw.
     pub floor: CdrId,
-    /// The [`crate::CdrKeeping::version`] that the proposer saw.
+    /// The [`crate::CdrRetention::version`] that the proposer saw.
     pub version: u64,
     /// Whether to purge even CDRs that a sink has not processed yet.
     pub forced: bool,

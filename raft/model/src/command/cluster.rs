@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Format, Incarnation, Listener, Millis, Name, NodeId, NodeRole, TokenKey};
+use crate::{ClusterId, Format, Incarnation, Listener, Millis, Name, NodeId, NodeRole, IdentifierKey};
 
 /// Forms the cluster and assigns the slots to the members round-robin. A second such command has no
 /// effect.
@@ -17,7 +17,7 @@ pub struct FormCluster {
     /// The initial slot owners, ordered by ID.
     pub members: Vec<NodeId>,
     /// The key that signs call identifiers, generated at random by the proposer.
-    pub token_key: TokenKey,
+    pub identifier_key: IdentifierKey,
     /// The proposer's time.
     pub at: Millis,
 }

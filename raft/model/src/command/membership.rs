@@ -22,7 +22,7 @@ pub struct AdmitNode {
     /// The node's role.
     pub role: NodeRole,
     /// Whether the node stays a learner until an administrator promotes it.
-    pub held: bool,
+    pub manual_promotion: bool,
     /// The proposer's time.
     pub at: Millis,
 }
@@ -61,11 +61,11 @@ pub struct PreferredOwnerChange {
 
 /// Sets whether a node stays a learner until an administrator promotes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HoldNode {
+pub struct SetManualPromotion {
     /// The node to change.
     pub node: NodeId,
     /// Whether automatic promotion is disabled.
-    pub held: bool,
+    pub manual_promotion: bool,
     /// The proposer's time.
     pub at: Millis,
 }

@@ -16,19 +16,19 @@ mod slots;
 mod trunk;
 
 pub use call::{
-    AckSeen, Admit, Attempt, BranchOver, CallChange, CallCommand, CalleeAnswer, Cancel, Early, End,
+    AckSeen, Admit, Attempt, BranchFailed, CallChange, CallCommand, CalleeAnswer, Cancel, Early, End,
     Fail,
 };
 pub use cdr::{CdrCommand, CdrCursor, PurgeCdrs};
 pub use cluster::{FormCluster, NodeUp, SetDraining, SetFormat, Sweep};
 pub use config::{ConfirmConfig, SetConfig};
 pub use limits::{LimitTick, ResetLimits};
-pub use membership::{AdmitNode, HoldNode, RemoveNode, SetPreferredOwners, PreferredOwnerChange};
+pub use membership::{AdmitNode, SetManualPromotion, RemoveNode, SetPreferredOwners, PreferredOwnerChange};
 pub use registrar::{
     BindingChange, PutUser, Register, RegisterBounds, RemoveBindings, RemoveUser, SweepBindings,
 };
 pub use reply::{Rejection, Reply};
-pub use session::{Asked, Counted, NewTarget, Pracked, Reinvited, Reinviting, Updated};
+pub use session::{LocalRequest, CseqAdvanced, NewTarget, Pracked, Reinvited, Reinviting, Updated};
 pub use slots::{SlotMove, TransferSlots};
 pub use trunk::SetTrunk;
 
@@ -79,7 +79,7 @@ pub enum Command {
     /// Changes the preferred owners of slots.
     SetPreferredOwners(SetPreferredOwners),
     /// Disables or enables the automatic promotion of a learner.
-    HoldNode(HoldNode),
+    SetManualPromotion(SetManualPromotion),
     /// Moves a CDR sink's cursor, or purges CDRs.
     Cdr(CdrCommand),
     /// Upgrades the cluster's format.

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::access::TokenFault;
+use crate::access::ApiTokenError;
 use crate::deck::RatesId;
-use crate::limit::{LimitFault, LimitRejection, Passage, TokenGrant};
+use crate::limit::{LimitConfigError, LimitRejection, LimitPermit, TokenGrant};
 use crate::record::Phase;
 use crate::{CallId, CdrId, Epoch, Name, NodeId, SlotId, Step};
 
@@ -24,9 +24,9 @@ pub enum Reply {
     /// The command took effect at this log index.
     At(u64),
     /// The call is admitted with conditions from limits, such as a delay or a marking header.
-    Admitted(Passage),
+    Admitted(LimitPermit),
     /// A limit rejected the call or its next target. No call record is created or changed.
-    Refused(LimitRejection),
+    Limited(LimitRejection),
     /// Tokens were leased.
     Leased(TokenGrant),
     /// The ID assigned to a node.
@@ -45,7 +45,7 @@ impl Reply {
             | Self::Ended(_)
             | Self::Count(_)
             | Self::Admitted(_)
-            | Self::Refused(_)
+            | Self::Limited(_)
             | Self::Leased(_)
             | Self::Node(_) => None,
         }
@@ -57,13 +57,13 @@ impl Reply {
 pub enum Rejection {
     /// The proposer no longer owns the slot.
     #[error(
-        "slot {slot} is owned by node {owner} in epoch {current}, but the proposal is for epoch {named}"
+        "slot {slot} is owned by node {owner} in epoch {current}, but the proposal is for epoch {proposed}"
     )]
     StaleEpoch {
         /// The slot concerned.
         slot: SlotId,
         /// The epoch in the command.
-        named: Epoch,
+        proposed: Epoch,
         /// The slot's current epoch.
         current: Epoch,
         /// The slot's current owner.
@@ -82,14 +82,14 @@ pub enum Rejection {
         call: CallId,
     },
     /// The command is not the call's next step.
-    #[error("call {call} is at step {committed}, so step {named} is out of order")]
+    #[error("call {call} is at step {committed}, so step {proposed} is out of order")]
     StepGap {
         /// The call in the command.
         call: CallId,
         /// The last committed step.
         committed: Step,
         /// The step in the command.
-        named: Step,
+        proposed: Step,
     },
     /// The change is not allowed in the call's current phase.
     #[error("this change is not allowed while call {call} is in phase {phase:?}")]
@@ -124,12 +124,12 @@ pub enum Rejection {
     #[error("the user already exists")]
     UserExists,
     /// A REGISTER has the same Call-ID as a binding, but not a higher CSeq (RFC 3261 section 10.3).
-    #[error("CSeq {named} is not higher than the binding's CSeq {committed}")]
+    #[error("CSeq {proposed} is not higher than the binding's CSeq {committed}")]
     OldCSeq {
         /// The CSeq of the REGISTER that last changed the binding.
         committed: u32,
         /// The CSeq in the command.
-        named: u32,
+        proposed: u32,
     },
     /// The address of record would have too many bindings.
     #[error("the address of record has reached its limit of {limit} bindings")]
@@ -147,7 +147,7 @@ pub enum Rejection {
     },
     /// The configuration of limits is invalid, or the command names an unknown class.
     #[error(transparent)]
-    Limits(Box<LimitFault>),
+    Limits(Box<LimitConfigError>),
     /// Tokens were requested by a previous run of the node.
     #[error("node {node} has restarted since it sent this request")]
     StaleIncarnation {
@@ -191,7 +191,7 @@ pub enum Rejection {
     CdrRetention {
         /// The version in the command.
         expected: u64,
-        /// The present one.
+        /// The current version.
         current: u64,
     },
     /// A purge includes CDRs that a sink has not processed.
@@ -203,14 +203,14 @@ pub enum Rejection {
         cursor: CdrId,
     },
     /// The command would move a sink's cursor backwards.
-    #[error("the cursor of sink \"{sink}\" is at CDR {committed} and cannot move back to {named}")]
+    #[error("the cursor of sink \"{sink}\" is at CDR {committed} and cannot move back to {proposed}")]
     CursorGoesBack {
         /// The name of the sink.
         sink: Name,
         /// The sink's current cursor.
         committed: CdrId,
         /// The cursor in the command.
-        named: CdrId,
+        proposed: CdrId,
     },
     /// Another purge was applied after this one was prepared.
     #[error("another purge has already removed the CDRs before {floor}")]
@@ -221,17 +221,17 @@ pub enum Rejection {
     /// The command does not match the current configuration version.
     #[error(
         "the configuration is at version {current}, which conflicts with this change for \
-         version {named}: review the current configuration and try again"
+         version {proposed}: review the current configuration and try again"
     )]
     ConfigVersion {
         /// The version in the command.
-        named: u64,
+        proposed: u64,
         /// The current version.
         current: u64,
     },
     /// A change to an API token was rejected.
     #[error(transparent)]
-    Token(TokenFault),
+    Token(ApiTokenError),
     /// The rates of a deck are not fully staged, or have been dropped.
     #[error("the rates {0} are not stored: import the deck again")]
     UnknownRates(RatesId),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::Side;
-use crate::{Hop, Millis};
+use crate::{Flow, Millis};
 
 /// A relayed re-INVITE that is slow to complete. Committed before any provisional response to it is
 /// sent.
@@ -19,7 +19,7 @@ pub struct Reinviting {
     /// The CSeq number as received.
     pub cseq: u32,
     /// The flow on which it arrived.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The re-INVITE as received.
     pub request: Bytes,
 }
@@ -32,7 +32,7 @@ pub struct Reinvited {
     /// The CSeq number as received.
     pub cseq: u32,
     /// The flow on which the re-INVITE arrived.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The re-INVITE as received.
     pub request: Bytes,
     /// The status code of the response.
@@ -74,7 +74,7 @@ pub struct Pracked {
 /// Committed before the relayed CSeq numbers get more than [`crate::limits::CSEQ_AHEAD`] ahead of
 /// the record, so that a successor never reuses a number for its own requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Counted {
+pub struct CseqAdvanced {
     /// The side that sent the requests.
     pub from: Side,
     /// The highest CSeq number received.
@@ -84,7 +84,7 @@ pub struct Counted {
 /// An in-dialog request that the switch originates. Committed before it is sent, so that any owner
 /// relays later requests from the other side with higher CSeq numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Asked {
+pub struct LocalRequest {
     /// The side that receives the request.
     pub to: Side,
     /// The CSeq number of the request.
@@ -99,5 +99,5 @@ pub struct NewTarget {
     /// The peer's Contact URI.
     pub uri: String,
     /// The flow for requests to it.
-    pub hop: Hop,
+    pub flow: Flow,
 }

@@ -193,8 +193,7 @@ pub enum Borrow {
 pub enum LimitAction {
     /// Rejects the request.
     #[default]
-    #[serde(rename = "reject")]
-    Drop,
+    Reject,
     /// Delays the request until its class has tokens, or rejects it if that would take too long.
     Delay,
     /// Admits the request and adds a header field to it.

@@ -5,7 +5,7 @@
 //! millisecond, so no floating-point error can accumulate.
 
 mod config;
-mod fault;
+mod error;
 mod lease;
 mod rate;
 mod request;
@@ -15,9 +15,9 @@ mod verdict;
 pub use config::{
     Borrow, ConcurrentConfig, ClassConfig, Dimension, PerKeyConfig, LimitAction, LimitConfig, Match,
 };
-pub use fault::LimitFault;
+pub use error::LimitConfigError;
 pub use lease::{LeaseTokens, TokenGrant};
 pub use rate::{InvalidRate, Rate};
 pub use request::{Demand, LimitRequest, Operation};
 pub use tokens::{InvalidTokens, Tokens};
-pub use verdict::{LimitRejection, LimitVerdict, Passage, Shortage};
+pub use verdict::{LimitRejection, LimitVerdict, LimitPermit, LimitReason};

@@ -8,14 +8,14 @@ use crate::Name;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LimitVerdict {
     /// The request is admitted.
-    Admitted(Passage),
+    Admitted(LimitPermit),
     /// The request is rejected. No tokens were taken.
     Rejected(LimitRejection),
 }
 
 /// The conditions under which the limits admit a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Passage {
+pub struct LimitPermit {
     /// Header fields to add to the outgoing INVITE, each as `Name: value`. There is one for each
     /// exceeded limit whose action is `mark`.
     pub marks: Vec<Name>,
@@ -29,7 +29,7 @@ pub struct Passage {
     pub late_ms: u64,
 }
 
-impl Passage {
+impl LimitPermit {
     /// Returns whether the request is admitted unconditionally, as if there were no limits.
     #[must_use]
     pub fn is_plain(&self) -> bool {
@@ -43,7 +43,7 @@ pub struct LimitRejection {
     /// The name of the limit.
     pub class: Name,
     /// The resource that was exhausted.
-    pub shortage: Shortage,
+    pub shortage: LimitReason,
     /// The SIP status code of the response: 429 or 503.
     pub status: u16,
     /// The milliseconds until the bucket has enough tokens, if no other request takes them. At
@@ -53,7 +53,7 @@ pub struct LimitRejection {
 
 /// The resource that a limit has exhausted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Shortage {
+pub enum LimitReason {
     /// The bucket is empty, and no tokens can be borrowed.
     Tokens,
     /// The class has reached its ceiling.
@@ -64,7 +64,7 @@ pub enum Shortage {
     Queue,
 }
 
-impl Shortage {
+impl LimitReason {
     /// Returns the name used in the API and in metrics.
     #[must_use]
     pub const fn as_str(self) -> &'static str {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{AnswerState, CallRecord, EarlyState, EndState, Phase};
-use crate::{Attempt, BranchOver, CalleeAnswer, CdrId, Early, Fail, Millis};
+use crate::{Attempt, BranchFailed, CalleeAnswer, CdrId, Early, Fail, Millis};
 
 /// The state of the branches of a forked call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,28 +46,28 @@ impl CallRecord {
     #[must_use]
     pub fn round_from(&self, first: u16) -> Range<u16> {
         let rest = self.targets.iter().skip(usize::from(first));
-        let together = rest.skip(1).take_while(|target| target.together).count();
+        let parallel = rest.skip(1).take_while(|target| target.parallel).count();
         let is_there = usize::from(first) < self.targets.len();
-        let count = if is_there { together.saturating_add(1) } else { 0 };
+        let count = if is_there { parallel.saturating_add(1) } else { 0 };
         first..first.saturating_add(u16::try_from(count).unwrap_or(u16::MAX))
     }
 
     /// Returns whether a target is part of a parallel fork.
     #[must_use]
     pub fn is_branch(&self, attempt: u16) -> bool {
-        let together = |index: usize| self.targets.get(index).is_some_and(|target| target.together);
-        together(usize::from(attempt)) || together(usize::from(attempt).saturating_add(1))
+        let parallel = |index: usize| self.targets.get(index).is_some_and(|target| target.parallel);
+        parallel(usize::from(attempt)) || parallel(usize::from(attempt).saturating_add(1))
     }
 
     /// Returns whether a target's INVITE transaction is known to have ended.
     #[must_use]
-    pub fn is_over(&self, attempt: u16) -> bool {
+    pub fn has_branch_ended(&self, attempt: u16) -> bool {
         self.branches.as_ref().is_some_and(|branches| branches.over.contains(&attempt))
     }
 
     /// Returns the targets of the current round whose INVITE is still pending.
     pub fn pending(&self) -> impl Iterator<Item = u16> + '_ {
-        self.round().filter(|attempt| !self.is_over(*attempt))
+        self.round().filter(|attempt| !self.has_branch_ended(*attempt))
     }
 
     /// Returns the last provisional response of a target.
@@ -110,8 +110,8 @@ impl CallRecord {
 
     /// Records a provisional response. A response without SDP never replaces one with SDP, because
     /// the caller may already be receiving early media.
-    pub fn early_came(&mut self, change: &Early) {
-        self.reliable_came(change);
+    pub fn record_provisional(&mut self, change: &Early) {
+        self.record_reliable(change);
         let Early { attempt, status, response, .. } = change.clone();
         match self.early.iter_mut().find(|early| early.attempt == attempt) {
             Some(before) => {
@@ -125,7 +125,7 @@ impl CallRecord {
     }
 
     /// Records the failure of one branch of a parallel fork.
-    pub fn branch_over(&mut self, change: &BranchOver) {
+    pub fn branch_failed(&mut self, change: &BranchFailed) {
         let branches = self.branches.get_or_insert_default();
         if !branches.over.contains(&change.attempt) {
             branches.over.push(change.attempt);
@@ -176,7 +176,7 @@ impl CallRecord {
     }
 
     /// Records that all losing branches have been canceled.
-    pub fn settled(&mut self) {
+    pub fn branches_canceled(&mut self) {
         self.branches = None;
     }
 

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::limit::{Demand, Passage};
+use crate::limit::{Demand, LimitPermit};
 use crate::record::{Branches, Cause, Dialog, HangupBy, SessionState, Side};
 use crate::{
-    Admit, CallId, CallTerms, CallTokens, CdrId, Epoch, Hop, Listener, Millis, Name, Seal, Step,
+    Admit, CallId, CallTerms, CallIdentifiers, CdrId, Epoch, Flow, Listener, Millis, Name, CallKey, Step,
     TrunkAttempts,
 };
 
@@ -73,19 +73,19 @@ impl CallRecord {
 
     /// Returns the generator of the call's tags, branches and Call-ID.
     #[must_use]
-    pub const fn tokens(&self) -> CallTokens {
-        CallTokens { call: self.call, seal: self.admission.seal }
+    pub const fn identifiers(&self) -> CallIdentifiers {
+        CallIdentifiers { call: self.call, signing_key: self.admission.signing_key }
     }
 
     /// Returns a flow as the peer sees it, with our advertised address in place of the local one.
     #[must_use]
-    pub fn seen(&self, hop: Hop) -> Hop {
+    pub fn as_advertised(&self, flow: Flow) -> Flow {
         let is_it = |listener: &&Listener| {
-            listener.transport == hop.transport && listener.addr == hop.local
+            listener.transport == flow.transport && listener.addr == flow.local
         };
         let listener = self.admission.advertised.iter().find(is_it);
-        let local = listener.and_then(|listener| listener.advertised).unwrap_or(hop.local);
-        Hop { local, ..hop }
+        let local = listener.and_then(|listener| listener.advertised).unwrap_or(flow.local);
+        Flow { local, ..flow }
     }
 
     /// Builds the record for an admission. Apply stores it, and the call's owner keeps its own
@@ -108,12 +108,12 @@ impl CallRecord {
                 from_tag: admit.from_tag.clone(),
                 cseq: admit.cseq,
                 branch: admit.branch.clone(),
-                hop: admit.hop,
+                flow: admit.flow,
                 demand: admit.demand.clone(),
-                passage: Passage::default(),
+                permit: LimitPermit::default(),
                 timer: admit.timer,
                 advertised: admit.advertised.clone(),
-                seal: admit.seal,
+                signing_key: admit.signing_key,
                 redirect: admit.redirect.clone(),
                 terms: admit.terms.clone(),
             },
@@ -132,9 +132,9 @@ impl CallRecord {
     }
 
     /// Records the conditions under which the limits admitted the call.
-    pub fn pass(&mut self, passage: &Passage) {
-        self.attempt = passage.first;
-        self.admission.passage = passage.clone();
+    pub fn set_permit(&mut self, permit: &LimitPermit) {
+        self.attempt = permit.first;
+        self.admission.permit = permit.clone();
     }
 }
 
@@ -175,11 +175,11 @@ pub struct Admission {
     /// The branch of the INVITE's top Via.
     pub branch: String,
     /// The flow on which the INVITE arrived, and on which responses to it are sent.
-    pub hop: Hop,
+    pub flow: Flow,
     /// Further attributes that limits match on, including concurrent call limits.
     pub demand: Demand,
     /// The conditions under which the limits admitted the call.
-    pub passage: Passage,
+    pub permit: LimitPermit,
     /// The session timer mode.
     pub timer: SessionTimer,
     /// The listeners at the receiving address that have a different advertised address. They are
@@ -187,7 +187,7 @@ pub struct Admission {
     /// configuration change.
     pub advertised: Vec<Listener>,
     /// The key that signs the call identifiers of this call.
-    pub seal: Seal,
+    pub signing_key: CallKey,
     /// The 3xx response that led to this call, with the contacts that remain to be tried.
     pub redirect: Option<Bytes>,
     /// What the configuration decided for the call. `None` if it was routed by a configuration
@@ -213,12 +213,12 @@ pub struct Target {
     /// The trunk that the address belongs to.
     pub trunk: Name,
     /// The flow on which the INVITE is sent.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The Request-URI.
     pub uri: String,
     /// Whether the target is tried in parallel with the previous one, instead of after it has
     /// failed.
-    pub together: bool,
+    pub parallel: bool,
     /// The Route values in order, each a name-addr. For a registered contact this is its Path.
     pub routes: Vec<String>,
     /// Header fields added to the INVITE, each as `Name: value`.
@@ -236,12 +236,12 @@ pub struct Target {
 impl Target {
     /// Returns a target that is tried on its own, with no Route values and no header changes.
     #[must_use]
-    pub const fn new(trunk: Name, hop: Hop, uri: String) -> Self {
+    pub const fn new(trunk: Name, flow: Flow, uri: String) -> Self {
         Self {
             trunk,
-            hop,
+            flow,
             uri,
-            together: false,
+            parallel: false,
             routes: Vec::new(),
             fields: Vec::new(),
             removed_fields: Vec::new(),

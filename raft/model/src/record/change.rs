@@ -22,10 +22,10 @@ impl CallRecord {
             // The record was built from the admission.
             CallChange::Admit(_) => {}
             CallChange::Attempt(attempt) => self.attempted(attempt),
-            CallChange::Early(early) => self.early_came(early),
-            CallChange::BranchOver(change) => self.branch_over(change),
-            CallChange::Settled => self.settled(),
-            CallChange::Asked(change) => self.asked(change),
+            CallChange::Early(early) => self.record_provisional(early),
+            CallChange::BranchFailed(change) => self.branch_failed(change),
+            CallChange::BranchesCanceled => self.branches_canceled(),
+            CallChange::LocalRequest(change) => self.local_request_sent(change),
             // The first cause wins.
             CallChange::Cancel(cancel) => {
                 self.cancel.get_or_insert(cancel.cause);
@@ -33,12 +33,12 @@ impl CallRecord {
             CallChange::Answer(answer) => self.answered(answer, at),
             CallChange::AckSeen(seen) => self.acked(seen),
             CallChange::Reinviting(change) => {
-                self.reinviting(change.from, change.cseq, change.hop, &change.request);
+                self.reinviting(change.from, change.cseq, change.flow, &change.request);
             }
             CallChange::Reinvited(change) => self.reinvited(change, at),
             CallChange::ReinviteAcked(change) => self.reinvite_acked(&change.ack),
             CallChange::Updated(change) => self.updated(change),
-            CallChange::Counted(change) => self.count(change.from, change.cseq),
+            CallChange::CseqAdvanced(change) => self.advance_cseq(change.from, change.cseq),
             CallChange::Pracked(change) => self.pracked(change.rseq),
             CallChange::Fail(fail) => self.failed(fail, at, cdr),
             CallChange::End(end) => self.ended(end, at, cdr),

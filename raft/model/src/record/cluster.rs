@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Millis, Roster, TokenKey};
+use crate::{ClusterId, Millis, Roster, IdentifierKey};
 
 /// Written by the entry that forms the cluster. Afterwards only the roster changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,5 +16,5 @@ pub struct ClusterRecord {
     /// The node IDs that have been assigned.
     pub roster: Roster,
     /// The key that signs call identifiers.
-    pub token_key: TokenKey,
+    pub identifier_key: IdentifierKey,
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Hop;
+use crate::Flow;
 
 /// One of the two parties of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -63,7 +63,7 @@ pub struct Dialog {
     /// The Route values in sending order, each a name-addr.
     pub route_set: Vec<String>,
     /// The flow for requests to the peer. Its local address is the one that the peer knows.
-    pub hop: Hop,
+    pub flow: Flow,
 }
 
 /// Maps CSeq numbers of the other dialog to CSeq numbers of this one.

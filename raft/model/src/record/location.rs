@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Aor, Hop, Millis};
+use crate::{Aor, Flow, Millis};
 
 /// All bindings of one address of record. An AOR without bindings has no record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +51,7 @@ pub struct Binding {
     /// The CSeq number of that REGISTER.
     pub cseq: u32,
     /// The flow on which that REGISTER arrived.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The time at which the binding was created or last changed.
     pub at: Millis,
     /// The expiry interval granted to the device, in seconds.

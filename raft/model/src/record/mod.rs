@@ -4,7 +4,7 @@ mod attempt;
 mod branches;
 mod call;
 mod cdr;
-mod cdr_keeping;
+mod cdr_retention;
 mod change;
 mod cluster;
 mod config;
@@ -26,16 +26,16 @@ pub use call::{
     Target,
 };
 pub use cdr::{Cause, Cdr, Disposition, HangupBy, InvalidPattern, NumberPattern};
-pub use cdr_keeping::{CdrKeeping, CdrSink};
+pub use cdr_retention::{CdrRetention, CdrSink};
 pub use cluster::ClusterRecord;
 pub use config::ConfigVersion;
 pub use dialog::{CseqShift, Dialog, Side};
 pub use end_reason::EndReason;
 pub use location::{Binding, FormerContact, LocationRecord, RegistrarTotals};
 pub use node::{Listener, NodeRecord, NodeRole, Removal};
-pub use roster::{MemberStanding, Roster, RosterEntry};
+pub use roster::{MemberState, Roster, RosterEntry};
 pub use session::{Reinvite, ReliableProvisional, SessionState};
 pub use slot::{OwnerSpan, SlotRecord, TransferReason};
-pub use terms::{AliveCheck, CallTerms, RouteDecision, TrunkTerms, Trust};
+pub use terms::{DialogKeepalive, CallTerms, RouteDecision, TrunkTerms, Trust};
 pub use trunk::{DisabledTrunk, DisabledTrunks};
 pub use user::{Ha1, UserRecord};

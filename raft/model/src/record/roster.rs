@@ -23,7 +23,7 @@ pub struct RosterEntry {
     /// The ID of the node.
     pub node: NodeId,
     /// The membership state.
-    pub standing: MemberStanding,
+    pub state: MemberState,
     /// The address for RPCs from other nodes.
     pub rpc: SocketAddr,
     /// The node's PoP.
@@ -31,14 +31,14 @@ pub struct RosterEntry {
     /// The node's role.
     pub role: NodeRole,
     /// Whether the node stays a learner until an administrator promotes it.
-    pub held: bool,
+    pub manual_promotion: bool,
     /// The time at which the entry last changed.
     pub at: Millis,
 }
 
 /// The membership state of a node in the roster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum MemberStanding {
+pub enum MemberState {
     /// An administrator has announced the node, but it has not joined yet.
     Expected,
     /// The node has joined.
@@ -57,27 +57,27 @@ impl Roster {
     /// Returns the entry with this RPC address, ignoring removed nodes.
     #[must_use]
     pub fn at_address(&self, rpc: SocketAddr) -> Option<&RosterEntry> {
-        let present = self.entries.iter().filter(|entry| entry.standing != MemberStanding::Removed);
+        let present = self.entries.iter().filter(|entry| entry.state != MemberState::Removed);
         present.into_iter().find(|entry| entry.rpc == rpc)
     }
 
     /// Returns whether a node needs manual promotion to become a voter.
     #[must_use]
-    pub fn is_held(&self, node: NodeId) -> bool {
-        self.entry(node).is_some_and(|entry| entry.held)
+    pub fn needs_manual_promotion(&self, node: NodeId) -> bool {
+        self.entry(node).is_some_and(|entry| entry.manual_promotion)
     }
 
     /// Returns whether a node has joined or is expected, and has not been removed.
     #[must_use]
     pub fn is_present(&self, node: NodeId) -> bool {
-        self.entry(node).is_some_and(|entry| entry.standing != MemberStanding::Removed)
+        self.entry(node).is_some_and(|entry| entry.state != MemberState::Removed)
     }
 
     /// Returns the time at which a node was removed, if it was.
     #[must_use]
     pub fn removed_at(&self, node: NodeId) -> Option<Millis> {
         let entry = self.entry(node)?;
-        (entry.standing == MemberStanding::Removed).then_some(entry.at)
+        (entry.state == MemberState::Removed).then_some(entry.at)
     }
 
     /// Adds or replaces an entry. Returns `false` if the roster is full.
@@ -88,7 +88,7 @@ impl Roster {
             return true;
         }
         if self.entries.len() >= limits::MAX_ROSTER {
-            let removed = |entry: &RosterEntry| entry.standing == MemberStanding::Removed;
+            let removed = |entry: &RosterEntry| entry.state == MemberState::Removed;
             let Some(oldest) = self.entries.iter().position(removed) else { return false };
             self.entries.remove(oldest);
         }

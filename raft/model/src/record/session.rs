@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{CallRecord, CseqShift, Side};
-use crate::{Asked, Early, End, Hop, Millis, NewTarget, Reinvited, Updated};
+use crate::{LocalRequest, Early, End, Flow, Millis, NewTarget, Reinvited, Updated};
 
 /// The state of in-dialog changes to a call.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct Reinvite {
     /// The CSeq number as received. The outgoing number is derived from the dialog.
     pub cseq: u32,
     /// The flow on which it arrived.
-    pub hop: Hop,
+    pub flow: Flow,
     /// The request as received. It is emptied when the ACK arrives.
     pub request: Bytes,
     /// The status code of the final response, or 0 while there is none.
@@ -76,8 +76,8 @@ impl Reinvite {
 
 impl CallRecord {
     /// Records a relayed re-INVITE that has no final response yet.
-    pub fn reinviting(&mut self, from: Side, cseq: u32, hop: Hop, request: &Bytes) {
-        self.count(from, cseq);
+    pub fn reinviting(&mut self, from: Side, cseq: u32, flow: Flow, request: &Bytes) {
+        self.advance_cseq(from, cseq);
         let state = self.session.get_or_insert_default();
         let last = state.reinvite.take().filter(|last| !last.is_pending());
         if let Some(mut last) = last.filter(|last| last.from != from || last.cseq != cseq) {
@@ -88,7 +88,7 @@ impl CallRecord {
         state.reinvite = Some(Reinvite {
             from,
             cseq,
-            hop,
+            flow,
             request: request.clone(),
             status: 0,
             response: Bytes::new(),
@@ -100,7 +100,7 @@ impl CallRecord {
 
     /// Records the final response to a re-INVITE. A failure leaves the session expiry unchanged.
     pub fn reinvited(&mut self, change: &Reinvited, at: Millis) {
-        self.reinviting(change.from, change.cseq, change.hop, &change.request);
+        self.reinviting(change.from, change.cseq, change.flow, &change.request);
         if let Some(reinvite) = self.session.as_mut().and_then(|state| state.reinvite.as_mut()) {
             reinvite.status = change.status;
             reinvite.response = change.response.clone();
@@ -124,7 +124,7 @@ impl CallRecord {
 
     /// Records the 2xx to an UPDATE.
     pub fn updated(&mut self, change: &Updated) {
-        self.count(change.from, change.cseq);
+        self.advance_cseq(change.from, change.cseq);
         self.retarget(change.caller_target.as_ref(), change.callee_target.as_ref());
         if let Some(answer) = &mut self.answer {
             answer.session_by = change.session_by;
@@ -132,7 +132,7 @@ impl CallRecord {
     }
 
     /// Records a provisional response if it is reliable.
-    pub fn reliable_came(&mut self, early: &Early) {
+    pub fn record_reliable(&mut self, early: &Early) {
         let Some(rseq) = early.rseq else { return };
         let (attempt, response) = (early.attempt, early.response.clone());
         let state = self.session.get_or_insert_default();
@@ -181,7 +181,7 @@ impl CallRecord {
     }
 
     /// Advances the CSeq numbers of both dialogs for a request that is relayed from one side.
-    pub fn count(&mut self, from: Side, cseq: u32) {
+    pub fn advance_cseq(&mut self, from: Side, cseq: u32) {
         let Some(answer) = &mut self.answer else { return };
         let (source, sink) = match from {
             Side::Caller => (&mut answer.caller, &mut answer.callee),
@@ -193,7 +193,7 @@ impl CallRecord {
 
     /// Records a request that we originate, so that later requests from the other side are relayed
     /// with higher CSeq numbers.
-    pub fn asked(&mut self, change: &Asked) {
+    pub fn local_request_sent(&mut self, change: &LocalRequest) {
         let Some(answer) = &mut self.answer else { return };
         let dialog = match change.to {
             Side::Caller => &mut answer.caller,
@@ -211,7 +211,7 @@ impl CallRecord {
             for (dialog, target) in [(&mut answer.caller, caller), (&mut answer.callee, callee)] {
                 if let Some(target) = target {
                     dialog.remote_target.clone_from(&target.uri);
-                    dialog.hop = target.hop;
+                    dialog.flow = target.flow;
                 }
             }
             return;

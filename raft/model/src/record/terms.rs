@@ -16,7 +16,7 @@ pub struct CallTerms {
     /// The maximum duration from the answer, or `None` for no limit.
     pub max_duration: Option<Duration>,
     /// The cause, if a rule rejects the call. The call then has no targets.
-    pub refusal: Option<Cause>,
+    pub rejection: Option<Cause>,
     /// The settings of the inbound trunk and of the targets' trunks, without duplicates.
     pub trunks: Vec<TrunkTerms>,
 }
@@ -42,7 +42,7 @@ pub struct TrunkTerms {
     /// The trunk's trust level.
     pub trust: Trust,
     /// The in-dialog keepalive, if it is enabled.
-    pub alive: Option<AliveCheck>,
+    pub alive: Option<DialogKeepalive>,
     /// Whether 3xx responses from the trunk are followed.
     pub follows_redirects: bool,
 }
@@ -52,19 +52,19 @@ pub struct TrunkTerms {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Trust {
     /// The peer's asserted identities are ignored, and withheld identities are not sent to it.
-    Outside,
+    Untrusted,
     /// The peer's asserted identities are accepted, and withheld identities are sent to it together
     /// with the privacy request.
     #[default]
-    Believed,
+    Trusted,
     /// The peer is trusted, may also send commands to phones and transfer any party, and is sent
     /// the identity of calling users.
-    Inside,
+    Internal,
 }
 
 /// In-dialog OPTIONS pings that detect a dead call leg.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AliveCheck {
+pub struct DialogKeepalive {
     /// The time between pings.
     pub interval: Duration,
     /// The number of consecutive unanswered pings that ends the call.

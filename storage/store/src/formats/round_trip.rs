@@ -32,7 +32,7 @@ fn records_round_trip() {
     check(&samples::alarm::table());
     check(&samples::alarm::event());
     check(&user());
-    check(&cdr_keeping());
+    check(&cdr_retention());
     check(&RegistrarTotals { users: 3, bindings: 4 });
     let former = FormerContact { key: "k".to_owned(), contact: "sip:b@h".to_owned() };
     check(&LocationRecord { former: vec![former], ..location() });
@@ -57,21 +57,21 @@ fn replies_round_trip() {
     check(&Reply::Ended(CdrId { index: 5, position: 6 }));
     check(&Reply::Count(7));
     check(&Reply::At(7));
-    let passage = Passage { marks: vec!["X-A: b".into()], hold_ms: 3, first: 1, late_ms: 9 };
-    check(&Reply::Admitted(passage));
-    let (class, shortage) = ("a".into(), Shortage::Ceiling);
+    let permit = LimitPermit { marks: vec!["X-A: b".into()], hold_ms: 3, first: 1, late_ms: 9 };
+    check(&Reply::Admitted(permit));
+    let (class, shortage) = ("a".into(), LimitReason::Ceiling);
     let rejection = LimitRejection { class, shortage, status: 429, retry_after_ms: 8 };
-    check(&Reply::Refused(rejection));
+    check(&Reply::Limited(rejection));
     let (granted, version) = (Tokens(4), 7);
     let grant = TokenGrant { granted, valid_ms: 5, retry_after_ms: 6, version };
     check(&Reply::Leased(grant));
     check(&Reply::Node(NodeId(4)));
     let call = call_id(7, 1);
-    let (slot, named, current) = (SlotId(7), Epoch(1), Epoch(2));
-    let stale = Rejection::StaleEpoch { slot, named, current, owner: NodeId(3) };
-    let CdrKeeping { floor, .. } = cdr_keeping();
+    let (slot, proposed, current) = (SlotId(7), Epoch(1), Epoch(2));
+    let stale = Rejection::StaleEpoch { slot, proposed, current, owner: NodeId(3) };
+    let CdrRetention { floor, .. } = cdr_retention();
     let cursor = CdrId { index: 5, position: 6 };
-    let gap = Rejection::StepGap { call, committed: Step(1), named: Step(3) };
+    let gap = Rejection::StepGap { call, committed: Step(1), proposed: Step(3) };
     for rejection in [
         stale,
         Rejection::UnknownSlot { slot },
@@ -84,10 +84,10 @@ fn replies_round_trip() {
         Rejection::NotFormed,
         Rejection::UnknownUser,
         Rejection::UserExists,
-        Rejection::OldCSeq { committed: 5, named: 4 },
+        Rejection::OldCSeq { committed: 5, proposed: 4 },
         Rejection::TooManyBindings { limit: 3 },
         Rejection::RegistrarFull { what: "x".to_owned(), limit: 3 },
-        Rejection::Limits(Box::new(LimitFault::UnknownClass { class: "a".into() })),
+        Rejection::Limits(Box::new(LimitConfigError::UnknownClass { class: "a".into() })),
         Rejection::StaleIncarnation { node: NodeId(3) },
         Rejection::NodeUsed { node: NodeId(3), highest: NodeId(4) },
         Rejection::AddressTaken { rpc: addr(7), node: NodeId(3) },
@@ -95,9 +95,9 @@ fn replies_round_trip() {
         Rejection::StillOwner { node: NodeId(3), slots: 5 },
         Rejection::CdrRetention { expected: 4, current: 5 },
         Rejection::CdrHeld { sink: "a".into(), cursor },
-        Rejection::CursorGoesBack { sink: "a".into(), committed: cursor, named: floor },
+        Rejection::CursorGoesBack { sink: "a".into(), committed: cursor, proposed: floor },
         Rejection::CdrsPurged { floor },
-        Rejection::ConfigVersion { named: 4, current: 5 },
+        Rejection::ConfigVersion { proposed: 4, current: 5 },
     ] {
         check(&Reply::Rejected(rejection));
     }

@@ -68,15 +68,15 @@ pub(crate) fn slot(slot: u16) -> SlotRecord {
 pub(crate) fn cluster() -> ClusterRecord {
     let entry = RosterEntry {
         node: NodeId(4),
-        standing: MemberStanding::Removed,
+        state: MemberState::Removed,
         rpc: addr(7000),
         pop: "fra".into(),
         role: NodeRole::Witness,
-        held: true,
+        manual_promotion: true,
         at: Millis(1000),
     };
     ClusterRecord {
-        token_key: token_key(),
+        identifier_key: identifier_key(),
         cluster: ClusterId(77),
         slots: 64,
         formed_at: Millis(1_700_000_000_000),
@@ -118,7 +118,7 @@ pub(crate) fn dialog() -> Dialog {
         remote_cseq: 4,
         remote_target: "sip:b@h:5070".to_owned(),
         route_set: vec!["<sip:p;lr>".to_owned()],
-        hop: Hop { transport: Transport::Tls, local: addr(5060), peer: addr(5070) },
+        flow: Flow { transport: Transport::Tls, local: addr(5060), peer: addr(5070) },
     }
 }
 
@@ -156,9 +156,9 @@ pub(crate) fn cdr(index: u64, position: u32) -> Cdr {
 pub(crate) fn target() -> Target {
     Target {
         trunk: "t2".into(),
-        hop: Hop { transport: Transport::Tcp, local: addr(5060), peer: addr(5080) },
+        flow: Flow { transport: Transport::Tcp, local: addr(5060), peer: addr(5080) },
         uri: "sip:b@t2".to_owned(),
-        together: true,
+        parallel: true,
         routes: vec!["<sip:p;lr>".to_owned()],
         fields: vec!["X-A: b".to_owned()],
         removed_fields: vec!["X-B*".to_owned()],
@@ -189,12 +189,12 @@ pub(crate) fn call(id: CallId, phase: Phase) -> CallRecord {
             branch: "z9hG4bKq".to_owned(),
             from_tag: "ft".to_owned(),
             cseq: 21,
-            hop: Hop::udp(addr(5060), addr(5070)),
+            flow: Flow::udp(addr(5060), addr(5070)),
             demand: demand(),
-            passage: Passage { marks: vec!["X-Limit: a".into()], hold_ms: 7, first: 1, late_ms: 9 },
+            permit: LimitPermit { marks: vec!["X-Limit: a".into()], hold_ms: 7, first: 1, late_ms: 9 },
             timer: SessionTimer::Insert,
             advertised: node(2).listeners,
-            seal: token_key().seal(id),
+            signing_key: identifier_key().for_call(id),
             redirect: Some(Bytes::from_static(b"302")),
             terms: Some(terms().into()),
         },
@@ -265,7 +265,7 @@ pub(crate) fn binding() -> Binding {
         reg_id: Some(2),
         call_id: "r".to_owned(),
         cseq: 5,
-        hop: Hop::udp(addr(5060), addr(5070)),
+        flow: Flow::udp(addr(5060), addr(5070)),
         at: Millis(1000),
         granted_s: 60,
         until: Millis(91_000),
@@ -309,7 +309,7 @@ fn reinvite(cseq: u32) -> Reinvite {
     Reinvite {
         from: Side::Callee,
         cseq,
-        hop: dialog().hop,
+        flow: dialog().flow,
         request: Bytes::from_static(b"INVITE"),
         status: 200,
         response: Bytes::from_static(b"200"),
@@ -320,7 +320,7 @@ fn reinvite(cseq: u32) -> Reinvite {
 }
 
 fn new_target() -> NewTarget {
-    NewTarget { uri: "sip:b@h:5090".to_owned(), hop: dialog().hop }
+    NewTarget { uri: "sip:b@h:5090".to_owned(), flow: dialog().flow }
 }
 
 pub(crate) fn demand() -> Demand {
@@ -388,7 +388,7 @@ pub(crate) fn limits() -> LimitConfig {
             rate: Rate::per_second(1),
             burst: Tokens::whole(2),
             debt: Tokens(0),
-            action: LimitAction::Drop,
+            action: LimitAction::Reject,
             status: None,
             mark: None,
         }],
@@ -428,8 +428,8 @@ pub(crate) fn limit_changes() -> Vec<(&'static str, TableChange)> {
     changes.map(|change| (name(&change), change)).collect()
 }
 
-pub(crate) fn token_key() -> TokenKey {
-    TokenKey::new(std::array::from_fn(|at| u8::try_from(at).unwrap()))
+pub(crate) fn identifier_key() -> IdentifierKey {
+    IdentifierKey::new(std::array::from_fn(|at| u8::try_from(at).unwrap()))
 }
 
 /// Every command variant, and every change of a call.
@@ -459,7 +459,7 @@ pub(crate) fn commands() -> Vec<(&'static str, Command)> {
     let up =
         NodeUp { node, incarnation, pop, sip, rpc, admin, version, at, listeners, gossip, role };
     let form =
-        FormCluster { token_key: token_key(), cluster: ClusterId(77), slots: 64, members: vec![node, NodeId(1)], at };
+        FormCluster { identifier_key: identifier_key(), cluster: ClusterId(77), slots: 64, members: vec![node, NodeId(1)], at };
     let reason = TransferReason::Failback;
     all.extend([
         ("transfer_slots", Command::TransferSlots(TransferSlots { moves, reason, at })),
@@ -492,7 +492,7 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
         rpc: addr(7000),
         pop: "fra".into(),
         role: NodeRole::Witness,
-        held: true,
+        manual_promotion: true,
         at,
     };
     let preferred_owner = PreferredOwnerChange { slot: SlotId(7), expected: NodeId(1), preferred_owner: node };
@@ -500,7 +500,7 @@ fn membership_commands(at: Millis) -> Vec<(&'static str, Command)> {
         ("admit_node", Command::AdmitNode(Box::new(admit))),
         ("remove_node", Command::RemoveNode(RemoveNode { node, successor: Some(NodeId(1)), at })),
         ("set_preferred_owners", Command::SetPreferredOwners(SetPreferredOwners { preferred_owners: vec![preferred_owner], at })),
-        ("hold_node", Command::HoldNode(HoldNode { node, held: true, at })),
+        ("set_manual_promotion", Command::SetManualPromotion(SetManualPromotion { node, manual_promotion: true, at })),
     ]
 }
 
@@ -514,10 +514,10 @@ fn cdr_commands(at: Millis) -> [(&'static str, Command); 2] {
     ]
 }
 
-pub(crate) fn cdr_keeping() -> CdrKeeping {
+pub(crate) fn cdr_retention() -> CdrRetention {
     let (floor, cursor) = (CdrId { index: 1, position: 2 }, CdrId { index: 5, position: 6 });
     let sinks = vec![CdrSink { name: "s1".into(), cursor, at: Millis(1000) }];
-    CdrKeeping { version: 3, keep_ms: 90_000, floor, purged: 9, sinks }
+    CdrRetention { version: 3, keep_ms: 90_000, floor, purged: 9, sinks }
 }
 
 fn attempts() -> TrunkAttempts {
@@ -527,7 +527,7 @@ fn attempts() -> TrunkAttempts {
 
 pub(crate) fn terms() -> CallTerms {
     let seconds = std::time::Duration::from_secs;
-    let alive = Some(AliveCheck { interval: seconds(10), failures: 3.try_into().unwrap() });
+    let alive = Some(DialogKeepalive { interval: seconds(10), failures: 3.try_into().unwrap() });
     CallTerms {
         decision: RouteDecision {
             version: 7,
@@ -536,10 +536,10 @@ pub(crate) fn terms() -> CallTerms {
             received_to: Some("t".into()),
         },
         max_duration: Some(seconds(60)),
-        refusal: Some(Cause { status: 403, text: "b".into() }),
+        rejection: Some(Cause { status: 403, text: "b".into() }),
         trunks: vec![TrunkTerms {
             name: "a".into(),
-            trust: Trust::Inside,
+            trust: Trust::Internal,
             alive,
             follows_redirects: true,
         }],

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use holdline_codec as codec;
 use holdline_limit::{LimitState, LimitTable};
 use holdline_model::{
-    Aor, CallId, CallRecord, Cdr, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
+    Aor, CallId, CallRecord, Cdr, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
     RegistrarTotals, SlotId, SlotRecord, State, UserRecord,
 };
@@ -37,7 +37,7 @@ pub struct StateBatch {
     slots: BTreeMap<SlotId, SlotRecord>,
     /// What need not be written with the commit.
     writes: BatchWrites,
-    keeping: Option<CdrKeeping>,
+    retention: Option<CdrRetention>,
     format: Option<Format>,
     /// Written or removed, by version.
     configs: BTreeMap<u64, Option<Arc<ConfigVersion>>>,
@@ -61,7 +61,7 @@ impl StateBatch {
             nodes: BTreeMap::new(),
             slots: BTreeMap::new(),
             writes: BatchWrites::default(),
-            keeping: None,
+            retention: None,
             format: None,
             configs: BTreeMap::new(),
             keyed: KeyedWrites::default(),
@@ -125,8 +125,8 @@ impl StateBatch {
         if let Some(disabled) = self.disabled_trunks.take() {
             cache.disabled_trunks = disabled;
         }
-        if let Some(keeping) = self.keeping.take() {
-            cache.keeping = keeping;
+        if let Some(retention) = self.retention.take() {
+            cache.retention = retention;
         }
         if self.cluster.is_some() {
             cache.cluster = self.cluster.take();
@@ -178,8 +178,8 @@ impl StateBatch {
         if let Some(record) = &self.disabled_trunks {
             put(&mut batch, Table::Meta, meta::disabled_trunks_key(group), record)?;
         }
-        if let Some(record) = &self.keeping {
-            put(&mut batch, Table::Meta, meta::cdr_keeping_key(group), record)?;
+        if let Some(record) = &self.retention {
+            put(&mut batch, Table::Meta, meta::cdr_retention_key(group), record)?;
         }
         if let Some(format) = &self.format {
             put(&mut batch, Table::Meta, meta::format_key(group), format)?;
@@ -329,12 +329,12 @@ impl State for StateBatch {
         Ok(())
     }
 
-    fn cdr_keeping(&self) -> Result<CdrKeeping, StateError> {
-        Ok(self.keeping.clone().unwrap_or_else(|| self.shared.cache().keeping.clone()))
+    fn cdr_retention(&self) -> Result<CdrRetention, StateError> {
+        Ok(self.retention.clone().unwrap_or_else(|| self.shared.cache().retention.clone()))
     }
 
-    fn put_cdr_keeping(&mut self, record: &CdrKeeping) -> Result<(), StateError> {
-        self.keeping = Some(record.clone());
+    fn put_cdr_retention(&mut self, record: &CdrRetention) -> Result<(), StateError> {
+        self.retention = Some(record.clone());
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use holdline_codec as codec;
 use holdline_model::{
-    CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks, Format, GroupId, NodeId, NodeRecord,
+    CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks, Format, GroupId, NodeId, NodeRecord,
     RegistrarTotals, SlotId, SlotRecord, };
 use serde::de::DeserializeOwned;
 
@@ -25,7 +25,7 @@ pub(super) struct RecordCache {
     pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) slots: BTreeMap<SlotId, SlotRecord>,
     pub(super) totals: RegistrarTotals,
-    pub(super) keeping: CdrKeeping,
+    pub(super) retention: CdrRetention,
     pub(super) format: Format,
     /// By version.
     pub(super) configs: BTreeMap<u64, Arc<ConfigVersion>>,
@@ -47,9 +47,9 @@ impl RecordCache {
         if let Some(bytes) = engine.get(Table::Meta, &key)? {
             cache.disabled_trunks = decode(Table::Meta, &key, &bytes)?;
         }
-        let key = meta::cdr_keeping_key(group);
+        let key = meta::cdr_retention_key(group);
         if let Some(bytes) = engine.get(Table::Meta, &key)? {
-            cache.keeping = decode(Table::Meta, &key, &bytes)?;
+            cache.retention = decode(Table::Meta, &key, &bytes)?;
         }
         let key = meta::format_key(group);
         if let Some(bytes) = engine.get(Table::Meta, &key)? {

@@ -69,7 +69,7 @@ pub enum StateError {
     Limits {
         /// What is wrong with them.
         #[source]
-        cause: Box<holdline_model::limit::LimitFault>,
+        cause: Box<holdline_model::limit::LimitConfigError>,
     },
     /// The installation of a snapshot was interrupted, and cannot be finished.
     #[error(

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use holdline_codec::decode_prefix;
 use holdline_limit::LimitTable;
 use holdline_model::{
-    Aor, CallId, CallRecord, CdrId, CdrKeeping, ClusterRecord, ConfigVersion, DisabledTrunks,
+    Aor, CallId, CallRecord, CdrId, CdrRetention, ClusterRecord, ConfigVersion, DisabledTrunks,
     Format, Keyed, KeyedRecords, LocationRecord, Millis, NodeId, NodeRecord, Phase,
-    RegistrarTotals, SlotId, SlotRecord, State as _, TokenKey, UserRecord,
+    RegistrarTotals, SlotId, SlotRecord, State as _, IdentifierKey, UserRecord,
 };
 
 use crate::backup::{self, BackupError, BackupFacts};
@@ -179,8 +179,8 @@ impl StateReader {
 
     /// The key of the tokens of calls; `None` if none was set.
     #[must_use]
-    pub fn token_key(&self) -> Option<TokenKey> {
-        self.shared.cache().cluster.as_ref().map(|cluster| cluster.token_key)
+    pub fn identifier_key(&self) -> Option<IdentifierKey> {
+        self.shared.cache().cluster.as_ref().map(|cluster| cluster.identifier_key)
     }
 
     /// The newest version of the configuration that all nodes share; `None` if there is none.
@@ -231,8 +231,8 @@ impl StateReader {
 
     /// How call detail records are kept.
     #[must_use]
-    pub fn cdr_keeping(&self) -> CdrKeeping {
-        self.shared.cache().keeping.clone()
+    pub fn cdr_retention(&self) -> CdrRetention {
+        self.shared.cache().retention.clone()
     }
 
     /// Up to `limit` of the oldest call detail records that are still there: of calls that ended
@@ -268,7 +268,7 @@ impl StateReader {
     /// Gives back the room of purged call detail records. Blocks on the disk; reads and writes go on.
     pub fn compact_cdrs(&self) -> Result<(), StateError> {
         let (from, _) = group_range(self.shared.group);
-        let to = cdrs::key(self.shared.group, self.cdr_keeping().floor);
+        let to = cdrs::key(self.shared.group, self.cdr_retention().floor);
         Ok(self.shared.engine_as_is().compact(Table::Cdrs, KeyRange { from: &from, to: &to })?)
     }
 
@@ -276,7 +276,7 @@ impl StateReader {
     pub fn compact_cdr_index(&self) -> Result<(), StateError> {
         let (engine, group) = (self.shared.engine_as_is(), self.shared.group);
         let (from, to) = group_range(group);
-        engine.set_cdr_floor(group, self.cdr_keeping().floor.index);
+        engine.set_cdr_floor(group, self.cdr_retention().floor.index);
         Ok(engine.compact(Table::CdrIndex, KeyRange { from: &from, to: &to })?)
     }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, ensure};
 use holdline_model::{
     ClusterId, Command, FormCluster, GroupId, Incarnation, Millis, NodeId, NodeRole, NodeUp, Reply,
-    TokenKey,
+    IdentifierKey,
 };
 use holdline_raft::{Member, RaftHandle, RaftNode, RaftOptions, RaftTuning, Storage, WallClock};
 use holdline_rpc::Connect;
@@ -132,8 +132,8 @@ async fn form(raft: &RaftHandle, members: &BTreeMap<NodeId, Member>) -> Result<(
     }
     let members = members.keys().copied().collect::<Vec<_>>();
     let slots = u16::try_from(members.len())?;
-    let token_key = TokenKey::new([7; 16]);
-    let form = FormCluster { token_key, cluster: CLUSTER, slots, members, at: Millis(1) };
+    let identifier_key = IdentifierKey::new([7; 16]);
+    let form = FormCluster { identifier_key, cluster: CLUSTER, slots, members, at: Millis(1) };
     let reply = raft.propose(&Command::FormCluster(form)).await?;
     ensure!(reply == Reply::Done, "cannot form the cluster: {reply:?}");
     Ok(())

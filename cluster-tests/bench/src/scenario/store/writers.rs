@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use holdline_codec as codec;
 use holdline_model::{
-    Aor, Binding, BindingChange, Command, Epoch, Ha1, Hop, Millis, PutUser, Register,
+    Aor, Binding, BindingChange, Command, Epoch, Ha1, Flow, Millis, PutUser, Register,
     RegisterBounds, Reply, SlotId, UserRecord,
 };
 use holdline_raft::RaftHandle;
@@ -96,7 +96,7 @@ fn command(writer: u32, request: u64, padding: usize) -> Result<Command> {
         reg_id: None,
         call_id: "bench".to_owned(),
         cseq,
-        hop: Hop::udp(address, address),
+        flow: Flow::udp(address, address),
         at,
         granted_s: 600,
         until: Millis(600_000_000),

@@ -45,7 +45,7 @@ pub(crate) fn audit_log() -> AuditLog {
 
 pub(super) fn commands() -> [(&'static str, Command); 5] {
     let (headers, body) = (vec![("a".into(), "b".into())], Some("c".into()));
-    let state = AttemptState::Answered { status: 200, headers, body };
+    let state = AttemptState::Completed { status: 200, headers, body };
     let record = IdempotencyRecord { attempt: 1, fingerprint: [7; 32], at: Millis(2), state };
     let events = vec![audit_entry().event];
     [

@@ -3,7 +3,7 @@
 use super::*;
 
 pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
-    let Admission { tenant, trunk, from, to, call_id, branch, from_tag, cseq, hop, .. } =
+    let Admission { tenant, trunk, from, to, call_id, branch, from_tag, cseq, flow, .. } =
         call(call_id(7, 1), Phase::Inviting).admission;
     let invite = Bytes::from_static(b"INVITE");
     let (targets, answer_by) = (vec![target()], Millis(61_000));
@@ -16,14 +16,14 @@ pub(super) fn changes() -> Vec<(&'static str, CallChange)> {
         branch,
         from_tag,
         cseq,
-        hop,
+        flow,
         invite,
         targets,
         answer_by,
         demand: demand(),
         timer: SessionTimer::Off,
         advertised: node(2).listeners,
-        seal: token_key().seal(super::call_id(7, 1)),
+        signing_key: identifier_key().for_call(super::call_id(7, 1)),
         redirect: Some(Bytes::from_static(b"302")),
         terms: Some(terms().into()),
     };
@@ -79,23 +79,23 @@ const fn early(response: Bytes) -> Early {
 }
 
 fn branch_changes() -> Vec<(&'static str, CallChange)> {
-    let over = BranchOver { attempt: 2, best: Some(best()) };
+    let over = BranchFailed { attempt: 2, best: Some(best()) };
     vec![
-        ("branch_over", CallChange::BranchOver(Box::new(over))),
-        ("settled", CallChange::Settled),
-        ("asked", CallChange::Asked(Asked { to: Side::Callee, cseq: 7, seen: 5 })),
+        ("branch_over", CallChange::BranchFailed(Box::new(over))),
+        ("settled", CallChange::BranchesCanceled),
+        ("asked", CallChange::LocalRequest(LocalRequest { to: Side::Callee, cseq: 7, seen: 5 })),
     ]
 }
 
 fn session_changes() -> Vec<(&'static str, CallChange)> {
-    let (from, cseq, hop) = (Side::Callee, 22, dialog().hop);
+    let (from, cseq, flow) = (Side::Callee, 22, dialog().flow);
     let request = Bytes::from_static(b"INVITE");
     let (caller_target, callee_target) = (Some(new_target()), None);
-    let reinviting = Reinviting { from, cseq, hop, request: request.clone() };
+    let reinviting = Reinviting { from, cseq, flow, request: request.clone() };
     let reinvited = Reinvited {
         from,
         cseq,
-        hop,
+        flow,
         request,
         status: 200,
         response: Bytes::from_static(b"200"),
@@ -111,7 +111,7 @@ fn session_changes() -> Vec<(&'static str, CallChange)> {
         ("reinvited", CallChange::Reinvited(Box::new(reinvited))),
         ("reinvite_acked", CallChange::ReinviteAcked(AckSeen { ack })),
         ("updated", CallChange::Updated(Box::new(updated))),
-        ("counted", CallChange::Counted(Counted { from, cseq })),
+        ("counted", CallChange::CseqAdvanced(CseqAdvanced { from, cseq })),
         ("pracked", CallChange::Pracked(Pracked { rseq: 2 })),
     ]
 }

@@ -19,7 +19,7 @@ use std::fmt;
 use std::ops::ControlFlow;
 
 use holdline_codec as codec;
-use holdline_model::{CdrId, CdrKeeping, GroupId};
+use holdline_model::{CdrId, CdrRetention, GroupId};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{EngineBatch, KeyRange, Read, ScanOrder, Table};
@@ -76,7 +76,7 @@ pub(super) struct CdrHoldings {
 
 impl CdrHoldings {
     pub(super) fn load(engine: &dyn Read, group: GroupId) -> Result<Self, StateError> {
-        let floor = keeping(engine, group)?.floor;
+        let floor = retention(engine, group)?.floor;
         Ok(Self { gaps: load(engine, group)?, floor, ..Self::default() })
     }
 
@@ -131,7 +131,7 @@ impl CdrHoldings {
 
 /// Returns the range of CDRs that a snapshot of this view refers to but does not contain.
 pub(crate) fn left_out(view: &dyn Read, group: GroupId) -> Result<CdrRange, StateError> {
-    let from = keeping(view, group)?.floor;
+    let from = retention(view, group)?.floor;
     Ok(CdrRange { from, to: end(view, group)?.max(from) })
 }
 
@@ -176,11 +176,11 @@ fn end(view: &dyn Read, group: GroupId) -> Result<CdrId, StateError> {
     Ok(last.map_or(FIRST, successor).max(gap))
 }
 
-fn keeping(view: &dyn Read, group: GroupId) -> Result<CdrKeeping, StateError> {
-    let key = meta::cdr_keeping_key(group);
+fn retention(view: &dyn Read, group: GroupId) -> Result<CdrRetention, StateError> {
+    let key = meta::cdr_retention_key(group);
     let bytes = view.get(Table::Meta, &key)?;
-    let keeping = bytes.map(|bytes| decode(Table::Meta, &key, &bytes)).transpose()?;
-    Ok(keeping.unwrap_or_default())
+    let retention = bytes.map(|bytes| decode(Table::Meta, &key, &bytes)).transpose()?;
+    Ok(retention.unwrap_or_default())
 }
 
 fn key(group: GroupId) -> TableKey {

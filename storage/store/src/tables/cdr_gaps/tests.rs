@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdline_model::{Cdr, CdrId, CdrKeeping, GroupId, Millis, State as _};
+use holdline_model::{Cdr, CdrId, CdrRetention, GroupId, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -68,7 +68,7 @@ impl GapsNode {
                 }
                 Entry::Purge(floor) => {
                     batch.purge_cdrs(floor).unwrap();
-                    batch.put_cdr_keeping(&CdrKeeping { floor, ..CdrKeeping::default() }).unwrap();
+                    batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
                 }
             }
             batch.commit(&u16::try_from(at + 1).unwrap().to_be_bytes()).unwrap();

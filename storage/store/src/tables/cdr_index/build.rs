@@ -98,7 +98,7 @@ impl IndexLot {
         // What is not written yet is for the next time: apply would wait for this thread, which yields to all.
         let (engine, group) = (shared.engine_as_is(), shared.group);
         let hash = TermHasher::new(group, engine.index_key());
-        let floor = shared.cache().keeping.floor;
+        let floor = shared.cache().retention.floor;
         engine.set_cdr_floor(group, floor.index);
         at.next = at.next.max(floor);
         let (mut times, mut terms) = (Vec::new(), Vec::new());
@@ -184,7 +184,7 @@ pub(crate) fn oldest(
     over_gaps: bool,
 ) -> Result<OldestCdrs, StateError> {
     let (engine, group) = (shared.engine()?, shared.group);
-    let floor = shared.cache().keeping.floor;
+    let floor = shared.cache().retention.floor;
     let to = if over_gaps { group_range(group).1 } else { first_missing(shared) };
     let mut oldest = OldestCdrs { before: floor, records: 0 };
     let mut left = limit;

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use holdline_model::{Cdr, CdrId, CdrKeeping, GroupId, Millis, State as _};
+use holdline_model::{Cdr, CdrId, CdrRetention, GroupId, Millis, State as _};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -113,7 +113,7 @@ proptest! {
         let floor = records[usize::try_from(floor).unwrap()].id;
         let mut batch = store.batch();
         batch.purge_cdrs(floor).unwrap();
-        batch.put_cdr_keeping(&CdrKeeping { floor, ..CdrKeeping::default() }).unwrap();
+        batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
         batch.commit(b"purged").unwrap();
         for query in queries {
             let expected: Vec<_> = records
@@ -245,7 +245,7 @@ fn entries_of_purged_records_go_when_the_table_is_compacted() {
     let floor = record(60).id;
     let mut batch = store.batch();
     batch.purge_cdrs(floor).unwrap();
-    batch.put_cdr_keeping(&CdrKeeping { floor, ..CdrKeeping::default() }).unwrap();
+    batch.put_cdr_retention(&CdrRetention { floor, ..CdrRetention::default() }).unwrap();
     batch.commit(b"purged").unwrap();
     store.flush().unwrap();
     reader.compact_cdrs().unwrap();

@@ -101,7 +101,7 @@ impl fmt::Display for Transport {
 /// connections. Once that connection is closed, a response is routed by its Via, and a request by
 /// its Route or Request-URI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Hop {
+pub struct Flow {
     /// The transport protocol.
     pub transport: Transport,
     /// The address of our listener, even for connections that we open.
@@ -110,7 +110,7 @@ pub struct Hop {
     pub peer: SocketAddr,
 }
 
-impl Hop {
+impl Flow {
     /// Returns a UDP flow.
     #[must_use]
     pub const fn udp(local: SocketAddr, peer: SocketAddr) -> Self {
@@ -124,7 +124,7 @@ impl Hop {
     }
 }
 
-impl fmt::Display for Hop {
+impl fmt::Display for Flow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} and {}", self.transport, self.local, self.peer)
     }

@@ -1,5 +1,5 @@
 //! The keys that sign call identifiers, so that a peer can neither forge one nor derive one from
-//! another (see [`crate::CallToken`]).
+//! another (see [`crate::CallIdentifier`]).
 //!
 //! The cluster has one random key. It is replicated, and is independent of the cluster key and of
 //! certificates. Each call has its own key, derived from it and stored in the call's record, so the
@@ -11,17 +11,17 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use siphasher::{sip, sip128};
 
-use crate::{CallId, CallToken, TokenKind};
+use crate::{CallId, CallIdentifier, IdentifierKind};
 
-/// The key of which the seals of all calls are made. Drawn once; see [`crate::FormCluster`].
+/// The cluster's key, from which the key of every call is derived. [`crate::FormCluster`] sets it.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TokenKey([u8; 16]);
+pub struct IdentifierKey([u8; 16]);
 
 /// The key that signs the identifiers of one call.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seal([u8; 16]);
+pub struct CallKey([u8; 16]);
 
-impl TokenKey {
+impl IdentifierKey {
     /// Wraps secret random bytes.
     #[must_use]
     pub const fn new(bytes: [u8; 16]) -> Self {
@@ -30,23 +30,23 @@ impl TokenKey {
 
     /// Derives the key of a call.
     #[must_use]
-    pub fn seal(&self, call: CallId) -> Seal {
+    pub fn for_call(&self, call: CallId) -> CallKey {
         let mut text = [0; 10];
         let (slot, nonce) = text.split_at_mut(2);
         slot.copy_from_slice(&call.slot.0.to_be_bytes());
         nonce.copy_from_slice(&call.nonce.to_be_bytes());
-        Seal(sip128::SipHasher24::new_with_key(&self.0).hash(&text).as_bytes())
+        CallKey(sip128::SipHasher24::new_with_key(&self.0).hash(&text).as_bytes())
     }
 
     /// Returns whether an identifier has a wrong MAC, or lacks the MAC that its kind requires.
     #[must_use]
-    pub fn is_forged(&self, token: &CallToken<'_>) -> bool {
-        let is_public = matches!(token.kind, TokenKind::Stateless | TokenKind::HandedOver(_));
-        (token.is_sealed() || !is_public) && !self.seal(token.call).is_of(token)
+    pub fn is_forged(&self, identifier: &CallIdentifier<'_>) -> bool {
+        let is_public = matches!(identifier.kind, IdentifierKind::Stateless | IdentifierKind::HandedOver(_));
+        (identifier.is_signed() || !is_public) && !self.for_call(identifier.call).has_signed(identifier)
     }
 }
 
-impl Seal {
+impl CallKey {
     /// The all-zero key of [`crate::Admit::blank`].
     pub(crate) const BLANK: Self = Self([0; 16]);
 
@@ -55,21 +55,21 @@ impl Seal {
     }
 
     /// Returns whether the identifier was signed with this key.
-    pub(crate) fn is_of(&self, token: &CallToken<'_>) -> bool {
-        token.mac == Some(self.mac(token.name))
+    pub(crate) fn has_signed(&self, identifier: &CallIdentifier<'_>) -> bool {
+        identifier.mac == Some(self.mac(identifier.name))
     }
 }
 
 /// Hides the key.
-impl fmt::Debug for TokenKey {
+impl fmt::Debug for IdentifierKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("TokenKey(..)")
+        f.write_str("IdentifierKey(..)")
     }
 }
 
 /// Hides the key.
-impl fmt::Debug for Seal {
+impl fmt::Debug for CallKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Seal(..)")
+        f.write_str("CallKey(..)")
     }
 }

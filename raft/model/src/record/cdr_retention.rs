@@ -7,7 +7,7 @@ use crate::{CdrId, Millis, Name};
 
 /// The retention state of CDRs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CdrKeeping {
+pub struct CdrRetention {
     /// The number of times that `keep_ms` was set. A purge includes the version that it is based
     /// on.
     pub version: u64,
@@ -32,7 +32,7 @@ pub struct CdrSink {
     pub at: Millis,
 }
 
-impl Default for CdrKeeping {
+impl Default for CdrRetention {
     fn default() -> Self {
         Self {
             version: 0,
@@ -44,7 +44,7 @@ impl Default for CdrKeeping {
     }
 }
 
-impl CdrKeeping {
+impl CdrRetention {
     /// Returns the sink that is furthest behind. Only a forced purge removes CDRs after its cursor.
     #[must_use]
     pub fn slowest(&self) -> Option<&CdrSink> {

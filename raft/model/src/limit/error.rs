@@ -7,7 +7,7 @@ use crate::Name;
 
 /// An error in a [`super::LimitConfig`]. No part of that configuration takes effect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum LimitFault {
+pub enum LimitConfigError {
     /// A name is empty or too long.
     #[error(
         "the name of a {what} has {len} bytes: it must have from 1 to {max}"

@@ -4,7 +4,7 @@
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use holdline_model::{CdrId, CdrKeeping, CdrSink, Name, Rejection, limits};
+use holdline_model::{CdrId, CdrRetention, CdrSink, Name, Rejection, limits};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -26,7 +26,7 @@ use crate::{AdminOptions, Caller, Problem};
 pub(crate) async fn show(
     State(options): State<AdminOptions>,
 ) -> Result<Json<CdrRetentionView>, Problem> {
-    Ok(Json(CdrRetentionView::from(&options.api.cdr_keeping().await?)))
+    Ok(Json(CdrRetentionView::from(&options.api.cdr_retention().await?)))
 }
 
 /// Replace the `[retention]` section of the configuration
@@ -110,8 +110,8 @@ pub(crate) async fn sink(
     State(options): State<AdminOptions>,
     PathParams(SinkPath { name }): PathParams<SinkPath>,
 ) -> Result<Json<CdrSinkView>, Problem> {
-    let keeping = options.api.cdr_keeping().await?;
-    keeping.sink(&name).map(|sink| Json(CdrSinkView::from(sink))).ok_or_else(|| unknown(&name))
+    let retention = options.api.cdr_retention().await?;
+    retention.sink(&name).map(|sink| Json(CdrSinkView::from(sink))).ok_or_else(|| unknown(&name))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
@@ -151,8 +151,8 @@ pub(crate) async fn remove(
     caller: Caller,
     PathParams(SinkPath { name }): PathParams<SinkPath>,
 ) -> Result<StatusCode, Problem> {
-    let keeping = options.api.cdr_keeping().await?;
-    let before = keeping.sink(&name).ok_or_else(|| unknown(&name))?;
+    let retention = options.api.cdr_retention().await?;
+    let before = retention.sink(&name).ok_or_else(|| unknown(&name))?;
     options.api.set_cdr_cursor(sink_name(&name)?, None).await.map_err(to_problem)?;
     caller.changed("sink", &CdrSinkView::from(before), &());
     tracing::info!(
@@ -229,14 +229,14 @@ pub struct PurgedView {
     pub purged: u64,
 }
 
-impl From<&CdrKeeping> for CdrRetentionView {
-    fn from(keeping: &CdrKeeping) -> Self {
+impl From<&CdrRetention> for CdrRetentionView {
+    fn from(retention: &CdrRetention) -> Self {
         Self {
-            retention_s: keeping.keep_ms / 1_000,
-            purged_before: keeping.floor.to_string(),
-            purged: keeping.purged,
-            held_by: keeping.slowest().map(|sink| sink.name.to_string()),
-            sinks: keeping.sinks.iter().map(CdrSinkView::from).collect(),
+            retention_s: retention.keep_ms / 1_000,
+            purged_before: retention.floor.to_string(),
+            purged: retention.purged,
+            held_by: retention.slowest().map(|sink| sink.name.to_string()),
+            sinks: retention.sinks.iter().map(CdrSinkView::from).collect(),
         }
     }
 }

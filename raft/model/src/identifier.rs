@@ -11,7 +11,7 @@
 //! | Call-ID of the callee's leg | `c` |
 //! | branch | `.` and a suffix |
 //!
-//! The MAC covers the name and uses the call's [`Seal`], so knowing the call's ID or one identifier
+//! The MAC covers the name and uses the call's [`CallKey`], so knowing the call's ID or one identifier
 //! does not reveal any other.
 //!
 //! Two identifiers are public and have no MAC. The tag of a stateless response is `hl`, 20 zeros
@@ -19,11 +19,11 @@
 //! `rb`; the tags next to it authenticate it (see `node/call`).
 
 use crate::ids::hex;
-use crate::{CallId, Seal, Side, SlotId};
+use crate::{CallId, CallKey, Side, SlotId};
 
 /// The kind of a call identifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TokenKind {
+pub enum IdentifierKind {
     /// Our tag in the dialog with the caller.
     CallerTag,
     /// Our tag in the dialog with the callee.
@@ -38,13 +38,13 @@ pub enum TokenKind {
     Stateless,
 }
 
-/// A parsed call identifier. It is not authenticated until [`CallTokens::has`] has checked it.
+/// A parsed call identifier. It is not authenticated until [`CallIdentifiers::has`] has checked it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallToken<'a> {
-    /// The call that it refers to. Meaningless when `kind` is [`TokenKind::Stateless`].
+pub struct CallIdentifier<'a> {
+    /// The call that it refers to. Meaningless when `kind` is [`IdentifierKind::Stateless`].
     pub call: CallId,
     /// The kind of identifier.
-    pub kind: TokenKind,
+    pub kind: IdentifierKind,
     pub(crate) mac: Option<u64>,
     /// The bytes that the MAC covers.
     pub(crate) name: &'a [u8],
@@ -52,11 +52,11 @@ pub struct CallToken<'a> {
 
 /// Generates and verifies the identifiers of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CallTokens {
+pub struct CallIdentifiers {
     /// The ID of the call.
     pub call: CallId,
     /// The call's signing key.
-    pub seal: Seal,
+    pub signing_key: CallKey,
 }
 
 const MARK: &str = "hl";
@@ -64,18 +64,18 @@ const BRANCH_MARK: &str = "z9hG4bKhl";
 const NO_CALL: CallId = CallId { slot: SlotId(0), nonce: 0 };
 const MAC_LEN: usize = 16;
 
-impl<'a> CallToken<'a> {
+impl<'a> CallIdentifier<'a> {
     /// Parses a tag or Call-ID. Returns `None` if it does not have our syntax.
     #[must_use]
     pub fn from_tag(text: &'a [u8]) -> Option<Self> {
         let (call, mac, name) = parts(text.strip_prefix(MARK.as_bytes())?)?;
         let kind = match name {
-            [b'a', index @ ..] if index.iter().all(u8::is_ascii_digit) => TokenKind::CallerTag,
-            b"b" => TokenKind::CalleeTag,
-            b"c" => TokenKind::CalleeCallId,
-            b"ra" => TokenKind::HandedOver(Side::Caller),
-            b"rb" => TokenKind::HandedOver(Side::Callee),
-            b"s" => TokenKind::Stateless,
+            [b'a', index @ ..] if index.iter().all(u8::is_ascii_digit) => IdentifierKind::CallerTag,
+            b"b" => IdentifierKind::CalleeTag,
+            b"c" => IdentifierKind::CalleeCallId,
+            b"ra" => IdentifierKind::HandedOver(Side::Caller),
+            b"rb" => IdentifierKind::HandedOver(Side::Callee),
+            b"s" => IdentifierKind::Stateless,
             _ => return None,
         };
         Some(Self { call, kind, mac, name })
@@ -85,12 +85,12 @@ impl<'a> CallToken<'a> {
     #[must_use]
     pub fn from_branch(text: &'a [u8]) -> Option<Self> {
         let (call, mac, name) = parts(text.strip_prefix(BRANCH_MARK.as_bytes())?)?;
-        name.starts_with(b".").then_some(Self { call, kind: TokenKind::Branch, mac, name })
+        name.starts_with(b".").then_some(Self { call, kind: IdentifierKind::Branch, mac, name })
     }
 
     /// Returns whether the identifier has a MAC, valid or not.
     #[must_use]
-    pub const fn is_sealed(&self) -> bool {
+    pub const fn is_signed(&self) -> bool {
         self.mac.is_some()
     }
 
@@ -124,7 +124,7 @@ fn parts(text: &[u8]) -> Option<(CallId, Option<u64>, &[u8])> {
     Some((call, Some(u64::from_str_radix(digits, 16).ok()?), name))
 }
 
-impl CallTokens {
+impl CallIdentifiers {
     /// Returns our tag in the dialog with the caller.
     #[must_use]
     pub fn caller_tag(&self) -> String {
@@ -158,13 +158,13 @@ impl CallTokens {
 
     /// Returns whether the identifier belongs to this call and has a valid MAC.
     #[must_use]
-    pub fn has(&self, token: &CallToken<'_>) -> bool {
-        token.call == self.call && self.seal.is_of(token)
+    pub fn has(&self, identifier: &CallIdentifier<'_>) -> bool {
+        identifier.call == self.call && self.signing_key.has_signed(identifier)
     }
 
     fn make(&self, mark: &str, name: &str) -> String {
         let call = self.call.to_string();
-        let mac: [u8; MAC_LEN] = hex(self.seal.mac(name.as_bytes()));
+        let mac: [u8; MAC_LEN] = hex(self.signing_key.mac(name.as_bytes()));
         let mac = std::str::from_utf8(&mac).unwrap_or_default();
         [mark, &call, "-", mac, name].concat()
     }
@@ -173,57 +173,57 @@ impl CallTokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::TokenKey;
+    use crate::IdentifierKey;
 
     const CALL: CallId = CallId { slot: SlotId(7), nonce: 0xfeed };
-    const KEY: TokenKey = TokenKey::new([7; 16]);
+    const KEY: IdentifierKey = IdentifierKey::new([7; 16]);
 
-    fn sealed() -> CallTokens {
-        CallTokens { call: CALL, seal: KEY.seal(CALL) }
+    fn identifiers() -> CallIdentifiers {
+        CallIdentifiers { call: CALL, signing_key: KEY.for_call(CALL) }
     }
 
     #[test]
     fn tags_identify_the_call_and_the_side() {
-        let tokens = sealed();
+        let ours = identifiers();
         for (text, kind) in [
-            (tokens.caller_tag(), TokenKind::CallerTag),
-            (tokens.dialog_tag(11), TokenKind::CallerTag),
-            (tokens.callee_tag(), TokenKind::CalleeTag),
-            (tokens.callee_call_id(), TokenKind::CalleeCallId),
+            (ours.caller_tag(), IdentifierKind::CallerTag),
+            (ours.dialog_tag(11), IdentifierKind::CallerTag),
+            (ours.callee_tag(), IdentifierKind::CalleeTag),
+            (ours.callee_call_id(), IdentifierKind::CalleeCallId),
         ] {
-            let token = CallToken::from_tag(text.as_bytes()).unwrap();
-            assert_eq!((token.call, token.kind), (CALL, kind));
-            assert!(tokens.has(&token) && !KEY.is_forged(&token));
+            let identifier = CallIdentifier::from_tag(text.as_bytes()).unwrap();
+            assert_eq!((identifier.call, identifier.kind), (CALL, kind));
+            assert!(ours.has(&identifier) && !KEY.is_forged(&identifier));
         }
-        let handed_over = CallToken::handed_over(CALL, Side::Callee);
-        let kind = CallToken::from_tag(handed_over.as_bytes()).map(|token| token.kind);
-        assert_eq!(kind, Some(TokenKind::HandedOver(Side::Callee)));
-        let stateless = CallToken::stateless_tag();
-        let stateless = CallToken::from_tag(stateless.as_bytes());
-        assert_eq!(stateless.map(|token| token.kind), Some(TokenKind::Stateless));
+        let handed_over = CallIdentifier::handed_over(CALL, Side::Callee);
+        let kind = CallIdentifier::from_tag(handed_over.as_bytes()).map(|identifier| identifier.kind);
+        assert_eq!(kind, Some(IdentifierKind::HandedOver(Side::Callee)));
+        let stateless = CallIdentifier::stateless_tag();
+        let stateless = CallIdentifier::from_tag(stateless.as_bytes());
+        assert_eq!(stateless.map(|identifier| identifier.kind), Some(IdentifierKind::Stateless));
         assert!(!KEY.is_forged(&stateless.unwrap()));
     }
 
     #[test]
     fn branches_identify_the_call_and_end_with_their_suffix() {
-        let tokens = sealed();
-        let branch = tokens.branch("y0.00ff");
-        let token = CallToken::from_branch(branch.as_bytes()).unwrap();
-        assert_eq!((token.call, token.kind), (CALL, TokenKind::Branch));
-        assert!(tokens.has(&token));
+        let ours = identifiers();
+        let branch = ours.branch("y0.00ff");
+        let identifier = CallIdentifier::from_branch(branch.as_bytes()).unwrap();
+        assert_eq!((identifier.call, identifier.kind), (CALL, IdentifierKind::Branch));
+        assert!(ours.has(&identifier));
         assert_eq!(branch.split_once('.').unwrap().1, "y0.00ff");
     }
 
     #[test]
     fn identifiers_have_the_documented_syntax() {
-        assert_eq!(sealed().caller_tag(), "hl0007000000000000feed-6dd4d195d66f3c35a");
-        assert_eq!(sealed().branch("i0"), "z9hG4bKhl0007000000000000feed-855bde10f8d3a5af.i0");
+        assert_eq!(identifiers().caller_tag(), "hl0007000000000000feed-6dd4d195d66f3c35a");
+        assert_eq!(identifiers().branch("i0"), "z9hG4bKhl0007000000000000feed-855bde10f8d3a5af.i0");
     }
 
     #[test]
     fn an_identifier_cannot_be_derived_from_another() {
-        let tokens = sealed();
-        let tag = tokens.caller_tag();
+        let ours = identifiers();
+        let tag = ours.caller_tag();
         let (stem, mac) = tag.trim_end_matches('a').split_once('-').unwrap();
         let other = stem.replace("feed", "feee");
         for forged in [
@@ -232,12 +232,12 @@ mod tests {
             format!("{stem}b"),
             format!("{other}-{mac}a"),
         ] {
-            let token = CallToken::from_tag(forged.as_bytes()).unwrap();
-            assert!(!tokens.has(&token), "{forged}");
-            assert!(KEY.is_forged(&token), "{forged}");
+            let identifier = CallIdentifier::from_tag(forged.as_bytes()).unwrap();
+            assert!(!ours.has(&identifier), "{forged}");
+            assert!(KEY.is_forged(&identifier), "{forged}");
         }
         let branch = format!("z9hG4bK{stem}-{mac}.a");
-        assert!(KEY.is_forged(&CallToken::from_branch(branch.as_bytes()).unwrap()));
+        assert!(KEY.is_forged(&CallIdentifier::from_branch(branch.as_bytes()).unwrap()));
     }
 
     #[test]
@@ -254,8 +254,8 @@ mod tests {
             "hl0007000000000000feed-+011223344556677a",
             "z9hG4bKhl0007000000000000feed-0011223344556677i0",
         ] {
-            assert_eq!(CallToken::from_tag(text.as_bytes()), None, "{text}");
-            assert_eq!(CallToken::from_branch(text.as_bytes()), None, "{text}");
+            assert_eq!(CallIdentifier::from_tag(text.as_bytes()), None, "{text}");
+            assert_eq!(CallIdentifier::from_branch(text.as_bytes()), None, "{text}");
         }
     }
 }

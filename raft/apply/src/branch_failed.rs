@@ -1,10 +1,10 @@
-//! `BranchOver`: one branch of a parallel fork has failed.
+//! `BranchFailed`: one branch of a parallel fork has failed.
 
-use holdline_model::{BranchOver, CallRecord, Rejection, Reply, limits};
+use holdline_model::{BranchFailed, CallRecord, Rejection, Reply, limits};
 
 use crate::ApplyOutcome;
 
-pub(crate) fn apply(record: &mut CallRecord, change: &BranchOver) -> ApplyOutcome {
+pub(crate) fn apply(record: &mut CallRecord, change: &BranchFailed) -> ApplyOutcome {
     if !record.round().contains(&change.attempt) {
         return Err(Rejection::OutOfBounds { what: "index of the target".to_owned() });
     }
@@ -12,6 +12,6 @@ pub(crate) fn apply(record: &mut CallRecord, change: &BranchOver) -> ApplyOutcom
     if best > limits::MAX_MESSAGE_BYTES {
         return Err(Rejection::OutOfBounds { what: "size of the response".to_owned() });
     }
-    record.branch_over(change);
+    record.branch_failed(change);
     Ok(Reply::Done)
 }

@@ -1,28 +1,28 @@
-//! `HoldNode`: sets whether a node stays a learner until an administrator promotes it.
+//! `SetManualPromotion`: sets whether a node stays a learner until an administrator promotes it.
 
-use holdline_model::{HoldNode, MemberStanding, Rejection, Reply, RosterEntry, State};
+use holdline_model::{SetManualPromotion, MemberState, Rejection, Reply, RosterEntry, State};
 
 use crate::{ApplyOutcome, LogPosition};
 
 pub(crate) fn apply<S: State>(
     state: &mut S,
     position: LogPosition,
-    hold: HoldNode,
+    hold: SetManualPromotion,
 ) -> Result<ApplyOutcome, S::Error> {
     let Some(mut cluster) = state.cluster()? else { return Ok(Err(Rejection::NotFormed)) };
-    let HoldNode { node, held, at } = hold;
+    let SetManualPromotion { node, manual_promotion, at } = hold;
     let entry = match (cluster.roster.entry(node), state.node(node)?) {
-        (Some(known), _) if known.standing == MemberStanding::Removed => {
+        (Some(known), _) if known.state == MemberState::Removed => {
             return Ok(Err(Rejection::NodeRemoved { node }));
         }
-        (Some(known), _) => RosterEntry { held, at, ..known.clone() },
+        (Some(known), _) => RosterEntry { manual_promotion, at, ..known.clone() },
         (None, Some(record)) => RosterEntry {
             node,
-            standing: MemberStanding::Admitted,
+            state: MemberState::Admitted,
             rpc: record.rpc,
             pop: record.pop,
             role: record.role,
-            held,
+            manual_promotion,
             at,
         },
         (None, None) => return Ok(Err(Rejection::UnknownNode { node })),
