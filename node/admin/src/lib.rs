@@ -78,7 +78,7 @@ impl std::fmt::Debug for AdminOptions {
 /// Resource limits of the admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdminLimits {
-    /// The maximum number of connections. [`holdline_transport::ConnectionPlaces`] decides which
+    /// The maximum number of connections. [`holdline_transport::ConnectionQuota`] decides which
     /// are evicted.
     pub connections: usize,
     /// The maximum number of concurrent requests, excluding probes. Further requests get 503 with
