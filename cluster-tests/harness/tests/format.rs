@@ -150,7 +150,7 @@ async fn an_old_binary_with_an_empty_disk_cannot_rejoin_an_upgraded_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_configured_maximum_format_holds_back_the_upgrade() {
-    let options = ClusterOptions { nodes: 1, format_at_most: Some(1), ..ClusterOptions::default() };
+    let options = ClusterOptions { nodes: 1, max_format: Some(1), ..ClusterOptions::default() };
     let mut cluster = Cluster::prepare(&options).unwrap();
     cluster.node(1).unwrap().program = Some(NEXT.into());
     cluster.start_all().await.unwrap();

@@ -76,7 +76,7 @@ pub struct ClusterOptions {
     /// Nodes show certificates to one another.
     pub node_tls: bool,
     /// The format that the cluster is not to be raised beyond; `None`: the newest.
-    pub format_at_most: Option<u8>,
+    pub max_format: Option<u8>,
     /// The sites of the first members, from node 1 on; one for all if there are none.
     pub pops: Vec<String>,
     /// Which of the first members is a witness.
@@ -200,7 +200,7 @@ impl Default for ClusterOptions {
             interface: None,
             admin_token: Some(ADMIN_TOKEN.into()),
             node_tls: false,
-            format_at_most: None,
+            max_format: None,
             pops: Vec::new(),
             witness: None,
             leader_pops: Vec::new(),
@@ -400,7 +400,7 @@ impl ClusterOptions {
         }
         writeln!(text, "seeds = [{}]", seeds.join(", "))?;
         writeln!(text, "initial_config = \"{CLUSTER_FILE}\"")?;
-        if let Some(format) = self.format_at_most {
+        if let Some(format) = self.max_format {
             writeln!(text, "max_format = {format}")?;
         }
         writeln!(text, "failback_delay_ms = {}\n", self.failback_delay_ms)

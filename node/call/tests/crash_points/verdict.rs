@@ -226,7 +226,7 @@ fn bad_bills(world: &World) -> Vec<String> {
         {
             faults.push(format!("the CDR is wrong: {cdr:?}"));
         }
-        if &*cdr.cause.text == "the caller never confirmed the answer" && cdr.duration_ms > 0 {
+        if cdr.cause == holdline_model::EndReason::AckTimeout.cause(408) && cdr.duration_ms > 0 {
             faults.push(format!("{} ms are billed to nobody", cdr.duration_ms));
         }
     }

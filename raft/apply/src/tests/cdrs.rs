@@ -54,16 +54,16 @@ fn took_effect(reply: &Reply) -> bool {
 }
 
 #[test]
-fn records_are_kept_for_90_days_unless_it_is_said_otherwise() {
+fn the_retention_defaults_to_90_days_and_follows_the_configuration() {
     let mut cluster = Cluster::new();
     assert_eq!(cluster.state.retention.keep_ms, 90 * 86_400_000);
     assert!(took_effect(&retain(&mut cluster, 86_400_000)));
     assert_eq!((cluster.state.retention.version, cluster.state.retention.keep_ms), (1, 86_400_000));
-    assert!(took_effect(&retain(&mut cluster, 86_400_000)), "the same, said again");
+    assert!(took_effect(&retain(&mut cluster, 86_400_000)), "an unchanged retention");
     assert_eq!(cluster.state.retention.version, 1);
     let short = retain(&mut cluster, limits::MIN_CDR_KEEP_MS - 1);
     assert!(matches!(short, Reply::Rejected(Rejection::OutOfBounds { .. })));
-    assert!(took_effect(&retain(&mut cluster, 0)), "for ever");
+    assert!(took_effect(&retain(&mut cluster, 0)), "forever");
 }
 
 #[test]
