@@ -1,60 +1,60 @@
-//! Messages in a stream of bytes (RFC 3261 sections 7.5 and 18.3): where one ends and the next begins.
+//! Splits a byte stream into SIP messages (RFC 3261 sections 7.5 and 18.3).
 //!
-//! A stream cannot be read on once its framing is in doubt, so the lexer here is stricter than the
-//! one for messages: exactly one Content-Length, written on one line. It does not judge messages
-//! otherwise: what it cuts out is parsed once, where datagrams are.
+//! A stream cannot recover from ambiguous framing, so every message must have a Content-Length that
+//! is unfolded and unambiguous. The framer validates little else: each message then goes through
+//! the same parser as a datagram.
 //!
-//! Invariant: never holds more than one message within the limits and the bytes pushed last.
+//! Invariant: the buffer holds at most one message of the maximum size, plus the most recently
+//! pushed bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::message::limits::MAX_MESSAGE_BYTES;
 
-/// Longest header section of a message in a stream, its first line included, in bytes.
+/// The maximum size of a header section on a stream, including the start line.
 pub const MAX_HEADER_SECTION_BYTES: usize = 32_768;
 
-/// Cuts messages out of the bytes of one connection.
+/// Splits the bytes of one connection into frames.
 #[derive(Debug, Default)]
 pub struct Framer {
     buffer: BytesMut,
-    /// Bytes at the front that hold no end of a header section.
+    /// The number of leading bytes already searched for the end of the header section.
     searched: usize,
-    /// Where the message in front ends, once its header section is here.
+    /// The end offset of the first message, once its header section is complete.
     end: Option<usize>,
 }
 
-/// What a stream held.
+/// A unit of data on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamFrame {
-    /// A message.
     Message(Bytes),
-    /// A double CRLF, which asks for a CRLF in return (RFC 5626 section 4.4.1).
+    /// A double-CRLF keepalive, which requires a single CRLF in response (RFC 5626 section 4.4.1).
     Ping,
 }
 
-/// Why a stream cannot be read on.
+/// A framing error, after which the stream cannot be read any further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FramingError {
-    /// The first line of a message is not one of SIP: the peer speaks something else, or the
-    /// Content-Length before did not tell the truth.
-    #[error("a message does not begin with a line of SIP")]
+    /// The first line is not a SIP start line. Either the peer uses another protocol or the
+    /// previous Content-Length was wrong.
+    #[error("the message does not begin with a SIP start line")]
     NotSip,
-    /// The header section is longer than allowed.
-    #[error("a header section is longer than {MAX_HEADER_SECTION_BYTES} bytes")]
+    /// The header section exceeds [`MAX_HEADER_SECTION_BYTES`].
+    #[error("the header section exceeds {MAX_HEADER_SECTION_BYTES} bytes")]
     HeaderTooLong,
-    /// The message is longer than allowed.
-    #[error("a message is longer than {MAX_MESSAGE_BYTES} bytes")]
+    /// The message exceeds [`MAX_MESSAGE_BYTES`].
+    #[error("the message exceeds {MAX_MESSAGE_BYTES} bytes")]
     MessageTooLong,
-    /// There is no Content-Length, so that nobody knows where the message ends (section 18.3).
-    #[error("a message has no Content-Length")]
+    /// Content-Length is missing, so the end of the message is unknown (section 18.3).
+    #[error("the message has no Content-Length")]
     NoContentLength,
-    /// The Content-Length is no number, or there are two that differ.
-    #[error("the Content-Length of a message is no number, or there are two that differ")]
+    /// Content-Length is not a number, or appears twice with different values.
+    #[error("Content-Length is not a number or has conflicting values")]
     BadContentLength,
 }
 
 impl FramingError {
-    /// A word for counters.
+    /// Returns the metric label.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -68,26 +68,26 @@ impl FramingError {
 }
 
 impl Framer {
-    /// Where received bytes go: read into its end, then ask for frames.
+    /// Returns the receive buffer. Append received bytes to it, then call [`Framer::next_frame`].
     pub const fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
-    /// Adds received bytes.
+    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Whether a message has begun and not ended.
+    /// Returns whether the buffer holds part of a message.
     #[must_use]
     pub fn is_within_message(&self) -> bool {
         self.buffer.iter().any(|byte| !matches!(byte, b'\r' | b'\n'))
     }
 
-    /// The next frame; `None` until more bytes come.
+    /// Returns the next frame, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// [`FramingError`]; nothing more can be read then.
+    /// See [`FramingError`]. The stream must then be closed.
     pub fn next_frame(&mut self) -> Result<Option<StreamFrame>, FramingError> {
         if self.end.is_none() {
             if let Some(ping) = self.skip_line_ends() {
@@ -99,7 +99,8 @@ impl Framer {
             self.end = self.find_end()?;
         }
         let Some(end) = self.end.filter(|end| self.buffer.len() >= *end) else { return Ok(None) };
-        // Copied, so that a message kept for the life of a call does not keep the buffer alive.
+        // Copy the message, so that keeping it for the duration of a call does not keep the buffer
+        // alive.
         let message = Bytes::copy_from_slice(self.buffer.get(..end).unwrap_or_default());
         self.buffer.advance(end);
         if self.buffer.is_empty() {
@@ -109,8 +110,8 @@ impl Framer {
         Ok(Some(StreamFrame::Message(message)))
     }
 
-    /// Section 7.5: line ends before a message mean nothing; two of them are a keepalive. One alone
-    /// may be the first half of two, and is left until it is known.
+    /// Skips line endings before a message (section 7.5) and returns a ping for a double CRLF. A
+    /// single trailing CRLF stays in the buffer, because it may be the first half of a ping.
     fn skip_line_ends(&mut self) -> Option<StreamFrame> {
         while self.searched == 0 {
             if self.buffer.starts_with(b"\r\n\r\n") {
@@ -162,7 +163,7 @@ impl Framer {
     }
 }
 
-/// The place after the empty line that ends a header section.
+/// Returns the offset just after the empty line that ends the header section.
 fn header_end(bytes: &[u8]) -> Option<usize> {
     let mut line_start = 0;
     while let Some(length) = bytes.get(line_start..)?.iter().position(|byte| *byte == b'\n') {
@@ -205,13 +206,13 @@ fn content_length(section: &[u8]) -> Result<usize, FramingError> {
     found.ok_or(FramingError::NoContentLength)
 }
 
-/// The longest end of a header section: a line end, and an empty line.
+/// The maximum length of the header section's terminator, CRLF CRLF.
 const END_BYTES: usize = 4;
 
-/// More digits cannot be a length within the limits.
+/// The maximum number of digits in Content-Length.
 const MAX_DIGITS: usize = 9;
 
-/// A first line that is longer is none: a Request-URI is not so long.
+/// The maximum length of a start line. A longer line is treated as not SIP.
 const MAX_FIRST_LINE_BYTES: usize = 4_096;
 
 #[cfg(test)]
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn keepalives_between_messages_are_told_and_line_ends_are_skipped() {
+    fn keepalives_between_messages_are_reported_and_stray_line_endings_are_skipped() {
         let stream = format!("\r\n\r\n{OPTIONS}\r\n{MESSAGE}\r\n\r\n\r\n{ANSWER}");
         let expected = [
             StreamFrame::Ping,
@@ -254,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_whose_framing_is_in_doubt_is_refused() {
+    fn rejects_ambiguous_framing() {
         for (text, error) in [
             ("GET / HTTP/1.1\r\nHost: a\r\n\r\n", FramingError::NotSip),
             ("OPTIONS sip:a SIP/2.0\r\nTo: a\r\n\r\n", FramingError::NoContentLength),
@@ -271,14 +272,14 @@ mod tests {
     }
 
     #[test]
-    fn a_content_length_that_is_too_small_is_found_out_by_what_follows() {
+    fn a_content_length_that_is_too_small_is_detected_at_the_next_message() {
         let text = MESSAGE.replace("l : 5", "l: 2");
         let stream = format!("{text}\r\n{OPTIONS}");
         assert_eq!(frames(&[stream.as_bytes()]), Err(FramingError::NotSip));
     }
 
     #[test]
-    fn half_a_keepalive_is_the_beginning_of_no_message() {
+    fn a_keepalive_may_be_split_across_reads() {
         let pings = frames(&[b"\r\n\r\n\r", b"\n\r", b"\n", OPTIONS.as_bytes()]).unwrap();
         assert_eq!(pings, frames(&[b"\r\n\r\n\r\n\r\n", OPTIONS.as_bytes()]).unwrap());
         assert_eq!(pings.len(), 3);
@@ -286,7 +287,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn chunks_do_not_matter(
+        fn frames_do_not_depend_on_chunk_boundaries(
             picks in proptest::collection::vec(0..4_usize, 1..8),
             cuts in proptest::collection::vec(1..40_usize, 1..60),
         ) {
@@ -307,7 +308,7 @@ mod tests {
         }
 
         #[test]
-        fn noise_never_panics_nor_is_kept_without_end(
+        fn arbitrary_input_does_not_panic_and_the_buffer_stays_bounded(
             noise in proptest::collection::vec(any::<u8>(), 0..2_000),
             cut in 1..50_usize,
         ) {

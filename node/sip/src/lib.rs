@@ -1,7 +1,7 @@
-//! SIP as values: messages, transactions and digest authentication. PURE: no clock, no randomness, no IO.
+//! SIP messages, transactions, stream framing, server location and digest authentication.
 //!
-//! Bytes go in and out through [`transaction`]'s machines and the message types; who sends them, and
-//! when they were received, is said by the caller. What a call does with them is in `node/call`.
+//! The crate is sans-IO: it has no sockets, clock or randomness. The caller sends the bytes and
+//! supplies the time. Call control is in `node/call`.
 
 #![warn(
     clippy::wildcard_enum_match_arm,

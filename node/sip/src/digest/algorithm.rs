@@ -1,4 +1,4 @@
-//! The two algorithms, and what a password becomes by them.
+//! The supported digest algorithms and HA1 computation.
 
 use holdline_model::Ha1;
 use md5::Md5;
@@ -7,17 +7,16 @@ use sha2::{Digest, Sha256};
 /// A digest algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Algorithm {
-    /// MD5, for devices that know nothing else.
+    /// MD5, for devices that support nothing else.
     Md5,
-    /// SHA-256.
     Sha256,
 }
 
 impl Algorithm {
-    /// Both, the preferred one first (RFC 8760 section 2.4).
+    /// The supported algorithms, in order of preference (RFC 8760 section 2.4).
     pub const PREFERRED: [Self; 2] = [Self::Sha256, Self::Md5];
 
-    /// Its name in challenges and credentials.
+    /// Returns the name used in the `algorithm` parameter.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -26,13 +25,13 @@ impl Algorithm {
         }
     }
 
-    /// Reads its name; a challenge without one means MD5 (RFC 7616 section 3.3).
+    /// Parses the `algorithm` parameter, which defaults to MD5 (RFC 7616 section 3.3).
     pub(super) fn from_param(param: Option<&str>) -> Option<Self> {
         let Some(name) = param else { return Some(Self::Md5) };
         Self::PREFERRED.into_iter().find(|known| known.as_str().eq_ignore_ascii_case(name))
     }
 
-    /// The digest of the parts with colons between them, in lower-case hexadecimal digits.
+    /// Returns the lower-case hex digest of `parts` joined with colons.
     pub(super) fn hex(self, parts: &[&[u8]]) -> String {
         match self {
             Self::Md5 => hex::encode(joined::<Md5>(parts)),
@@ -40,7 +39,7 @@ impl Algorithm {
         }
     }
 
-    /// What the record holds for this algorithm, in hexadecimal digits.
+    /// Returns the stored HA1 for this algorithm, in hex.
     pub(super) fn of(self, ha1: &Ha1) -> String {
         match self {
             Self::Md5 => hex::encode(ha1.md5),
@@ -49,7 +48,7 @@ impl Algorithm {
     }
 }
 
-/// What is kept of a password (RFC 7616 section 3.4.2).
+/// Computes the HA1 hashes that are stored instead of a password (RFC 7616 section 3.4.2).
 #[must_use]
 pub fn ha1(user: &str, realm: &str, password: &str) -> Ha1 {
     let parts = [user.as_bytes(), realm.as_bytes(), password.as_bytes()];
@@ -61,7 +60,7 @@ pub fn ha1(user: &str, realm: &str, password: &str) -> Ha1 {
     }
 }
 
-/// Tells texts apart: 128 bits of the SHA-256 of the parts, each with its length.
+/// Returns the first 128 bits of the SHA-256 hash of the length-prefixed `parts`.
 #[must_use]
 pub fn fingerprint(parts: &[&[u8]]) -> u128 {
     let mut digest = Sha256::new();

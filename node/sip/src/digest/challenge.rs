@@ -1,9 +1,9 @@
-//! What asks for credentials: ours to peers, and those that trunks send to us.
+//! Builds digest challenges for peers and parses those received from trunks.
 
 use super::Algorithm;
 use super::params::{DigestParams, quoted};
 
-/// The values of our challenge's header fields, one for each algorithm, the preferred one first.
+/// Returns the header values of a challenge, one per algorithm, in order of preference.
 #[must_use]
 pub fn challenges(realm: &str, nonce: &str, stale: bool) -> [String; 2] {
     let stale = if stale { ", stale=true" } else { "" };
@@ -16,29 +16,27 @@ pub fn challenges(realm: &str, nonce: &str, stale: bool) -> [String; 2] {
     })
 }
 
-/// A challenge of a peer's that we can answer.
+/// A received challenge with a supported algorithm and qop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Challenge {
-    /// For which realm.
     pub realm: String,
-    /// By which algorithm.
     pub algorithm: Algorithm,
     pub(super) nonce: String,
     pub(super) opaque: Option<String>,
-    /// Whether `qop=auth` is offered. Without it the answer is the one of RFC 2069.
+    /// Whether `qop=auth` is offered. If not, the response is computed as in RFC 2069.
     pub(super) has_qop: bool,
-    /// Our credentials were right, but for a nonce that is no longer valid.
+    /// The previous credentials were correct, but their nonce had expired.
     pub stale: bool,
 }
 
 impl Challenge {
-    /// The challenge to answer, of the values of all its header fields: the first by the best
-    /// algorithm that we know. `None` if there is none.
+    /// Selects a challenge from the header values: the first with the most preferred algorithm.
+    /// Returns `None` if none is supported.
     pub fn best<'a>(values: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
         Self::best_of(values, |_| true)
     }
 
-    /// The same, of those by an algorithm that `knows` can be used.
+    /// Like [`Challenge::best`], but considers only algorithms for which `is_allowed` returns true.
     pub fn best_of<'a>(
         values: impl Iterator<Item = &'a [u8]>,
         knows: impl Fn(Algorithm) -> bool,
@@ -48,7 +46,7 @@ impl Challenge {
         Algorithm::PREFERRED.into_iter().filter(|known| knows(*known)).find_map(of).cloned()
     }
 
-    /// What it is to be answered for.
+    /// Returns the server's nonce.
     #[must_use]
     pub fn nonce(&self) -> &str {
         &self.nonce

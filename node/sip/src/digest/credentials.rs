@@ -1,4 +1,4 @@
-//! What answers a challenge: a peer's credentials, checked; and ours, made.
+//! Verifies the digest credentials of peers and computes our own.
 
 use std::fmt;
 
@@ -9,18 +9,16 @@ use super::params::{DigestParams, quoted};
 use super::{Algorithm, Challenge};
 use crate::message::Uri;
 
-/// Credentials that a peer sent for a challenge of ours.
+/// Credentials received from a peer in response to a challenge.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// Who it says it is.
+    /// The claimed user name. It is not authenticated until [`Credentials::verify`] succeeds.
     pub username: String,
-    /// For which realm.
     pub realm: String,
-    /// Our nonce, as it came back.
+    /// The nonce, as echoed by the peer.
     pub nonce: String,
-    /// Which use of the nonce it is, from 1.
+    /// The nonce count, starting at 1.
     pub nc: u32,
-    /// By which algorithm.
     pub algorithm: Algorithm,
     uri: String,
     cnonce: String,
@@ -28,25 +26,25 @@ pub struct Credentials {
     response: String,
 }
 
-/// Credentials that are none of those that we asked for.
+/// The credentials are malformed or do not match what the challenge offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CredentialsError {
-    /// They cannot be read, or a parameter is missing.
-    #[error("the credentials cannot be read, or a parameter is missing")]
+    /// The syntax is invalid or a required parameter is missing.
+    #[error("the credentials are malformed or lack a required parameter")]
     Malformed,
-    /// Another algorithm than those offered.
-    #[error("an algorithm that was not offered")]
+    /// The algorithm was not offered.
+    #[error("unsupported digest algorithm")]
     Algorithm,
-    /// Without `qop=auth`, a request could be said again.
-    #[error("a quality of protection that was not offered")]
+    /// `qop=auth` is missing, so the request could be replayed.
+    #[error("missing or unsupported qop; qop=auth is required")]
     Qop,
 }
 
 impl Credentials {
-    /// Reads the value of an Authorization or Proxy-Authorization header field.
+    /// Parses the value of an Authorization or Proxy-Authorization header field.
     ///
     /// # Errors
-    /// [`CredentialsError`], if they cannot answer a challenge of ours.
+    /// See [`CredentialsError`].
     pub fn parse(value: &[u8]) -> Result<Self, CredentialsError> {
         let params = DigestParams::parse(value).ok_or(CredentialsError::Malformed)?;
         let algorithm = Algorithm::from_param(params.get("algorithm"));
@@ -72,18 +70,19 @@ impl Credentials {
         })
     }
 
-    /// Whether they prove knowledge of the password for a request of this method to this URI, or to the same one
-    /// written in another way (RFC 7616 section 3.4.6). Takes the same time whether they do or not.
+    /// Returns whether the digest response is correct for this method and for this or an equivalent
+    /// URI (RFC 7616 section 3.4.6). The response is compared in constant time.
     #[must_use]
     pub fn prove(&self, ha1: &Ha1, method: &str, request_uri: &str) -> bool {
         let expected = self.expected(&self.algorithm.of(ha1), method);
         let same_uri = Choice::from(u8::from(self.is_for(method, request_uri)));
-        // The digits may come in upper case; what is compared has one length for each algorithm.
+        // Some devices send upper-case hex. The expected length depends only on the algorithm.
         let response = self.response.to_ascii_lowercase();
         bool::from(expected.as_bytes().ct_eq(response.as_bytes()) & same_uri)
     }
 
-    /// Whether they are for this URI. Of a REGISTER the registrar alone counts: some devices name themselves, too.
+    /// Returns whether the `uri` parameter matches the Request-URI. For REGISTER the user part is
+    /// ignored, because some devices include their own.
     fn is_for(&self, method: &str, request_uri: &str) -> bool {
         let (Ok(theirs), Ok(asked)) = (Uri::parse(&self.uri), Uri::parse(request_uri)) else {
             return self.uri == request_uri;
@@ -105,7 +104,7 @@ impl Credentials {
     }
 }
 
-/// Shows nothing that proves anything.
+/// Omits everything that could help an attacker.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials")
@@ -115,25 +114,24 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What we answer a trunk's challenge with.
+/// The inputs for computing our credentials for a trunk's challenge.
 #[derive(Clone, Copy, Debug)]
 pub struct DigestAnswer<'a> {
-    /// Who we are to it.
     pub username: &'a str,
-    /// What we know of the password.
+    /// The password hashes.
     pub ha1: &'a Ha1,
-    /// The method of the request.
+    /// The request method.
     pub method: &'a str,
-    /// Its Request-URI.
+    /// The Request-URI.
     pub uri: &'a str,
-    /// Which use of the nonce it is.
+    /// The nonce count.
     pub nc: u32,
-    /// A text of ours; the same for a request that is sent again.
+    /// The client nonce. A retransmission must use the same one.
     pub cnonce: &'a str,
 }
 
 impl DigestAnswer<'_> {
-    /// The value of the Authorization or Proxy-Authorization header field.
+    /// Returns the value of the Authorization or Proxy-Authorization header field for `challenge`.
     #[must_use]
     pub fn to(&self, challenge: &Challenge) -> String {
         let Challenge { realm, algorithm, nonce, opaque, has_qop, stale: _ } = challenge;

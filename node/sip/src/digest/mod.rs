@@ -1,19 +1,21 @@
-//! Digest authentication (RFC 7616, RFC 8760), of peers that call or register and of ourselves towards
-//! trunks. PURE: nonces are made of what the caller says, and checked against a key.
+//! Digest authentication (RFC 7616, RFC 8760), both as a server for callers and registering
+//! devices, and as a client of trunks. Performs no I/O: the caller supplies the time and the
+//! randomness.
 //!
-//! | file | what |
+//! | Module | Contents |
 //! |---|---|
-//! | `algorithm` | MD5 and SHA-256, and what a password becomes by them |
-//! | `params` | the list of parameters that challenges and credentials are |
-//! | `challenge` | what asks for credentials: ours, and a trunk's |
-//! | `credentials` | what answers a challenge: a peer's, and ours |
-//! | `nonce` | nonces that any node can verify, bound to one owner of one slot |
-//! | `replays` | which counts of a nonce were used |
+//! | `algorithm` | MD5, SHA-256 and HA1 |
+//! | `params` | the parameter syntax of challenges and credentials |
+//! | `challenge` | building and parsing challenges |
+//! | `credentials` | verifying and computing credentials |
+//! | `nonce` | signed nonces, which any node can verify but only one slot owner accepts |
+//! | `replays` | replay detection by nonce count |
 //!
-//! Invariant: `qop=auth` is always asked for and insisted on, so that every request needs a count of its
-//! own. An algorithm that was not offered is not accepted.
-//! Invariant: a user that does not exist costs the same work and gets the same answer as a wrong
-//! password: the response is computed over a made-up HA1 and compared in constant time.
+//! Invariants:
+//! - `qop=auth` is always offered and required, so every request needs its own nonce count. An
+//!   algorithm that was not offered is not accepted.
+//! - An unknown user takes the same time and gets the same response as a wrong password: the digest
+//!   is computed over a dummy HA1 and compared in constant time.
 
 mod algorithm;
 mod challenge;

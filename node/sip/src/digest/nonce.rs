@@ -1,15 +1,16 @@
-//! Nonces without state: what they say is signed with a key that all nodes have, so that any node can
-//! tell one of the cluster's from anything else.
+//! Stateless nonces. Each is signed with a key that all nodes share, so any node can verify that
+//! the cluster issued it.
 //!
-//! A nonce names a slot and an epoch. Only the owner of that slot in that epoch accepts uses of it, and
-//! it remembers which ([`super::NonceReplays`]); to everybody else, and to itself when the epoch is over,
-//! the nonce is stale. So no two nodes can accept the same use, without a word between them: there
-//! is one owner at a time, which the lease and the epochs see to, and a takeover ends all nonces of
-//! the owner before.
+//! A nonce contains a slot and an epoch. Only the owner of that slot in that epoch accepts it, and
+//! records its uses in [`super::NonceReplays`]. On every other node, and after the epoch ends, the
+//! nonce is stale. Leases and epochs guarantee one owner at a time, so no two nodes can accept the
+//! same use, and they need no coordination. A takeover invalidates all nonces of the previous
+//! owner.
 //!
-//! A nonce also says to which address it was given, for us alone to read. Whoever has it has heard at that
-//! address; the source of a datagram says nothing by itself. So guesses are counted against that address,
-//! and a source is taken for true that comes with its own.
+//! A nonce also contains the encrypted address that it was sent to. The source address of a
+//! datagram can be spoofed, but a peer that has the nonce must be able to receive at that address.
+//! Failed password attempts are therefore counted against that address, and a source address counts
+//! as verified if it presents its own nonce.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -21,22 +22,22 @@ use sha2::Sha256;
 use super::Credentials;
 use crate::message::{HeaderName, Message};
 
-/// The key that nonces are signed with: the same on all nodes.
+/// The key that signs nonces. It is the same on all nodes.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NonceKey([u8; 32]);
 
-/// What a nonce says.
+/// The contents of a nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Nonce {
-    /// When it was made, by the clock of who made it.
+    /// The time of issue, by the issuing node's clock.
     pub issued: Millis,
-    /// The slot whose owner accepts it.
+    /// The slot whose owner accepts the nonce.
     pub slot: SlotId,
-    /// In which epoch.
+    /// The slot epoch in which the nonce is valid.
     pub epoch: Epoch,
-    /// Tells nonces of one moment apart.
+    /// Distinguishes nonces issued in the same millisecond.
     pub salt: u64,
-    /// The address that it was given to.
+    /// The address that the nonce was sent to.
     pub given_to: IpAddr,
 }
 
@@ -45,17 +46,17 @@ const ADDRESS: usize = 16;
 const FACTS: usize = OPEN + ADDRESS;
 const SIGNATURE: usize = 16;
 
-/// Devices that register seldom show nonces that are over by far; addresses change hands more seldom still.
+/// How long a nonce verifies a source address. Registering devices reuse expired nonces, but rarely
+/// much older ones, and addresses are reassigned even more rarely.
 const HEARD_FOR_MS: u64 = 86_400_000;
 
 impl NonceKey {
-    /// A key of these bytes.
     #[must_use]
     pub const fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The text of a nonce for a realm.
+    /// Encodes and signs a nonce for `realm`.
     #[must_use]
     pub fn sign(&self, nonce: &Nonce, realm: &str) -> String {
         let facts = self.masked(nonce.facts());
@@ -64,8 +65,8 @@ impl NonceKey {
         text
     }
 
-    /// Reads a nonce for a realm; `None` unless the cluster made it. Whether it is still valid is for
-    /// the caller to say.
+    /// Decodes a nonce for `realm`. Returns `None` unless the cluster issued it. The caller must
+    /// check whether it is still valid.
     #[must_use]
     pub fn read(&self, text: &str, realm: &str) -> Option<Nonce> {
         // Accept only the exact text that was issued, so that each nonce has one spelling.
@@ -79,7 +80,7 @@ impl NonceKey {
         Some(Nonce::from_facts(&self.masked(*facts)))
     }
 
-    /// Covers the address, or uncovers it: behind a proxy it is none of the peer's business.
+    /// Encrypts or decrypts the address, so that a peer behind a proxy cannot read it.
     fn masked(&self, mut facts: [u8; FACTS]) -> [u8; FACTS] {
         let (open, address) = facts.split_at_mut(OPEN);
         let mask = self.hmac().chain_update(b"address").chain_update(open).finalize().into_bytes();
@@ -87,8 +88,8 @@ impl NonceKey {
         facts
     }
 
-    /// Whether whoever sent a message has heard a challenge at this address lately: its credentials hold a nonce that was given to it. What they are worth otherwise
-    /// is not looked at.
+    /// Returns whether the credentials in `message` contain a nonce that was recently sent to
+    /// `address`, which shows that the source address is not spoofed. The password is not checked.
     #[must_use]
     pub fn was_heard_at(&self, now: Millis, address: IpAddr, message: &Message) -> bool {
         let names = [HeaderName::ProxyAuthorization, HeaderName::Authorization];
@@ -101,8 +102,8 @@ impl NonceKey {
         })
     }
 
-    /// What stands in for the HA1 of a user that does not exist. Always the same for one name, as a
-    /// real one is.
+    /// Returns a dummy HA1 for an unknown user. Like a real one, it is always the same for a given
+    /// name.
     #[must_use]
     pub fn nobody(&self, user: &str, realm: &str) -> Ha1 {
         let mac = |label: &[u8]| {
@@ -124,7 +125,7 @@ impl NonceKey {
 }
 
 impl Nonce {
-    /// Whether it was given to whoever is at this address (an IPv6 address counts by /64).
+    /// Returns whether the nonce was sent to `address`. IPv6 addresses are compared by /64.
     #[must_use]
     pub fn was_given_to(&self, address: IpAddr) -> bool {
         Cidr::around(self.given_to, 64) == Cidr::around(address, 64)
@@ -162,7 +163,7 @@ impl Nonce {
     }
 }
 
-/// Shows nothing.
+/// Omits the key.
 impl fmt::Debug for NonceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("NonceKey(..)")

@@ -1,18 +1,19 @@
-//! `Digest name=value, name="value", …`: the common form of challenges and credentials (RFC 7616
-//! section 3.3 and 3.4, RFC 3261 section 25.1).
+//! The syntax shared by challenges and credentials: `Digest name=value, name="value", …` (RFC 7616
+//! sections 3.3 and 3.4, RFC 3261 section 25.1).
 //!
-//! Strict: a parameter that stands twice, or a value that does not end, is refused, because two
-//! readers could understand it differently.
+//! A duplicate parameter or an unterminated value is rejected, because two parsers could interpret
+//! it differently.
 
 /// The parameters of one challenge or of one set of credentials, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DigestParams<'a>(Vec<(&'a str, String)>);
 
-/// Parameters that are read at most.
+/// The maximum number of parameters.
 const MAX_PARAMS: usize = 32;
 
 impl<'a> DigestParams<'a> {
-    /// Reads a header's value; `None` if its scheme is another, or it can be read in two ways.
+    /// Parses a header value. Returns `None` if the scheme is not Digest or the value is malformed
+    /// or ambiguous.
     pub(super) fn parse(value: &'a [u8]) -> Option<Self> {
         let text = std::str::from_utf8(value).ok()?.trim();
         let (scheme, mut rest) = text.split_once([' ', '\t'])?;
@@ -38,14 +39,14 @@ impl<'a> DigestParams<'a> {
         }
     }
 
-    /// A parameter's value, without quotes.
+    /// Returns the unquoted value of a parameter.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         let mut params = self.0.iter();
         params.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
     }
 }
 
-/// A token or a quoted string at the beginning of a text, and what follows it.
+/// Parses a token or quoted string at the start of `text`, and returns it with the remainder.
 fn read_value(text: &str) -> Option<(String, &str)> {
     let Some(quoted) = text.strip_prefix('"') else {
         let end = text.find([',', ' ', '\t']).unwrap_or(text.len());
@@ -64,7 +65,7 @@ fn read_value(text: &str) -> Option<(String, &str)> {
     None
 }
 
-/// A value as a quoted string.
+/// Returns `value` as a quoted string.
 pub(super) fn quoted(value: &str) -> String {
     let mut text = String::with_capacity(value.len() + 2);
     text.push('"');

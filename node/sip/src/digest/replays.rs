@@ -1,10 +1,10 @@
-//! Which uses of which nonces were accepted (RFC 7616 section 3.4.1, nc).
+//! Replay detection by nonce count (RFC 7616 section 3.4.1).
 //!
-//! A nonce takes a place only once it was used with the right password, so that strangers cannot fill
-//! the table. When it is full, the oldest nonce goes, and with it every nonce that is as old: what
-//! is not remembered any more is not accepted any more.
+//! A nonce enters the table only after it is used with the correct password, so unauthenticated
+//! peers cannot fill the table. When the table is full, the oldest nonce is evicted, and from then
+//! on no new entry is created for a nonce of that age or older.
 //!
-//! Invariant: no use of a nonce is accepted twice, however many nonces there are.
+//! Invariant: no nonce count is accepted twice, regardless of the number of nonces.
 
 use std::collections::{BTreeSet, HashMap};
 use std::num::NonZeroUsize;
@@ -13,68 +13,69 @@ use holdline_model::Millis;
 
 use super::Nonce;
 
-/// What a use of a nonce is.
+/// The result of checking one use of a nonce.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NonceUse {
-    /// The first of its count.
+    /// The nonce count has not been used before.
     First,
-    /// The very request that was accepted with this count: a retransmission.
+    /// A retransmission of the request that was accepted with this count.
     Again,
-    /// Another request with a count that was used, or one that is too far behind to tell.
+    /// A different request with a used count, or a count that is below the window.
     Replayed,
-    /// The nonce is too old.
+    /// The nonce has expired or was evicted.
     Stale,
 }
 
-/// The nonces in use.
+/// The table of nonces in use.
 #[derive(Debug)]
 pub struct NonceReplays {
     life_ms: u64,
     limit: NonZeroUsize,
     windows: HashMap<ReplayKey, NonceWindow>,
-    /// The same nonces by age.
+    /// The keys of `windows`, oldest first.
     ages: BTreeSet<ReplayKey>,
-    /// Nonces made then or before, and not in the table, are not accepted.
+    /// Nonces issued at or before this time are stale unless they are in the table.
     floor: Option<Millis>,
 }
 
 type ReplayKey = (Millis, u64, u64, u16);
 
-/// The last counts of one nonce.
+/// A sliding window over the counts of one nonce.
 #[derive(Clone, Debug, Default)]
 struct NonceWindow {
     highest: u32,
-    /// Bit n: `highest` - n was used.
+    /// Bit n is set if the count `highest - n` was used.
     used: u64,
-    /// The last requests accepted, by count.
+    /// The count and fingerprint of the most recently accepted requests.
     last: Vec<(u32, u128)>,
 }
 
-/// Counts that may come out of order.
+/// The window size: how far out of order a count may arrive.
 const WIDTH: u32 = 64;
 
-/// Requests of one nonce that are told from replays when they come again.
+/// The number of requests per nonce whose retransmissions are recognized.
 const REMEMBERED: usize = 4;
 
 impl NonceReplays {
-    /// An empty table of at most `limit` nonces that live for `life_ms`.
+    /// Creates a table for at most `limit` nonces with a lifetime of `life_ms`.
     #[must_use]
     pub fn new(life_ms: u64, limit: NonZeroUsize) -> Self {
         Self { life_ms, limit, windows: HashMap::new(), ages: BTreeSet::new(), floor: None }
     }
 
-    /// Other bounds from now on. What is too old now may be forgotten, and stays too old.
+    /// Changes the lifetime and capacity. Nonces that have already expired stay expired, because
+    /// their entries may have been removed.
     pub fn set_bounds(&mut self, now: Millis, life_ms: u64, limit: NonZeroUsize) {
         self.floor = self.floor.max(now.0.checked_sub(self.life_ms).map(Millis));
         (self.life_ms, self.limit) = (life_ms, limit);
     }
 
-    /// Notes a use of a nonce, the request of which is told from others by `request`.
+    /// Checks and records one use of a nonce. `request` is a fingerprint of the request.
     pub fn note(&mut self, now: Millis, nonce: &Nonce, nc: u32, request: u128) -> NonceUse {
         let key = (nonce.issued, nonce.salt, nonce.epoch.0, nonce.slot.0);
         let is_over = self.is_over(now, nonce.issued);
         if let Some(window) = self.windows.get_mut(&key) {
-            // What was accepted in time may come again a little later.
+            // A request that was accepted before the nonce expired may be retransmitted afterwards.
             return match window.last.contains(&(nc, request)) {
                 true => NonceUse::Again,
                 false if is_over => NonceUse::Stale,
@@ -92,19 +93,18 @@ impl NonceReplays {
         self.windows.entry(key).or_default().note(nc, request)
     }
 
-    /// How many nonces are in use.
+    /// Returns the number of nonces in the table.
     #[must_use]
     pub fn len(&self) -> usize {
         self.windows.len()
     }
 
-    /// Whether none is.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.windows.is_empty()
     }
 
-    /// Whether a nonce that was made then is too old, or made later than we can have made it.
+    /// Returns whether a nonce issued at `issued` has expired or is implausibly far in the future.
     #[must_use]
     pub const fn is_over(&self, now: Millis, issued: Millis) -> bool {
         now.since(issued) >= self.life_ms || issued.since(now) >= self.life_ms
@@ -115,7 +115,7 @@ impl NonceReplays {
     }
 
     fn make_room(&mut self, now: Millis) {
-        // A retransmission of a last use is told for another life of the nonce.
+        // Keep entries for a second lifetime, to recognize retransmissions of the last request.
         let keep_ms = self.life_ms.saturating_mul(2);
         while let Some(oldest) = self.ages.first().copied() {
             let over = now.since(oldest.0) >= keep_ms;

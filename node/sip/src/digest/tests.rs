@@ -1,4 +1,4 @@
-//! The examples of RFC 7616 and RFC 8760, and what must never be accepted.
+//! Tests with the examples of RFC 7616 and with inputs that must be rejected.
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
@@ -24,7 +24,7 @@ const MD5: &str = "8ca523f5e9506fed4657c9700eebdbec";
 const SHA256: &str = "753927fa0e85d155564e2e272a28d1802ca10daf4496794697cf8db5856cb6c1";
 
 #[test]
-fn the_examples_of_rfc_7616_are_proved() {
+fn verifies_the_examples_of_rfc_7616() {
     let ha1 = ha1("Mufasa", "http-auth@example.org", "Circle of Life");
     for (algorithm, response) in [("MD5", MD5), ("SHA-256", SHA256)] {
         let value = rfc7616(algorithm, response);
@@ -36,7 +36,7 @@ fn the_examples_of_rfc_7616_are_proved() {
         assert!(!credentials.prove(&other, "GET", "/dir/index.html"), "another password");
     }
     let without = rfc7616("MD5", MD5).replace("algorithm=MD5, ", "");
-    let credentials = Credentials::parse(without.as_bytes()).expect("MD5 is meant");
+    let credentials = Credentials::parse(without.as_bytes()).expect("the algorithm defaults to MD5");
     assert!(credentials.prove(&ha1, "GET", "/dir/index.html"));
     let upper = rfc7616("MD5", &MD5.to_uppercase());
     assert!(Credentials::parse(upper.as_bytes()).expect("well-formed").prove(
@@ -47,7 +47,7 @@ fn the_examples_of_rfc_7616_are_proved() {
 }
 
 #[test]
-fn the_examples_of_rfc_7616_are_what_we_would_answer() {
+fn computes_the_examples_of_rfc_7616() {
     let ha1 = ha1("Mufasa", "http-auth@example.org", "Circle of Life");
     let challenge = |algorithm: &str| {
         format!(
@@ -66,17 +66,17 @@ fn the_examples_of_rfc_7616_are_what_we_would_answer() {
     };
     let (md5, sha256) = (challenge("MD5"), challenge("SHA-256"));
     let best = Challenge::best([md5.as_bytes(), sha256.as_bytes()].into_iter()).expect("known");
-    assert_eq!(best.algorithm, Algorithm::Sha256, "whatever their order");
+    assert_eq!(best.algorithm, Algorithm::Sha256, "regardless of their order");
     assert!(answer.to(&best).contains(SHA256));
     let only = Challenge::best([md5.as_bytes()].into_iter()).expect("known");
     let value = answer.to(&only);
     assert!(value.contains(MD5) && value.contains("opaque=\"FQhe/"));
-    let read = Credentials::parse(value.as_bytes()).expect("our own");
+    let read = Credentials::parse(value.as_bytes()).expect("our own credentials parse");
     assert!(read.prove(&ha1, "GET", "/dir/index.html"));
 }
 
 #[test]
-fn a_challenge_offers_the_better_algorithm_first() {
+fn a_challenge_offers_the_preferred_algorithm_first() {
     let [first, second] = challenges("example.com", "abc", true);
     let head = "Digest realm=\"example.com\", nonce=\"abc\", algorithm=";
     assert_eq!(first, format!("{head}SHA-256, qop=\"auth\", stale=true"));
@@ -87,7 +87,7 @@ fn a_challenge_offers_the_better_algorithm_first() {
 }
 
 #[test]
-fn challenges_that_we_cannot_answer_are_passed_over() {
+fn unsupported_challenges_are_skipped() {
     for value in [
         "Digest realm=\"r\", nonce=\"n\", algorithm=SHA-512-256",
         "Digest realm=\"r\", nonce=\"n\", qop=\"auth-int\"",
@@ -102,7 +102,7 @@ fn challenges_that_we_cannot_answer_are_passed_over() {
 }
 
 #[test]
-fn what_was_not_offered_is_not_accepted() {
+fn rejects_malformed_credentials_and_options_that_were_not_offered() {
     let good = rfc7616("MD5", MD5);
     for (from, to, error) in [
         ("algorithm=MD5", "algorithm=MD5-sess", CredentialsError::Algorithm),
@@ -129,7 +129,7 @@ fn nonce(issued: u64, salt: u64) -> Nonce {
 }
 
 #[test]
-fn a_nonce_is_read_by_every_node_and_made_by_none_other() {
+fn any_node_can_verify_a_nonce_and_it_cannot_be_forged() {
     let (ours, others) = (NonceKey::new([1; 32]), NonceKey::new([2; 32]));
     let text = ours.sign(&nonce(1_700_000_000_000, 9), "example.com");
     let node_b = NonceKey::new([1; 32]);
@@ -148,7 +148,7 @@ fn a_nonce_is_read_by_every_node_and_made_by_none_other() {
 }
 
 #[test]
-fn a_nonce_says_to_whom_it_was_given_to_nobody_but_us() {
+fn a_nonce_contains_the_encrypted_peer_address() {
     let key = NonceKey::new([1; 32]);
     for address in ["192.0.2.7", "2001:db8::7"] {
         let given_to: IpAddr = address.parse().expect("an address");
@@ -167,13 +167,13 @@ fn a_nonce_says_to_whom_it_was_given_to_nobody_but_us() {
         let other = [192, 0, 2, 8].into();
         assert!(key.was_heard_at(Millis(2), given_to, &message(&text)));
         assert!(!key.was_heard_at(Millis(2), other, &message(&text)));
-        assert!(!key.was_heard_at(Millis(1 << 40), given_to, &message(&text)), "long ago");
+        assert!(!key.was_heard_at(Millis(1 << 40), given_to, &message(&text)), "the nonce is too old");
         assert!(!key.was_heard_at(Millis(2), given_to, &message(&text.replace('0', "1"))));
     }
 }
 
 #[test]
-fn nobody_has_a_ha1_of_its_own() {
+fn the_dummy_ha1_depends_on_the_user_and_the_key() {
     let key = NonceKey::new([1; 32]);
     assert_eq!(key.nobody("a", "r"), key.nobody("a", "r"));
     assert_ne!(key.nobody("a", "r"), key.nobody("b", "r"));
@@ -187,7 +187,7 @@ fn replays(limit: usize) -> NonceReplays {
 }
 
 #[test]
-fn a_count_is_accepted_once_and_its_retransmission_known() {
+fn a_count_is_accepted_once_and_its_retransmission_is_recognized() {
     let mut replays = replays(8);
     let (n, at) = (nonce(0, 1), Millis(10));
     assert_eq!(replays.note(at, &n, 1, 100), NonceUse::First);
@@ -197,12 +197,12 @@ fn a_count_is_accepted_once_and_its_retransmission_known() {
     assert_eq!(replays.note(at, &n, 2, 103), NonceUse::First, "out of order");
     assert_eq!(replays.note(at, &n, 2, 104), NonceUse::Replayed);
     assert_eq!(replays.note(at, &n, 200, 105), NonceUse::First);
-    assert_eq!(replays.note(at, &n, 136, 106), NonceUse::Replayed, "too far behind to tell");
+    assert_eq!(replays.note(at, &n, 136, 106), NonceUse::Replayed, "below the window");
     assert_eq!(replays.note(at, &n, 137, 107), NonceUse::First);
 }
 
 #[test]
-fn a_longer_life_brings_no_forgotten_nonce_back() {
+fn extending_the_lifetime_does_not_revive_an_expired_nonce() {
     let (mut replays, later) = (replays(8), Millis(3 * LIFE_MS));
     assert_eq!(replays.note(Millis(1), &nonce(0, 1), 1, 100), NonceUse::First);
     assert_eq!(replays.note(later, &nonce(later.0, 2), 1, 101), NonceUse::First);
@@ -211,7 +211,7 @@ fn a_longer_life_brings_no_forgotten_nonce_back() {
 }
 
 #[test]
-fn a_nonce_ends_with_its_life() {
+fn a_nonce_expires_after_its_lifetime() {
     let mut replays = replays(8);
     let n = nonce(0, 1);
     assert_eq!(replays.note(Millis(LIFE_MS - 1), &n, 1, 100), NonceUse::First);
@@ -219,17 +219,17 @@ fn a_nonce_ends_with_its_life() {
     assert_eq!(
         replays.note(Millis(LIFE_MS), &n, 1, 100),
         NonceUse::Again,
-        "it was accepted in time"
+        "a retransmission of a request that was accepted before expiry"
     );
     assert_eq!(
         replays.note(Millis(0), &nonce(LIFE_MS, 2), 1, 102),
         NonceUse::Stale,
-        "of the future"
+        "issued in the future"
     );
 }
 
 #[test]
-fn a_full_table_forgets_the_oldest_and_accepts_it_no_more() {
+fn a_full_table_evicts_the_oldest_nonce_and_treats_it_as_stale() {
     let mut replays = replays(2);
     let at = Millis(10);
     for issued in 1..=3 {
@@ -240,13 +240,13 @@ fn a_full_table_forgets_the_oldest_and_accepts_it_no_more() {
     assert_eq!(
         replays.note(at, &nonce(1, 99), 1, 1),
         NonceUse::Stale,
-        "as old as the one forgotten"
+        "as old as the evicted nonce"
     );
     assert_eq!(replays.note(at, &nonce(2, 2), 1, 2), NonceUse::Replayed);
 }
 
 proptest! {
-    /// Whatever comes in whatever order at whatever time: no count is accepted twice.
+    /// Uses arbitrary counts in arbitrary order at arbitrary times.
     #[test]
     fn no_count_is_accepted_twice(
         uses in prop::collection::vec((0u64..6, 1u32..200, 0u128..400, 0u64..40), 1..400)
@@ -265,7 +265,7 @@ proptest! {
     }
 
     #[test]
-    fn garbage_is_refused_without_a_panic(value: Vec<u8>) {
+    fn arbitrary_input_does_not_panic(value: Vec<u8>) {
         let mut text = b"Digest ".to_vec();
         text.extend(value);
         let _ = Credentials::parse(&text);
@@ -273,7 +273,7 @@ proptest! {
     }
 }
 
-/// Whether credentials for one URI are taken for a request to another.
+/// Returns whether credentials computed for `digest_uri` verify for a request to `request_uri`.
 fn is_taken(method: &str, named: &str, asked: &str) -> bool {
     let challenge =
         Challenge::best(std::iter::once(&b"Digest realm=\"r\", nonce=\"n\", qop=\"auth\""[..]));
@@ -284,7 +284,7 @@ fn is_taken(method: &str, named: &str, asked: &str) -> bool {
 }
 
 #[test]
-fn another_form_of_the_same_uri_is_the_same_uri_and_another_one_is_not() {
+fn equivalent_digest_uris_match_and_different_ones_do_not() {
     for (named, asked) in [
         ("sip:ph.example", "sip:ph.example:5060"),
         ("sip:ph.example", "sip:ph.example;transport=udp"),

@@ -1,10 +1,10 @@
-//! What is known of the DNS, and for how long.
+//! The DNS cache.
 //!
-//! A record is used for its TTL, within bounds. What does not exist is remembered, too, for as long as
-//! its zone says, within bounds. When nobody answers, a record that has expired is used on for a
-//! bounded time; nobody is asked again before a pause.
+//! Records and negative responses are cached for their TTL, clamped to configured bounds. If a
+//! query fails, the expired record is served for a limited time, and the query is not retried until
+//! a delay has passed.
 //!
-//! Invariant: it never holds more than its capacity; the least lately used goes first.
+//! Invariant: the cache never exceeds its capacity. The least recently used entry is evicted first.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,22 +14,22 @@ use holdline_model::Millis;
 
 use super::{DnsAnswer, DnsKnowledge, DnsQuestion, KnownAnswer};
 
-/// For how long, and how much.
+/// TTL bounds and capacity of a [`DnsCache`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CacheOptions {
-    /// A shorter TTL counts as this.
+    /// Shorter TTLs are raised to this value.
     pub min_ttl: Duration,
-    /// A longer TTL counts as this.
+    /// Longer TTLs are lowered to this value.
     pub max_ttl: Duration,
-    /// What does not exist is remembered for at least this.
+    /// The minimum time for which a negative response is cached.
     pub min_negative_ttl: Duration,
-    /// What does not exist is remembered for at most this.
+    /// The maximum time for which a negative response is cached.
     pub max_negative_ttl: Duration,
-    /// How long after its end a record is used when no server answers.
+    /// How long an expired record may be served while queries fail.
     pub stale: Duration,
-    /// How long after a failure nobody is asked again.
+    /// The delay before a failed query is retried.
     pub retry: Duration,
-    /// How many questions are remembered.
+    /// The maximum number of cached queries.
     pub capacity: usize,
 }
 
@@ -47,29 +47,27 @@ impl Default for CacheOptions {
     }
 }
 
-/// What came of asking.
+/// The outcome of a DNS query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DnsReply {
-    /// Records.
+    /// Records were found.
     Answer {
-        /// The records.
         answer: DnsAnswer,
-        /// The least TTL among them.
+        /// The lowest TTL of the records.
         ttl: Duration,
     },
-    /// There are none.
+    /// The name or the record type does not exist.
     Nothing {
-        /// For how long that is so; `None` if the zone did not say.
+        /// The negative TTL, if the zone specifies one.
         ttl: Option<Duration>,
     },
-    /// Nobody answered, or not with an answer.
+    /// The query timed out or the server returned an error.
     Failed {
-        /// Why.
         reason: String,
     },
 }
 
-/// All that is known.
+/// A bounded cache of DNS responses.
 #[derive(Debug)]
 pub struct DnsCache {
     options: CacheOptions,
@@ -78,23 +76,23 @@ pub struct DnsCache {
 
 #[derive(Debug)]
 struct CacheEntry {
-    /// What was answered last; `None` if nothing ever was. The inner one: that there is nothing.
+    /// The last response: `None` if no query has succeeded, `Some(None)` if it was negative.
     held: Option<Option<DnsAnswer>>,
     fresh_until: Millis,
     stale_until: Millis,
-    /// Why the last asking failed, and when it may be tried again.
+    /// The reason why the last query failed, and the earliest time for a retry.
     failed: Option<(String, Millis)>,
     used_at: Cell<Millis>,
 }
 
 impl DnsCache {
-    /// An empty one.
+    /// Creates an empty cache.
     #[must_use]
     pub const fn new(options: CacheOptions) -> Self {
         Self { options, entries: BTreeMap::new() }
     }
 
-    /// Takes what came of asking.
+    /// Records the outcome of a query.
     pub fn insert(&mut self, now: Millis, question: DnsQuestion, reply: DnsReply) {
         let CacheOptions { min_ttl, max_ttl, min_negative_ttl, max_negative_ttl, .. } =
             self.options.clone();
@@ -137,14 +135,14 @@ impl DnsCache {
         })
     }
 
-    /// The cache as it is at a time. `ahead`: what ends within so long counts as ended already, so
-    /// that it can be asked again before it does.
+    /// Returns a view of the cache at `now`. Records that expire within `ahead` count as expired,
+    /// so that they are refreshed in time.
     #[must_use]
     pub const fn at(&self, now: Millis, ahead: Duration) -> impl DnsKnowledge + use<'_> {
         CacheView { cache: self, now, ahead }
     }
 
-    /// Until when an answer is used without asking again; `None` if it is not known.
+    /// Returns the time until which `query` need not be sent again, or `None` if it is not cached.
     #[must_use]
     pub fn fresh_until(&self, question: &DnsQuestion) -> Option<Millis> {
         let entry = self.entries.get(question)?;
@@ -152,13 +150,12 @@ impl DnsCache {
         Some(failed.unwrap_or(entry.fresh_until))
     }
 
-    /// How many questions are remembered.
+    /// Returns the number of cached queries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nothing is known.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()

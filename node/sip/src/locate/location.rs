@@ -1,42 +1,38 @@
-//! What is found: servers in the order of their priorities, and the order of trying for one call.
+//! The result of server location, and the order in which a call tries the servers.
 
 use std::net::{IpAddr, SocketAddr};
 
 use holdline_model::Transport;
 
-/// Where a URI leads: never empty.
+/// The servers that a URI resolves to. Never empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Location {
-    /// Servers of the same transport and priority; all of one group are tried before the next.
+    /// Groups of servers with the same transport and priority. All servers of a group are tried
+    /// before the next group.
     pub groups: Vec<Vec<LocatedServer>>,
 }
 
-/// A server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocatedServer {
-    /// The name under which its addresses were found, or its address.
+    /// The host name of the server, or its IP address.
     pub name: String,
-    /// How it is reached.
     pub transport: Transport,
-    /// At which port.
     pub port: u16,
-    /// Its share within its group.
+    /// The SRV weight within the group.
     pub weight: u16,
-    /// Its addresses, never empty.
+    /// The server's addresses. Never empty.
     pub addresses: Vec<IpAddr>,
 }
 
-/// One address to try.
+/// A transport address to try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServerAddress {
-    /// How.
     pub transport: Transport,
-    /// Where.
     pub address: SocketAddr,
 }
 
 impl Location {
-    /// A single place.
+    /// Creates a location with a single address.
     #[must_use]
     pub fn at(transport: Transport, address: SocketAddr) -> Self {
         let (ip, port) = (address.ip(), address.port());
@@ -45,14 +41,16 @@ impl Location {
         Self { groups: vec![vec![server]] }
     }
 
-    /// The order of trying for one call, at most `limit` places: groups in order, within a group by
-    /// weight and chance (RFC 2782), then the addresses of each server, beginning with one by chance.
-    /// `rng(n)` is a number from 0 to n, each as likely.
+    /// Returns at most `limit` addresses in the order in which one call should try them. Groups are
+    /// taken in order, and servers within a group by weighted random selection (RFC 2782). Each
+    /// server's addresses are rotated to a random starting point. `rng(n)` must return a uniform
+    /// number from 0 to `n` inclusive.
     pub fn draw(&self, limit: usize, rng: &mut impl FnMut(u32) -> u32) -> Vec<ServerAddress> {
         let mut places = Vec::new();
         for group in &self.groups {
             let mut left: Vec<&LocatedServer> = group.iter().collect();
-            // Those without weight stand first: they are chosen by the roll of 0 alone.
+            // RFC 2782: servers with weight 0 come first, so they are selected only when the random
+            // number is 0.
             left.sort_by_key(|server| server.weight > 0);
             while !left.is_empty() && places.len() < limit {
                 let chosen = left.remove(chosen(&left, rng));
@@ -63,12 +61,12 @@ impl Location {
         places
     }
 
-    /// All places, in the order in which they are written down.
+    /// Returns all addresses in their stored order.
     pub fn places(&self) -> impl Iterator<Item = ServerAddress> + '_ {
         self.groups.iter().flatten().flat_map(LocatedServer::all)
     }
 
-    /// Whether an address is one of a server's.
+    /// Returns whether `ip` belongs to one of the servers.
     #[must_use]
     pub fn has(&self, ip: IpAddr) -> bool {
         let ip = ip.to_canonical();
@@ -76,7 +74,8 @@ impl Location {
     }
 }
 
-/// RFC 2782: the first of the servers whose running sum of weights reaches the roll.
+/// Returns the index of the first server whose running sum of weights reaches a random number (RFC
+/// 2782).
 fn chosen(left: &[&LocatedServer], rng: &mut impl FnMut(u32) -> u32) -> usize {
     let total: u32 = left.iter().map(|server| u32::from(server.weight)).sum();
     let roll = rng(total);

@@ -1,36 +1,33 @@
-//! Questions to the DNS, and answers.
+//! DNS queries and records.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// A question. Names are in lower case, without a dot at the end.
+/// A DNS query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DnsQuestion {
-    /// What is asked for.
     pub kind: DnsRecordKind,
-    /// Of whom.
+    /// The name, in lower case and without a trailing dot.
     pub name: String,
 }
 
-/// Kinds of questions.
+/// The record type of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DnsRecordKind {
-    /// NAPTR: which transports a domain offers.
+    /// NAPTR: the transports that a domain supports.
     Naptr,
-    /// SRV: which servers, and at which ports.
+    /// SRV: the servers and their ports.
     Srv,
-    /// A and AAAA together: which addresses.
+    /// A and AAAA together: the addresses of a host.
     Host,
 }
 
-/// What a name server says; never empty.
+/// The records in a DNS response. Never empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DnsAnswer {
-    /// NAPTR records.
     Naptr(Vec<Naptr>),
-    /// SRV records.
     Srv(Vec<Srv>),
-    /// Addresses.
+    /// A and AAAA records.
     Host(Vec<IpAddr>),
 }
 
@@ -38,52 +35,51 @@ pub enum DnsAnswer {
 /// section 4.1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Naptr {
-    /// Lower ones are looked at first, and only the lowest that is of use.
+    /// Only the records with the lowest usable order are considered.
     pub order: u16,
-    /// The same among those of one order.
+    /// Among records with the same order, lower values are preferred.
     pub preference: u16,
-    /// `s`: what is found under the replacement is an SRV record.
+    /// `s` means that the replacement names an SRV record.
     pub flags: String,
-    /// Such as `SIP+D2T`.
+    /// The service, such as `SIP+D2T`.
     pub services: String,
-    /// The name to go on with.
+    /// The next name to query.
     pub replacement: String,
 }
 
 /// An SRV record (RFC 2782).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Srv {
-    /// Lower ones are tried first.
+    /// Lower values are tried first.
     pub priority: u16,
-    /// The share among those of one priority.
+    /// The relative share of traffic among records with the same priority.
     pub weight: u16,
-    /// The port.
     pub port: u16,
-    /// The host; empty (a lone dot): the service is not to be had.
+    /// The host name. Empty (`.` in the zone) if the service is not offered.
     pub target: String,
 }
 
-/// What is known of a question.
+/// The result of looking up a query in the cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KnownAnswer {
-    /// The answer.
+    /// The records are cached.
     Answer(DnsAnswer),
-    /// There is no such record, or no such name.
+    /// The name or the record type does not exist.
     Nothing,
-    /// It was asked, and nobody answered, or not with an answer.
+    /// The query failed recently, for the given reason.
     Failed(String),
-    /// It has to be asked.
+    /// The query must be sent.
     Unknown,
 }
 
-/// Where answers are looked up.
+/// A source of cached DNS responses.
 pub trait DnsKnowledge {
-    /// What is known of a question.
+    /// Looks up a query without sending it.
     fn known(&self, question: &DnsQuestion) -> KnownAnswer;
 }
 
 impl DnsQuestion {
-    /// Of a name, which is put into its one form.
+    /// Creates a query, normalizing `name`.
     #[must_use]
     pub fn new(kind: DnsRecordKind, name: &str) -> Self {
         Self { kind, name: name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase() }
@@ -97,7 +93,7 @@ impl fmt::Display for DnsQuestion {
 }
 
 impl DnsRecordKind {
-    /// As in a zone file, and as a metric label.
+    /// Returns the record type's name, which is also its metric label.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

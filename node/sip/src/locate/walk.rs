@@ -1,4 +1,4 @@
-//! The way from a URI to addresses (RFC 3263 section 4).
+//! Resolves a URI to addresses (RFC 3263 section 4).
 
 use std::net::IpAddr;
 
@@ -9,80 +9,70 @@ use super::{
     Location, Naptr, Srv,
 };
 
-/// What we can use.
+/// The transports and address families that this node can use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LocateMeans {
-    /// Transports, in the order in which we prefer them where it is left to us.
+    /// The transports, in our order of preference.
     pub transports: Vec<Transport>,
-    /// Whether there is an address of ours to reach IPv4 addresses from.
+    /// Whether the node has an IPv4 address.
     pub v4: bool,
-    /// The same for IPv6.
+    /// Whether the node has an IPv6 address.
     pub v6: bool,
 }
 
-/// How far it has come.
+/// The progress of a resolution.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LocateStep {
-    /// These have to be asked, all at once; never empty.
+    /// These queries are needed, and may be sent concurrently. Never empty.
     Ask(Vec<DnsQuestion>),
-    /// It is found, or will not be.
+    /// Resolution has succeeded or failed.
     Done(Result<Location, LocateError>),
 }
 
-/// Why nothing was found.
+/// The reason why a host does not resolve. `request` is the host, and `query` is a DNS record type
+/// and name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LocateError {
-    /// We do not have the transport.
+    /// The node does not support the required transport.
     #[error("{request} is to be reached over {transport}, for which this node has no listener")]
     NoTransport {
-        /// What was looked for.
         request: String,
-        /// The transport.
         transport: Transport,
     },
-    /// A `sips:` URI cannot be reached over this transport.
+    /// A `sips:` URI specifies an insecure transport.
     #[error("{request} has to be reached securely, which {transport} is not")]
     NotSecure {
-        /// What was looked for.
         request: String,
-        /// The transport.
         transport: Transport,
     },
-    /// A record says that the service is not offered.
-    #[error("{question} says that the service is not offered (its target is a lone dot)")]
+    /// The SRV record's target is `.`, which means that the service is not offered.
+    #[error("{query} indicates that the service is not offered (its target is \".\")")]
     NotOffered {
-        /// The record.
         question: String,
     },
-    /// There are no such records.
-    #[error("{request}: there is no {}", questions.join(", no "))]
+    /// None of the queried records exists.
+    #[error("{request}: there is no {}", questions.join(", "))]
     Nothing {
-        /// What was looked for.
         request: String,
-        /// The records that do not exist, in the order in which they were asked for.
+        /// The queries that found no records, in order.
         questions: Vec<String>,
     },
-    /// There are addresses, but none that we could reach.
+    /// The host has no address in a family that the node can use.
     #[error("{request}: {question} has only addresses of a kind that no listener of this node has")]
     NoFamily {
-        /// What was looked for.
         request: String,
-        /// The record.
         question: String,
     },
-    /// A name server did not answer, or not with an answer.
+    /// A query timed out or the server returned an error.
     #[error("{request}: {question} cannot be asked: {reason}")]
     Failed {
-        /// What was looked for.
         request: String,
-        /// The record.
         question: String,
-        /// What went wrong.
         reason: String,
     },
 }
 
-/// Goes on from what is known.
+/// Resolves `request` as far as the cached responses allow.
 pub fn locate(request: &LocateRequest, means: &LocateMeans, known: &impl DnsKnowledge) -> LocateStep {
     let mut walk =
         LocateWalk { request, means, known, missing: Vec::new(), nothing: Vec::new(), failed: None };
@@ -129,7 +119,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         self.by_naptr()
     }
 
-    /// The transport that is named; else UDP, or TLS if it has to be secure (section 4.1).
+    /// Returns the explicit transport, or by default UDP for `sip:` and TLS for `sips:` (section
+    /// 4.1).
     fn by_rule(&self) -> Result<Transport, LocateError> {
         let request = || self.request.to_string();
         let default = if self.request.secure { Transport::Tls } else { Transport::Udp };
@@ -144,7 +135,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         }
     }
 
-    /// Section 4.1: the domain says which transports it offers, and which it prefers.
+    /// Selects transports by the domain's NAPTR records, falling back to SRV and then to address
+    /// records (section 4.1).
     fn by_naptr(&mut self) -> Result<Groups, LocateError> {
         let question = DnsQuestion::new(DnsRecordKind::Naptr, &self.request.host);
         let offered = match self.answer(&question)? {
@@ -169,8 +161,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         }
     }
 
-    /// The servers of several SRV names, one after the other; `None` if none of them exists. A
-    /// transport that is not offered leaves the others.
+    /// Returns the servers of several SRV names in order, or `None` if none of the names exists. A
+    /// transport that is not offered is skipped.
     fn all_servers(
         &mut self,
         names: Vec<(Transport, String)>,
@@ -190,8 +182,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         Ok(all)
     }
 
-    /// The NAPTR records that are of use: those of the lowest order among them, by preference (RFC
-    /// 3403 section 4.1).
+    /// Returns the usable NAPTR records with the lowest order, sorted by preference (RFC 3403
+    /// section 4.1).
     fn usable(&self, mut records: Vec<Naptr>) -> Vec<(Transport, String)> {
         records.sort_by_key(|record| (record.order, record.preference));
         let mut order = None;
@@ -210,7 +202,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         usable
     }
 
-    /// The transports that we would use for this, in our own order.
+    /// Returns the eligible outbound transports, in our order of preference.
     fn transports(&self) -> Vec<Transport> {
         let dialled = [Transport::Udp, Transport::Tcp, Transport::Tls];
         let ours = self.means.transports.iter().copied();
@@ -218,7 +210,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
             .collect()
     }
 
-    /// The servers that SRV records name, by priority; `None` if there are no such records.
+    /// Returns the servers of one SRV name grouped by priority, or `None` if there are no records.
     fn servers(&mut self, transport: Transport, name: &str) -> Result<Option<Groups>, LocateError> {
         let question = DnsQuestion::new(DnsRecordKind::Srv, name);
         let Some(DnsAnswer::Srv(mut records)) = self.answer(&question)? else { return Ok(None) };
@@ -253,7 +245,7 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         Ok(Some(groups))
     }
 
-    /// The host itself, at this port.
+    /// Returns the host itself as the only server.
     fn single(&mut self, transport: Transport, port: u16) -> Result<Groups, LocateError> {
         let addresses = self.addresses(&self.request.host)?;
         if addresses.is_empty() {
@@ -263,8 +255,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         Ok(vec![vec![LocatedServer { name, transport, port, weight: 0, addresses }]])
     }
 
-    /// The addresses of a host that we can reach, IPv4 first; empty if it has none. One host of
-    /// several that cannot be asked for does not keep us from the others.
+    /// Returns the usable addresses of a host, IPv4 first. A failed query for an SRV target yields
+    /// no addresses instead of an error, so that the other targets are still used.
     fn addresses(&mut self, host: &str) -> Result<Vec<IpAddr>, LocateError> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![ip]);
@@ -291,7 +283,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
         Ok(usable)
     }
 
-    /// The answer to a question; `None` if there is none, or none yet.
+    /// Returns the cached records for `query`, or `None` if there are none or the query must still
+    /// be sent.
     fn answer(&mut self, question: &DnsQuestion) -> Result<Option<DnsAnswer>, LocateError> {
         match self.known.known(question) {
             KnownAnswer::Answer(answer) => Ok(Some(answer)),
@@ -318,7 +311,8 @@ impl<K: DnsKnowledge> LocateWalk<'_, K> {
     }
 }
 
-/// What a NAPTR record offers, if it is SIP over a transport that is dialled (RFC 3263 section 4.1).
+/// Returns the transport of a NAPTR record, if it offers SIP over UDP, TCP or TLS (RFC 3263 section
+/// 4.1).
 fn service(record: &Naptr) -> Option<Transport> {
     if !record.flags.eq_ignore_ascii_case("s") {
         return None;
@@ -331,21 +325,21 @@ fn service(record: &Naptr) -> Option<Transport> {
     }
 }
 
-/// Where the SRV records of a domain are, if no NAPTR says otherwise.
+/// Returns the default SRV name for a transport and domain.
 fn srv_name(transport: Transport, host: &str) -> String {
     let prefix = match transport {
         Transport::Udp => "_sip._udp",
         Transport::Tcp => "_sip._tcp",
         Transport::Tls => "_sips._tcp",
-        // Nobody registered these; a client opens WebSockets, and we are none.
+        // These names are not registered, and the node never opens WebSockets.
         Transport::Ws => "_sip._ws",
         Transport::Wss => "_sips._ws",
     };
     format!("{prefix}.{host}")
 }
 
-/// SRV records of one name that are looked at.
+/// The maximum number of SRV records used per name.
 const MAX_SERVERS: usize = 16;
 
-/// Addresses of one host that are used.
+/// The maximum number of addresses used per host.
 const MAX_ADDRESSES: usize = 8;

@@ -1,9 +1,10 @@
-//! The address forms of From, To, Contact, Route and Record-Route: `name-addr` and `addr-spec` with
-//! header parameters (RFC 3261 section 20 and 25.1).
+//! Addresses in From, To, Contact, Route and Record-Route: `name-addr` and `addr-spec` with header
+//! parameters (RFC 3261 sections 20 and 25.1).
 //!
-//! Strict where two elements could see different URIs or tags: unbalanced quotes, unquoted
-//! separators in a display name, a question mark or comma in a URI without angle brackets, spaces
-//! within a URI, empty or repeated parameters. A display name may hold any bytes.
+//! The parser rejects anything from which two SIP elements could extract different URIs or tags:
+//! unbalanced quotes, unquoted separators in a display name, a question mark or comma in a URI
+//! without angle brackets, spaces within a URI, and empty or duplicate parameters. A display name
+//! may contain any bytes.
 
 use super::text::{
     HeaderParams, SyntaxError, is_space, split_quoted, split_when, trim, trim_start,
@@ -13,7 +14,7 @@ use super::uri::{Uri, UriError};
 /// An address with its header parameters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Address<'a> {
-    /// The display name as it stands, quotes included; empty if there is none.
+    /// The display name as received, including quotes. Empty if there is none.
     pub display: &'a [u8],
     /// The URI, without angle brackets.
     pub uri: &'a str,
@@ -21,19 +22,19 @@ pub struct Address<'a> {
     tag: Option<&'a [u8]>,
 }
 
-/// The value is no address that the switch can act on.
+/// The address is malformed or ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// Quotes, brackets or parameters are at fault.
+    /// Quotes, brackets or parameters are malformed.
     #[error(transparent)]
     Syntax(#[from] SyntaxError),
-    /// The URI is at fault.
+    /// The URI is malformed.
     #[error(transparent)]
     Uri(#[from] UriError),
-    /// A display name without quotes holds a separator, so that it could be read as something else.
-    #[error("a display name without quotes holds a separator")]
+    /// An unquoted display name contains a separator, which makes it ambiguous.
+    #[error("an unquoted display name contains a separator")]
     BadDisplayName,
-    /// A URI without angle brackets holds a question mark or a comma.
+    /// A URI without angle brackets contains a question mark or a comma.
     #[error("a URI with a question mark or a comma needs angle brackets")]
     NeedsBrackets,
     /// A URI or a tag is not UTF-8.
@@ -42,10 +43,10 @@ pub enum AddressError {
 }
 
 impl<'a> Address<'a> {
-    /// Takes an address apart. The URI and all parameters are checked.
+    /// Parses an address, validating the URI and all parameters.
     ///
     /// # Errors
-    /// [`AddressError`], if the value can be read in more than one way or not at all.
+    /// Fails if the value is malformed or ambiguous.
     pub fn parse(value: &'a [u8]) -> Result<Self, AddressError> {
         let value = trim(value);
         let mut address = if value.first() == Some(&b'"') {
@@ -67,7 +68,8 @@ impl<'a> Address<'a> {
 
     fn bracketed(display: &'a [u8], rest: &'a [u8]) -> Result<Self, AddressError> {
         let quoted = display.first() == Some(&b'"');
-        // Other characters outside the grammar, such as parentheses, leave no doubt and are in use.
+        // Other characters outside the grammar, such as parentheses, are unambiguous and occur in
+        // practice.
         let is_separator = |byte: &u8| matches!(byte, b',' | b';' | b':' | b'>' | b'\\');
         if !quoted && display.iter().any(is_separator) {
             return Err(AddressError::BadDisplayName);
@@ -86,7 +88,7 @@ impl<'a> Address<'a> {
         Ok(Self { display: b"", uri: utf8(uri)?, params, tag: None })
     }
 
-    /// Checks all parameters and notes the tag.
+    /// Validates all parameters and records the tag.
     fn read_params(&mut self) -> Result<(), AddressError> {
         for param in HeaderParams::new(self.params) {
             let param = param?;
@@ -97,18 +99,18 @@ impl<'a> Address<'a> {
         Ok(())
     }
 
-    /// The value of a header parameter as it stands, quotes included; empty for one without a
-    /// value, `None` if it is absent.
+    /// Returns a header parameter's value as received, including quotes. The value is empty if the
+    /// parameter has none.
     #[must_use]
     pub fn param(&self, name: &str) -> Option<&'a [u8]> {
         let mut params = HeaderParams::new(self.params).flatten();
         params.find(|param| param.is(name)).map(|param| param.value.unwrap_or_default())
     }
 
-    /// The tag, if there is one.
+    /// Returns the tag, if there is one.
     ///
     /// # Errors
-    /// [`AddressError`], if it is empty or not UTF-8.
+    /// Fails if the tag is empty or not UTF-8.
     pub(super) fn tag(&self) -> Result<Option<&'a str>, AddressError> {
         match self.tag {
             None => Ok(None),
@@ -127,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_each_form() {
+    fn parses_each_address_form() {
         for (value, display, uri, tag) in [
             ("sip:a@b", "", "sip:a@b", None),
             ("sip:a@b;tag=1", "", "sip:a@b", Some("1")),
@@ -151,13 +153,13 @@ mod tests {
     }
 
     #[test]
-    fn display_names_may_hold_any_bytes() {
+    fn display_names_may_contain_any_bytes() {
         let address = Address::parse(b"\"J\xf6rg\" <sip:a@b>;tag=1").unwrap();
         assert_eq!((address.display, address.uri), (&b"\"J\xf6rg\""[..], "sip:a@b"));
     }
 
     #[test]
-    fn refuses_what_can_be_read_in_two_ways() {
+    fn rejects_ambiguous_addresses() {
         for (value, error) in [
             ("\"Mr. J. User <sip:j.user@example.com>", SyntaxError::UnbalancedQuote.into()),
             ("\"A\" sip:a@b", AddressError::BadDisplayName),

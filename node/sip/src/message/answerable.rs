@@ -1,7 +1,8 @@
-//! What is left of a request that could not be read, enough to answer it (RFC 3261 section 8.2.6).
+//! Salvages the fields of a malformed request that an error response needs (RFC 3261 section
+//! 8.2.6).
 //!
-//! This reads less than the parser and forgives more, and it is used for nothing but the answer: the
-//! values are copied as they stand. It stops at the parser's limits.
+//! This is more lenient than the parser and reads fewer fields, which are only copied verbatim into
+//! the response. The parser's size limits still apply.
 
 use super::header_name::HeaderName;
 use super::limits::{MAX_HEADER_BYTES, MAX_HEADERS, MAX_LIST_VALUES, MAX_START_LINE_BYTES};
@@ -9,14 +10,15 @@ use super::method::Method;
 use super::text::{ListItems, is_space, split_when, trim};
 use super::via::Via;
 
-/// The parts of a faulty request that its answer repeats. See [`super::Builder::answer`].
+/// The fields of a malformed request that its error response copies. See
+/// [`super::Builder::error_response`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answerable {
-    /// The method; never ACK.
+    /// The method. Never ACK.
     pub method: Method,
-    /// The status to answer with.
+    /// The status code of the response.
     pub status: u16,
-    /// The Via values, the top one first; there is at least one, and the first can be read.
+    /// The Via values, topmost first. There is at least one, and the first is valid.
     pub vias: Vec<Vec<u8>>,
     /// The first From value, if there is one.
     pub from: Option<Vec<u8>>,
@@ -29,7 +31,8 @@ pub struct Answerable {
 }
 
 impl Answerable {
-    /// Reads what an answer needs; `None` if there is nothing to answer or no way to.
+    /// Extracts the fields. Returns `None` for a response, an ACK or a request without a valid top
+    /// Via.
     pub(super) fn extract(datagram: &[u8], status: u16) -> Option<Self> {
         let mut lines = datagram
             .split(|byte| *byte == b'\n')
@@ -68,7 +71,7 @@ impl Answerable {
     fn take_field(&mut self, field: &[u8]) {
         let (name, rest) = split_when(field, |byte| byte == b':');
         let Some(value) = rest.strip_prefix(b":").map(trim) else { return };
-        #[expect(clippy::wildcard_enum_match_arm, reason = "no other header is repeated")]
+        #[expect(clippy::wildcard_enum_match_arm, reason = "no other header is copied")]
         let slot = match HeaderName::from_bytes(trim(name)) {
             HeaderName::Via => {
                 let room = MAX_LIST_VALUES.saturating_sub(self.vias.len());
@@ -87,7 +90,7 @@ impl Answerable {
     }
 }
 
-/// The method, if the line looks like a request line: a token first and a SIP version last.
+/// Returns the method if the line resembles a request line: a token first and a SIP version last.
 fn request_method(line: &[u8]) -> Option<Method> {
     let line = line.get(..MAX_START_LINE_BYTES.saturating_mul(2).min(line.len()))?;
     let (method, rest) = split_when(line, is_space);
@@ -103,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_the_first_of_each_and_all_vias() {
+    fn extracts_all_vias_and_the_first_of_each_other_header() {
         let datagram = b"\r\nINVITE  x SIP/2.0 \r\nv: SIP/2.0/UDP a;branch=1 ,\r\n SIP/2.0/UDP b\r\n\
             From: f1\r\nFrom: f2\r\nt : t1\r\ni: c\r\nCSeq:\r\n 1 INVITE\r\nVia: SIP/2.0/UDP c\r\n\r\nTo: x\r\n";
         let found = Answerable::extract(datagram, 400).unwrap();
@@ -117,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_nothing_where_no_answer_may_go() {
+    fn extracts_nothing_if_no_response_may_be_sent() {
         for datagram in [
             "",
             "noise",

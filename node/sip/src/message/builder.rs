@@ -1,7 +1,9 @@
-//! Builds messages. Names go out in their long form, Content-Length is always right and last.
+//! Builds SIP messages. Header names are written in their long form, and Content-Length is computed
+//! and written last.
 //!
-//! No value can break out of its line, nor end before its end: a control character in it becomes a space. What is put in is
-//! otherwise not checked; values come from a parsed message or from our own code.
+//! Control characters in a value are replaced with spaces, which prevents header injection and
+//! truncation. Values are not otherwise validated, because they come from a parsed message or from
+//! our own code.
 
 use std::fmt::{self, Display, Write};
 use std::net::SocketAddr;
@@ -18,23 +20,22 @@ use super::reason::reason_phrase;
 use super::text::{HeaderParams, is_token, split_when};
 use super::via::{Rport, Via};
 
-/// Room that most messages of ours fit into.
+/// The initial buffer capacity, which fits most messages.
 const USUAL_BYTES: usize = 1024;
 
-/// A message in the making. Each header goes out in the order in which it was added, the Vias of a
-/// response first.
+/// A message under construction. Headers are written in the order in which they are added.
 #[derive(Clone, Debug)]
 pub struct Builder {
-    /// What goes out, in order, as far as it is known.
+    /// The message so far.
     out: Vec<u8>,
-    /// Where in it the value of a response's top Via is, for [`Builder::with_source`].
+    /// The position of a response's top Via value in `out`, for [`Builder::with_source`].
     top_via: Option<Range<usize>>,
-    /// Where in it the value of a response's To is, for [`Builder::to_tag`].
+    /// The position of a response's To value in `out`, for [`Builder::to_tag`].
     to: Option<Range<usize>>,
 }
 
 impl Builder {
-    /// A request without any header.
+    /// Starts a request with no headers.
     #[must_use]
     pub fn request(method: &Method, uri: &str) -> Self {
         let mut out = Vec::with_capacity(USUAL_BYTES);
@@ -45,7 +46,7 @@ impl Builder {
         Self { out, top_via: None, to: None }
     }
 
-    /// A response without any header. An empty reason stands for the usual one of the status.
+    /// Starts a response with no headers. An empty `reason` selects the default reason phrase.
     #[must_use]
     pub fn response(status: u16, reason: &str) -> Self {
         let reason = if reason.is_empty() { reason_phrase(status) } else { reason };
@@ -58,11 +59,11 @@ impl Builder {
         Self { out, top_via: None, to: None }
     }
 
-    /// A response to a request, with its Vias, From, To, Call-ID and CSeq (RFC 3261 section
-    /// 8.2.6.2). An empty reason stands for the usual one of the status.
+    /// Starts a response to `request`, copying its Via, From, To, Call-ID and CSeq (RFC 3261
+    /// section 8.2.6.2). An empty `reason` selects the default reason phrase.
     ///
-    /// Follow it by [`Builder::with_source`] unless the request came over a reliable transport,
-    /// and by [`Builder::to_tag`] for every status but 100.
+    /// Then call [`Builder::with_source`] unless the request arrived over a reliable transport, and
+    /// [`Builder::to_tag`] unless the status is 100.
     #[must_use]
     pub fn response_to(request: &Message, status: u16, reason: &str) -> Self {
         let cseq = request.header(HeaderName::CSeq).unwrap_or_default();
@@ -76,8 +77,8 @@ impl Builder {
         )
     }
 
-    /// The answer to a request that could not be read. The reason phrase is the explanation, as
-    /// RFC 3261 section 21.4.1 asks. `None` if it must not or cannot be answered.
+    /// Starts the response to a malformed request, with the error as its reason phrase (RFC 3261
+    /// section 21.4.1). Returns `None` if no response may or can be sent.
     #[must_use]
     pub fn answer(error: &super::ParseError) -> Option<Self> {
         let Answerable { status, vias, from, to, call_id, cseq, method: _ } =
@@ -114,23 +115,23 @@ impl Builder {
         self
     }
 
-    /// Adds a header field; returns where its value is.
+    /// Appends a header field and returns the position of its value.
     fn push(&mut self, name: HeaderName, value: &[u8]) -> Range<usize> {
         push_field(&mut self.out, name.as_str(), value);
         let end = self.out.len() - LINE_END.len();
         end - value.len()..end
     }
 
-    /// Says in the top Via of a response where the request came from: `received`, if sent-by names
-    /// another host or the sender asked for `rport` (RFC 3261 section 18.2.1), and `rport`, if it
-    /// asked for it (RFC 3581 section 4). What the sender put there itself is replaced.
+    /// Records the request's source in the response's top Via. Adds `received` if sent-by differs
+    /// from the source or the sender requested `rport` (RFC 3261 section 18.2.1), and fills in
+    /// `rport` if requested (RFC 3581 section 4). Any values that the sender supplied are replaced.
     #[must_use]
     pub fn with_source(mut self, source: SocketAddr) -> Self {
         let raw = self.top_via.clone().and_then(|at| Some((self.out.get(at.clone())?, at)));
         let new = raw.and_then(|(raw, at)| Some((via_with_source(raw, source)?, at)));
         if let Some((via, at)) = new {
             let end = at.start + via.len();
-            // The To comes after the Via, and moves by as much as the Via grows or shrinks.
+            // To follows Via in the buffer, so its position shifts with the length of the Via.
             self.to = self.to.map(|to| to.start - at.end + end..to.end - at.end + end);
             self.top_via = Some(at.start..end);
             self.out.splice(at, via);
@@ -138,12 +139,12 @@ impl Builder {
         self
     }
 
-    /// Adds our tag to the To of a response, unless it has one.
+    /// Adds a tag to the response's To header, unless it already has one.
     #[must_use]
     pub fn to_tag(mut self, tag: &str) -> Self {
         let Some(at) = self.to.clone() else { return self };
         let to = self.out.get(at.clone()).unwrap_or_default();
-        // A To that could not be read is repeated as it stands, without a tag of ours.
+        // A malformed To is copied verbatim, without a tag.
         if super::Identity::parse(to).is_ok_and(|to| to.tag.is_none()) {
             let rest = self.out.split_off(at.end);
             self.out.extend_from_slice(b";tag=");
@@ -154,7 +155,7 @@ impl Builder {
         self
     }
 
-    /// Copies the Record-Route values of a request, as a response that makes a dialog does
+    /// Copies the request's Record-Route values, as required in a response that creates a dialog
     /// (RFC 3261 section 12.1.1).
     #[must_use]
     pub fn record_routes_of(mut self, request: &Message) -> Self {
@@ -164,8 +165,8 @@ impl Builder {
         self
     }
 
-    /// Adds a header field. Content-Length is ignored: [`Builder::body`] writes it.
-    /// [`HeaderName::Other`] names nothing and is ignored too; see [`Builder::header_named`].
+    /// Adds a header field. Ignores Content-Length, which [`Builder::body`] writes, and
+    /// [`HeaderName::Other`], for which there is [`Builder::header_named`].
     #[must_use]
     pub fn header(mut self, name: HeaderName, value: impl AsRef<[u8]>) -> Self {
         if !matches!(name, HeaderName::ContentLength | HeaderName::Other) {
@@ -174,7 +175,7 @@ impl Builder {
         self
     }
 
-    /// Adds a header field whose value is put together here, without a string in between:
+    /// Adds a header field, formatting its value directly into the buffer:
     /// `builder.header_display(HeaderName::CSeq, format_args!("{number} {method}"))`.
     #[must_use]
     pub fn header_display(mut self, name: HeaderName, value: impl Display) -> Self {
@@ -187,8 +188,8 @@ impl Builder {
         self
     }
 
-    /// Adds a header field under any name: as it stands if [`HeaderName`] does not have it, else in
-    /// its long form. A name that is not a token is ignored.
+    /// Adds a header field by name. A known name is written in its long form and any other
+    /// verbatim. A name that is not a token is ignored.
     #[must_use]
     pub fn header_named(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
         let known = HeaderName::from_bytes(name.as_bytes());
@@ -201,13 +202,13 @@ impl Builder {
         self
     }
 
-    /// The message without a body.
+    /// Completes the message without a body.
     #[must_use]
     pub fn finish(self) -> Bytes {
         self.body(b"")
     }
 
-    /// The message with a body. Its Content-Type is a header like others.
+    /// Completes the message with a body. The caller must have added Content-Type.
     #[must_use]
     pub fn body(self, body: &[u8]) -> Bytes {
         let mut this = self;
@@ -217,8 +218,9 @@ impl Builder {
         push_display(&mut this.out, body.len());
         this.out.extend_from_slice(b"\r\n\r\n");
         this.out.extend_from_slice(body);
-        // What a transaction keeps is the message, not the room that it was written in. Copied, not
-        // shrunk: the room goes back to the allocator whole, and is what the next message gets.
+        // Transactions keep the message, so copy it into an allocation of the exact size. Unlike
+        // shrinking, this frees the whole buffer, which the allocator can reuse for the next
+        // message.
         Bytes::copy_from_slice(&this.out)
     }
 }
@@ -232,8 +234,8 @@ fn push_field(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     out.extend_from_slice(LINE_END);
 }
 
-/// Appends what must not hold a line end, nor another control character: some take a NUL for the end. Each becomes
-/// a space, but for a quoted pair that is no line end.
+/// Appends `text`, replacing control characters with spaces, because some SIP elements treat NUL as
+/// the end of the input. A quoted pair is preserved unless it escapes CR or LF.
 fn push_one_line(out: &mut Vec<u8>, text: &[u8]) {
     let start = out.len();
     out.extend_from_slice(text);
@@ -250,11 +252,11 @@ fn push_one_line(out: &mut Vec<u8>, text: &[u8]) {
 }
 
 fn push_display(out: &mut Vec<u8>, value: impl Display) {
-    // Nothing here can fail; a value whose own Display fails is cut off there.
+    // The writer cannot fail. A value whose `Display` implementation fails is truncated.
     let _ = write!(OneLine(out), "{value}");
 }
 
-/// Text that must not hold a line end.
+/// A writer that replaces line endings and other control characters with spaces.
 struct OneLine<'a>(&'a mut Vec<u8>);
 
 impl Write for OneLine<'_> {
@@ -264,12 +266,12 @@ impl Write for OneLine<'_> {
     }
 }
 
-/// The Via with `received` and `rport` as RFC 3261 section 18.2.1 and RFC 3581 section 4 want them;
-/// `None` if it stays as it is, or cannot be read, which the callers have checked.
+/// Returns the Via with `received` and `rport` set (RFC 3261 section 18.2.1, RFC 3581 section 4).
+/// Returns `None` if it needs no change or is malformed, which the callers rule out.
 fn via_with_source(raw: &[u8], source: SocketAddr) -> Option<Vec<u8>> {
     let (via, _) = Via::parse_any_version(raw).ok()?;
     let wants_rport = via.rport != Rport::Absent;
-    // A socket for both families shows IPv4 sources as mapped addresses; no Via names those.
+    // A dual-stack socket reports IPv4 sources as mapped addresses, which never appear in a Via.
     let address = source.ip().to_canonical();
     let wants_received = wants_rport || via.host_ip() != Some(address);
     if !wants_received && via.received.is_none() {

@@ -1,4 +1,4 @@
-//! Why a datagram was not taken as a message, and how to answer it where that can be done.
+//! Parse errors and the responses they produce.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -7,17 +7,17 @@ use super::answerable::Answerable;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $name:ident = $text:literal, $status:literal;)*) => {
-        /// What is wrong with a datagram: a label for counters.
+        /// The category of a parse error, used as a metric label.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum ParseErrorKind {
             $($(#[$doc])* $name,)*
         }
 
         impl ParseErrorKind {
-            /// Every kind, in the order of declaration.
+            /// All kinds, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The label for counters: lower case with underscores.
+            /// Returns the metric label, in snake case.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -25,7 +25,7 @@ macro_rules! kinds {
                 }
             }
 
-            /// The status that a request with this fault is answered with.
+            /// Returns the status code of the response to a request with this error.
             #[must_use]
             pub const fn status(self) -> u16 {
                 match self {
@@ -39,7 +39,8 @@ macro_rules! kinds {
 kinds! {
     /// The datagram is empty.
     Empty = "empty", 400;
-    /// The datagram is a keepalive: line ends only (RFC 5626 section 3.5.1). Not a fault.
+    /// The datagram contains only line endings. This is a keepalive (RFC 5626 section 3.5.1), not
+    /// an error.
     KeepAlive = "keep_alive", 400;
     /// The datagram is longer than [`super::limits::MAX_MESSAGE_BYTES`].
     TooLarge = "too_large", 513;
@@ -47,11 +48,11 @@ kinds! {
     NotSip = "not_sip", 400;
     /// The version is not SIP/2.0.
     BadVersion = "bad_version", 505;
-    /// The request line has not exactly two spaces, or the method is no token.
+    /// The request line does not have exactly two spaces, or the method is not a token.
     BadStartLine = "bad_start_line", 400;
     /// The status is not a number from 100 to 699.
     BadStatus = "bad_status", 400;
-    /// The Request-URI is no URI, or has header fields embedded.
+    /// The Request-URI is malformed or contains header fields.
     BadRequestUri = "bad_request_uri", 400;
     /// The start line is longer than [`super::limits::MAX_START_LINE_BYTES`].
     StartLineTooLong = "start_line_too_long", 414;
@@ -61,43 +62,43 @@ kinds! {
     TooManyHeaders = "too_many_headers", 513;
     /// A list has more values than [`super::limits::MAX_LIST_VALUES`].
     TooManyValues = "too_many_values", 513;
-    /// A carriage return stands alone before the body.
+    /// A CR without a following LF occurs before the body.
     BareCr = "bare_cr", 400;
     /// Some lines before the body end with CR LF and some with LF alone.
     MixedLineEnds = "mixed_line_ends", 400;
-    /// A control character stands in the start line or a header field, other than as a quoted pair.
+    /// The start line or a header field contains a control character outside a quoted pair.
     ControlCharacter = "control_character", 400;
-    /// A continuation line continues nothing, or is blank.
+    /// A continuation line is blank or precedes the first header field.
     BadFold = "bad_fold", 400;
-    /// A header line has no colon, or its name is no token.
+    /// A header line has no colon, or its name is not a token.
     BadHeaderName = "bad_header_name", 400;
     /// There is no empty line after the header fields.
     NoEndOfHead = "no_end_of_head", 400;
-    /// A header that every message must carry is absent.
+    /// A mandatory header is missing.
     MissingHeader = "missing_header", 400;
-    /// A header that may stand once stands twice.
+    /// A single-valued header appears more than once.
     RepeatedHeader = "repeated_header", 400;
-    /// A Via is at fault.
+    /// A Via is malformed.
     BadVia = "bad_via", 400;
-    /// From is at fault.
+    /// From is malformed.
     BadFrom = "bad_from", 400;
-    /// To is at fault.
+    /// To is malformed.
     BadTo = "bad_to", 400;
-    /// A Contact is at fault.
+    /// A Contact is malformed.
     BadContact = "bad_contact", 400;
-    /// A Route or Record-Route is at fault.
+    /// A Route or Record-Route is malformed.
     BadRoute = "bad_route", 400;
-    /// The Call-ID is empty or holds what none may.
+    /// The Call-ID is empty or contains a forbidden character.
     BadCallId = "bad_call_id", 400;
-    /// CSeq is not a number that fits 32 bits and a method.
+    /// CSeq is not a 32-bit number followed by a method.
     BadCSeq = "bad_cseq", 400;
     /// The method in CSeq is not the method of the request.
     MethodMismatch = "method_mismatch", 400;
     /// Max-Forwards is not a number from 0 to 255.
     BadMaxForwards = "bad_max_forwards", 400;
-    /// Content-Length is not a number that fits 32 bits.
+    /// Content-Length is not a 32-bit number.
     BadContentLength = "bad_content_length", 400;
-    /// Content-Length names more bytes than the datagram has.
+    /// Content-Length exceeds the bytes remaining in the datagram.
     BodyTruncated = "body_truncated", 400;
 }
 
@@ -107,21 +108,20 @@ impl fmt::Display for ParseErrorKind {
     }
 }
 
-/// A datagram is not a message that the switch takes.
+/// The datagram is not an acceptable SIP message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{explanation}")]
 pub struct ParseError {
-    /// The label for counters.
     pub kind: ParseErrorKind,
-    /// What is wrong, in English, naming the header. It quotes nothing from the datagram, so it may
-    /// be logged and sent as a reason phrase.
+    /// A description of the error that names the header. It quotes nothing from the datagram, so it
+    /// is safe to log and to send as a reason phrase.
     pub explanation: Cow<'static, str>,
-    /// What is needed to answer it; `None` for what must not or cannot be answered: responses,
-    /// ACKs, noise, and requests without a readable top Via.
+    /// The fields needed for an error response. `None` for responses, ACKs, non-SIP data and
+    /// requests without a valid top Via.
     pub answerable: Option<Box<Answerable>>,
 }
 
-/// A fault before it is known whether it can be answered.
+/// A parse error to which the fields for a response have not been added yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ParseFault {
     pub(super) kind: ParseErrorKind,
@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_are_unique_and_fit_for_counters() {
+    fn labels_are_unique_and_in_snake_case() {
         let mut labels: Vec<_> = ParseErrorKind::ALL.iter().map(|kind| kind.as_str()).collect();
         assert!(
             labels.iter().all(|label| label.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'))

@@ -4,10 +4,10 @@ use std::fmt;
 
 macro_rules! header_names {
     ($($name:ident = $text:literal $(, $compact:literal)?;)*) => {
-        /// The name of a header field. Names are compared without regard to case.
+        /// The name of a header field. Names are case-insensitive.
         ///
-        /// [`HeaderName::Other`] stands for every name that has no variant; what it is then is read
-        /// from [`super::Header::raw_name`].
+        /// [`HeaderName::Other`] represents every name without a variant. The actual name is then
+        /// in [`super::Header::raw_name`].
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum HeaderName {
             $(
@@ -19,10 +19,10 @@ macro_rules! header_names {
         }
 
         impl HeaderName {
-            /// Every name that has a variant.
+            /// All names that have a variant.
             pub const KNOWN: &'static [Self] = &[$(Self::$name,)*];
 
-            /// The canonical long form; empty for [`HeaderName::Other`].
+            /// Returns the canonical long form, or an empty string for [`HeaderName::Other`].
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -121,7 +121,7 @@ header_names! {
 }
 
 impl HeaderName {
-    /// Reads a name in its long or compact form; [`HeaderName::Other`] if it is not known.
+    /// Parses a name in its long or compact form. Returns [`HeaderName::Other`] if it is unknown.
     #[must_use]
     pub fn from_bytes(text: &[u8]) -> Self {
         match text {
@@ -130,8 +130,8 @@ impl HeaderName {
         }
     }
 
-    /// Whether a message may carry it once only. These are the headers that elements act on: two of
-    /// them would let two elements read the same message differently.
+    /// Returns whether the header may appear only once. SIP elements act on these headers, so a
+    /// duplicate could make two elements interpret the message differently.
     #[must_use]
     pub const fn is_single(self) -> bool {
         matches!(
@@ -149,7 +149,7 @@ impl HeaderName {
         )
     }
 
-    /// Whether it is a list that the switch takes apart.
+    /// Returns whether the header is a list of addresses that the parser validates.
     pub(super) const fn is_address_list(self) -> bool {
         matches!(self, Self::Contact | Self::Route | Self::RecordRoute)
     }
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_names_read_back_in_any_case() {
+    fn known_names_are_case_insensitive() {
         for name in HeaderName::KNOWN {
             let text = name.as_str();
             assert_eq!(HeaderName::from_bytes(text.as_bytes()), *name);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn compact_forms_are_those_of_the_registry() {
+    fn compact_forms_match_the_iana_registry() {
         let letters = "abcdefijklmorstuvxy";
         for letter in b'a'..=b'z' {
             let name = HeaderName::from_bytes(&[letter]);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_other() {
+    fn unknown_names_parse_as_other() {
         for text in [&b""[..], b"X-Foo", b"Vi", b"Viaa", b"Call ID"] {
             assert_eq!(HeaderName::from_bytes(text), HeaderName::Other);
         }

@@ -7,8 +7,8 @@ use super::address::{Address, AddressError};
 /// A From or To value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity<'a> {
-    /// The whole value with its parameters, unfolded. A display name may hold any bytes; for a text
-    /// see [`Identity::text`].
+    /// The whole unfolded value, including parameters. The display name may contain any bytes; see
+    /// [`Identity::text`] for a string.
     pub raw: &'a [u8],
     /// The URI, without angle brackets.
     pub uri: &'a str,
@@ -17,17 +17,17 @@ pub struct Identity<'a> {
 }
 
 impl<'a> Identity<'a> {
-    /// Takes a From or To value apart.
+    /// Parses a From or To value.
     ///
     /// # Errors
-    /// [`AddressError`], if the value can be read in more than one way or not at all.
+    /// Fails if the value is malformed or ambiguous.
     pub fn parse(raw: &'a [u8]) -> Result<Self, AddressError> {
         let address = Address::parse(raw)?;
         Ok(Self { raw, uri: address.uri, tag: address.tag()? })
     }
 
-    /// The whole value as text. Where it is not UTF-8, each byte is read as Latin-1, which is what
-    /// the senders of such values mean; URI and tag are always UTF-8.
+    /// Returns the whole value as a string. A value that is not UTF-8 is decoded as Latin-1, the
+    /// usual encoding in that case. The URI and tag are always UTF-8.
     #[must_use]
     pub fn text(&self) -> Cow<'a, str> {
         match std::str::from_utf8(self.raw) {
@@ -42,14 +42,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_a_value_apart() {
+    fn parses_uri_and_tag() {
         let identity = Identity::parse(b"\"A\" <sip:a@b>;tag=x").unwrap();
         assert_eq!((identity.uri, identity.tag), ("sip:a@b", Some("x")));
         assert_eq!(identity.text(), "\"A\" <sip:a@b>;tag=x");
     }
 
     #[test]
-    fn reads_latin_1_names() {
+    fn decodes_latin_1_display_names() {
         assert_eq!(Identity::parse(b"\"J\xf6rg\" <sip:a@b>").unwrap().text(), "\"Jörg\" <sip:a@b>");
     }
 }

@@ -1,10 +1,10 @@
-//! Cuts a datagram into start line, header fields and body, and unfolds folded lines.
+//! Splits a datagram into start line, header fields and body, and unfolds continuation lines.
 //!
-//! It knows lines and colons, no header. One datagram has one way to end lines: all CR LF or all
-//! LF, else an element that knows only one of the two would see other header fields than we do.
+//! The lexer does not interpret header values. All lines must end the same way, with either CRLF or
+//! LF. Otherwise an element that recognizes only one of the two would see different header fields.
 //!
-//! Invariant: unfolding keeps offsets. Each CR and LF of a fold becomes a space, so a span of the
-//! head is the same place before and after, and no value holds a line end.
+//! Invariant: unfolding preserves offsets. Each CR and LF of a fold becomes a space, so spans are
+//! valid both before and after unfolding, and no value contains a line ending.
 
 use memchr::{memchr, memchr2};
 
@@ -14,31 +14,31 @@ use super::limits::{MAX_HEADER_BYTES, MAX_HEADERS, MAX_START_LINE_BYTES};
 use super::span::Span;
 use super::text::{is_space, is_token, trim};
 
-/// Header fields that most messages stay below.
+/// The initial capacity of the field list, which fits most messages.
 const USUAL_HEADERS: usize = 16;
 
 /// A header field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct HeaderField {
     pub(super) name: HeaderName,
-    /// The name as it stands.
+    /// The name as received.
     pub(super) raw_name: Span,
-    /// The value without white space at its ends.
+    /// The value without leading and trailing whitespace.
     pub(super) value: Span,
 }
 
-/// A datagram, cut.
+/// A datagram split into its parts.
 #[derive(Debug)]
 pub(super) struct LexedMessage {
     pub(super) start_line: Span,
     pub(super) fields: Vec<HeaderField>,
-    /// Where the body begins: after the empty line.
+    /// The offset of the body, just after the empty line.
     pub(super) body_start: usize,
-    /// The head with its folds turned into spaces, if it has folds.
+    /// The start line and header fields with folds replaced by spaces, if there are any folds.
     pub(super) unfolded: Option<Vec<u8>>,
 }
 
-/// Cuts a datagram that begins with its start line.
+/// Splits a datagram that begins with its start line.
 pub(super) fn lex(text: &[u8]) -> Result<LexedMessage, ParseFault> {
     let mut lines = HeadLines { text, at: 0, crlf: None };
     let start_line = lines.next_line().map_err(|fault| first_line_fault(text, fault))?;
@@ -80,13 +80,13 @@ pub(super) fn lex(text: &[u8]) -> Result<LexedMessage, ParseFault> {
     Ok(LexedMessage { start_line, fields, body_start, unfolded })
 }
 
-/// Whether a start line is that of an answer. There a line that is no header field is left out: nothing needs it, and
-/// without the answer a caller would hear ringing for ever.
+/// Returns whether this is a status line. Malformed header lines in a response are skipped: they
+/// are not needed, and dropping the response would leave the call ringing indefinitely.
 fn is_answer(start_line: &[u8]) -> bool {
     start_line.get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"SIP/"))
 }
 
-/// A fault in the first line: without a SIP version in it the datagram is noise.
+/// Reclassifies an error in the first line as `NotSip` if no SIP version is found.
 fn first_line_fault(text: &[u8], fault: ParseFault) -> ParseFault {
     let start = text.get(..MAX_START_LINE_BYTES.min(text.len())).unwrap_or_default();
     if start.windows(4).any(|part| part == b"SIP/") {
@@ -98,7 +98,7 @@ fn first_line_fault(text: &[u8], fault: ParseFault) -> ParseFault {
 fn read_field(line: Span, bytes: &[u8]) -> Result<HeaderField, ParseFault> {
     let no_name = || ParseFault::new(Kind::BadHeaderName, "Header line without a name and a colon");
     let colon = memchr(b':', bytes).ok_or_else(no_name)?;
-    // HCOLON allows white space before the colon.
+    // HCOLON allows whitespace before the colon.
     let name = trim(bytes.get(..colon).unwrap_or_default());
     let known = HeaderName::from_bytes(name);
     if known == HeaderName::Other && !is_token(name) {
@@ -111,7 +111,7 @@ fn read_field(line: Span, bytes: &[u8]) -> Result<HeaderField, ParseFault> {
     })
 }
 
-/// Adds a continuation line to the last field; returns the line end that it folds over.
+/// Appends a continuation line to the last field and returns the span of the folded line ending.
 fn continue_field(
     fields: &mut [HeaderField],
     line: Span,
@@ -121,8 +121,8 @@ fn continue_field(
         return Err(ParseFault::new(Kind::BadFold, "White space before the first header field"));
     };
     if bytes.iter().all(|byte| is_space(*byte)) {
-        // Some elements take such a line for the end of the head.
-        return Err(ParseFault::new(Kind::BadFold, "Blank line that is not empty"));
+        // Some elements treat such a line as the end of the header section.
+        return Err(ParseFault::new(Kind::BadFold, "Line contains only white space"));
     }
     let fold = Span::new(field.value.end(), line.start());
     field.value = Span::new(field.value.start(), line.end());
@@ -140,16 +140,16 @@ fn unfold(text: &[u8], body_start: usize, folds: &[Span]) -> Option<Vec<u8>> {
     Some(head)
 }
 
-/// The lines of the head.
+/// Reads the lines before the body.
 struct HeadLines<'a> {
     text: &'a [u8],
     at: usize,
-    /// How the first line ended, and so how all must.
+    /// Whether the first line ended with CRLF. All other lines must match it.
     crlf: Option<bool>,
 }
 
 impl HeadLines<'_> {
-    /// The next line without its end.
+    /// Returns the next line without its line ending.
     fn next_line(&mut self) -> Result<Span, ParseFault> {
         let rest = self.text.get(self.at..).unwrap_or_default();
         let no_end = || ParseFault::new(Kind::NoEndOfHead, "No empty line after the header fields");
@@ -159,7 +159,7 @@ impl HeadLines<'_> {
             return Err(ParseFault::new(Kind::BareCr, "Carriage return without line feed"));
         }
         if *self.crlf.get_or_insert(crlf) != crlf {
-            return Err(ParseFault::new(Kind::MixedLineEnds, "Lines end in more than one way"));
+            return Err(ParseFault::new(Kind::MixedLineEnds, "Mixed CRLF and LF line endings"));
         }
         if has_control(rest.get(..len).unwrap_or_default()) {
             return Err(ParseFault::new(Kind::ControlCharacter, "Control character"));
@@ -170,10 +170,10 @@ impl HeadLines<'_> {
     }
 }
 
-/// Whether a line has a control character that is no quoted pair (RFC 3261 section 25.1): some elements take a NUL
-/// for the end of what they read, and see another message than we do.
+/// Returns whether a line contains a control character outside a quoted pair (RFC 3261 section
+/// 25.1). Some elements treat NUL as the end of the input, and would see a different message.
 pub(super) fn has_control(line: &[u8]) -> bool {
-    // Nearly no line has any, and this is quick to find out.
+    // Almost no line has one, so start with a fast branch-free scan.
     line.iter().fold(false, |found, byte| found | is_control(*byte))
         && line
             .iter()
@@ -181,7 +181,7 @@ pub(super) fn has_control(line: &[u8]) -> bool {
             .any(|(byte, before)| is_control(*byte) && *before != b'\\')
 }
 
-/// Whether a byte is a control character other than a tab.
+/// Returns whether a byte is a control character other than a tab.
 pub(super) const fn is_control(byte: u8) -> bool {
     (byte < b' ' && byte != b'\t') || byte == 0x7f
 }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_fields_in_any_dress() {
+    fn splits_fields_regardless_of_whitespace_and_folding() {
         let found = fields(
             "S\r\nA:1\r\nB \t:  2 \t\r\nC:\r\nD: x\r\n\ty\r\n  z\r\nE:\r\n e\r\n\r\nbody: no",
         );
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_lines_that_end_with_lf() {
+    fn accepts_lf_line_endings() {
         assert_eq!(fields("S\nA: 1\n 2\n\n"), [("A".to_owned(), "1  2".to_owned())]);
     }
 
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_can_be_read_in_two_ways() {
+    fn rejects_ambiguous_lines() {
         for (text, kind) in [
             ("S\r\nA:1\n\r\n", Kind::MixedLineEnds),
             ("S\nA:1\r\n\n", Kind::MixedLineEnds),
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_its_limits() {
+    fn enforces_size_limits() {
         let long = "x".repeat(MAX_START_LINE_BYTES + 1);
         assert_eq!(fault(&format!("{long}\r\n\r\n")), Kind::StartLineTooLong);
         let long = "x".repeat(MAX_HEADER_BYTES / 2);

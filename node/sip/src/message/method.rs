@@ -10,15 +10,15 @@ macro_rules! methods {
         #[derive(Clone, Debug, PartialEq, Eq, Hash)]
         pub enum Method {
             $($(#[$doc])* $name,)*
-            /// A method that this crate does not know: a token.
+            /// An extension method, which may be any token.
             Other(Box<str>),
         }
 
         impl Method {
-            /// Every method that has a name here.
+            /// All methods that have a variant.
             pub const KNOWN: &'static [Self] = &[$(Self::$name,)*];
 
-            /// Reads a method; `None` if the bytes are not a token.
+            /// Parses a method. Returns `None` if the bytes are not a token.
             #[must_use]
             pub fn from_bytes(text: &[u8]) -> Option<Self> {
                 $(
@@ -32,7 +32,7 @@ macro_rules! methods {
                 std::str::from_utf8(text).ok().map(|text| Self::Other(text.into()))
             }
 
-            /// The method as it stands in a message.
+            /// Returns the method as written in a message.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 match self {
@@ -45,31 +45,31 @@ macro_rules! methods {
 }
 
 methods! {
-    /// Sets a call up, or changes it (RFC 3261 section 13).
+    /// Establishes or modifies a session (RFC 3261 section 13).
     Invite = "INVITE",
-    /// Confirms a final answer to an INVITE (RFC 3261 section 13.2.2.4).
+    /// Acknowledges a final response to an INVITE (RFC 3261 section 13.2.2.4).
     Ack = "ACK",
-    /// Ends a call (RFC 3261 section 15).
+    /// Terminates a session (RFC 3261 section 15).
     Bye = "BYE",
-    /// Gives up a pending INVITE (RFC 3261 section 9).
+    /// Cancels a pending INVITE (RFC 3261 section 9).
     Cancel = "CANCEL",
-    /// Asks what a peer can do (RFC 3261 section 11).
+    /// Queries a peer's capabilities (RFC 3261 section 11).
     Options = "OPTIONS",
-    /// Binds an address (RFC 3261 section 10).
+    /// Binds a contact to an address of record (RFC 3261 section 10).
     Register = "REGISTER",
-    /// Confirms a reliable provisional answer (RFC 3262).
+    /// Acknowledges a reliable provisional response (RFC 3262).
     Prack = "PRACK",
-    /// Changes a session, also before an answer (RFC 3311).
+    /// Modifies a session, even before the call is answered (RFC 3311).
     Update = "UPDATE",
     /// Carries application data within a dialog (RFC 6086).
     Info = "INFO",
-    /// Asks the peer to send a request (RFC 3515).
+    /// Refers the peer to a third party (RFC 3515).
     Refer = "REFER",
     /// Reports an event (RFC 6665).
     Notify = "NOTIFY",
-    /// Asks for reports (RFC 6665).
+    /// Subscribes to events (RFC 6665).
     Subscribe = "SUBSCRIBE",
-    /// An instant message (RFC 3428).
+    /// Carries an instant message (RFC 3428).
     Message = "MESSAGE",
     /// Publishes event state (RFC 3903).
     Publish = "PUBLISH",
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_methods_read_back() {
+    fn known_methods_round_trip() {
         for method in Method::KNOWN {
             assert_eq!(Method::from_bytes(method.as_str().as_bytes()).as_ref(), Some(method));
         }

@@ -1,5 +1,5 @@
-//! SIP messages: one zero-copy parser, typed views of what the switch acts on, and a builder
-//! (RFC 3261 sections 7, 8.2.6, 18.2, 18.3, 20 and 25; RFC 3581; RFC 4475).
+//! SIP messages: a zero-copy parser, typed accessors and a builder (RFC 3261 sections 7, 8.2.6,
+//! 18.2, 18.3, 20 and 25; RFC 3581; RFC 4475).
 //!
 //! ```
 //! use bytes::Bytes;
@@ -10,39 +10,40 @@
 //! let message = Message::parse(datagram).unwrap();
 //! assert!(matches!(message.start(), Start::Request { uri: "sip:switch", .. }));
 //! assert_eq!(message.top_via().branch, Some("z9hG4bK1"));
-//! let answer = Builder::response_to(&message, 200, "")
+//! let response = Builder::response_to(&message, 200, "")
 //!     .with_source("192.0.2.1:5062".parse().unwrap())
 //!     .to_tag("hl1")
 //!     .header(HeaderName::Allow, "INVITE, ACK, BYE, CANCEL, OPTIONS")
 //!     .finish();
-//! assert!(answer.starts_with(b"SIP/2.0 200 OK\r\nVia: SIP/2.0/UDP a;branch=z9hG4bK1;received=192.0.2.1\r\n"));
+//! assert!(response.starts_with(b"SIP/2.0 200 OK\r\nVia: SIP/2.0/UDP a;branch=z9hG4bK1;received=192.0.2.1\r\n"));
 //! ```
 //!
-//! What it is not: it keeps no state, knows no transaction and no dialog, and decides nothing about
-//! a message that is well formed (an unknown extension in Require, a scheme that is not routed, a
-//! Max-Forwards of 0 are the switch's to answer).
+//! The module is stateless and applies no policy. The switch handles well-formed requests that
+//! cannot be served, such as those with an unknown extension in Require, an unsupported scheme or a
+//! Max-Forwards of 0.
 //!
-//! **Lenient** as RFC 4475 asks: leading line ends, LF line ends, folded lines, compact and unknown
-//! header names, white space before the colon, several values on a line, quoted display names,
-//! IPv6, any scheme, method and transport, bytes that are not UTF-8 where we do not act on them.
+//! The parser is **lenient** where RFC 4475 requires it: leading line endings, LF line endings,
+//! folded lines, compact and unknown header names, whitespace before the colon, several values per
+//! line, quoted display names, IPv6, any scheme, method and transport, and non-UTF-8 bytes in
+//! fields that the switch does not interpret.
 //!
-//! **Strict** where two elements could read one message differently: repeated or missing headers,
-//! lone carriage returns, mixed line ends, blank continuation lines, unbalanced quotes, repeated
-//! parameters, numbers that overflow, a CSeq of another method, a request line with spare spaces.
-//! Such a request is answered with [`Builder::answer`]; a response or an ACK is dropped.
+//! It is **strict** where two SIP elements could interpret a message differently: duplicate or
+//! missing headers, bare carriage returns, mixed line endings, blank continuation lines, unbalanced
+//! quotes, duplicate parameters, numeric overflow, a mismatched CSeq method and extra spaces in the
+//! request line. Such a request is rejected with [`Builder::error_response`]. A response or an ACK
+//! is dropped.
 //!
-//! Invariant: what is not acted on passes byte for byte. [`Message::bytes`] is the message as
-//! received; header values are as received but for folds, each of whose line ends is two spaces
-//! (one, where lines end with LF). So no value holds a CR or LF.
+//! Invariants:
+//! - Uninterpreted data is preserved byte for byte. [`Message::bytes`] is the message as received.
+//!   Header values are also unchanged, except that each CR and LF of a fold becomes a space, so no
+//!   value contains a line ending.
+//! - No accessor can fail, because [`Message::parse`] validates everything they return.
 //!
-//! Invariant: no view fails. Everything that a view returns was checked by [`Message::parse`].
-//!
-//! Only this module names `rsip`: as the vocabulary of reason phrases, and in tests
-//! as the second opinion about messages that it can read.
+//! Only this module uses `rsip`: for reason phrases, and as a reference parser in tests.
 #![deny(clippy::indexing_slicing, clippy::cast_possible_truncation, clippy::string_slice)]
 #![cfg_attr(
     test,
-    allow(clippy::indexing_slicing, clippy::string_slice, reason = "tests may panic")
+    allow(clippy::indexing_slicing, clippy::string_slice, reason = "tests")
 )]
 
 mod address;
@@ -91,15 +92,16 @@ use span::Span;
 use spans::{IdentitySpans, ViaSpans};
 use start::StartLine;
 
-/// A SIP message as received: its bytes, and where in them what the switch acts on lies.
+/// A parsed SIP message: the received bytes, and the offsets of the fields that the switch uses.
 ///
-/// Cloning shares the bytes and copies the offsets. Two messages are equal if their bytes are.
+/// Cloning shares the bytes and copies the offsets. Two messages are equal if their bytes are
+/// equal.
 #[derive(Clone)]
 pub struct Message {
-    /// From the start line to the end of the body, as received.
+    /// The message as received, from the start line to the end of the body.
     bytes: Bytes,
-    /// Start line and header fields without folds, at the same offsets as in `bytes`, if there are
-    /// folds.
+    /// The unfolded start line and header fields, at the same offsets as in `bytes`. `None` if
+    /// there are no folds.
     unfolded: Option<Bytes>,
     start: StartLine,
     fields: Vec<HeaderField>,
@@ -115,19 +117,18 @@ pub struct Message {
 }
 
 impl Message {
-    /// Reads one datagram as one message.
+    /// Parses a datagram as one message.
     ///
-    /// The body has as many bytes as Content-Length says, and what follows is ignored; without
-    /// Content-Length it is the rest of the datagram.
+    /// Content-Length determines the length of the body, and any further bytes are ignored. Without
+    /// Content-Length, the body is the rest of the datagram.
     ///
     /// # Errors
-    /// [`ParseError`], if the datagram is a keepalive, is no SIP message, or is one that two
-    /// elements could read differently.
+    /// Fails if the datagram is a keepalive, is not SIP, or is malformed or ambiguous.
     pub fn parse(datagram: Bytes) -> Result<Self, ParseError> {
         parse::parse(&datagram)
     }
 
-    /// What spans of the head refer to.
+    /// Returns the buffer that header spans refer to.
     fn head(&self) -> &[u8] {
         self.unfolded.as_ref().unwrap_or(&self.bytes)
     }

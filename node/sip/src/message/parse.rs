@@ -1,6 +1,7 @@
-//! From a datagram to a [`Message`]: what must be there, what may be there once, what must agree.
+//! Builds a [`Message`] from a datagram, checking mandatory, single-valued and interdependent
+//! headers.
 //!
-//! Everything that a view of the message returns is checked here, so that no view can fail later.
+//! Everything that the message's accessors return is validated here, so that no accessor can fail.
 
 use bytes::Bytes;
 
@@ -18,7 +19,7 @@ use super::text::{ListItems, SyntaxError, number};
 use super::via::Via;
 use super::{IdentitySpans, Message, ViaSpans};
 
-// Each header's ordinal is a bit of the set of those seen.
+// Sets of headers are `u128` bit masks, indexed by the `HeaderName` discriminant.
 const _: () = assert!(HeaderName::KNOWN.len() < 128);
 
 pub(super) fn parse(datagram: &Bytes) -> Result<Message, ParseError> {
@@ -63,9 +64,10 @@ fn parse_message(datagram: &Bytes) -> Result<Message, ParseFault> {
     })
 }
 
-/// Leaves out of an answer what has a fault and is not needed: a Contact (requests then go to the URI that
-/// was called), a Route, Max-Forwards, and the second of those that may stand once. What says whose answer
-/// it is, and how long, stays and has to be right.
+/// Removes the headers of a response that are not essential and could fail validation: a malformed
+/// Contact (requests then go to the original Request-URI), a malformed Route, Max-Forwards, and
+/// duplicates of Expires, RSeq and RAck. Headers that identify the transaction or determine the
+/// length must still be valid.
 fn leave_out_needless(head: &[u8], fields: &mut Vec<HeaderField>) {
     let mut seen = 0u128;
     fields.retain(|field| {
@@ -73,7 +75,7 @@ fn leave_out_needless(head: &[u8], fields: &mut Vec<HeaderField>) {
         let bit = 1u128 << (field.name as u32);
         let is_repeated = seen & bit != 0;
         seen |= bit;
-        #[expect(clippy::wildcard_enum_match_arm, reason = "no other header is left out")]
+        #[expect(clippy::wildcard_enum_match_arm, reason = "no other header is removed")]
         match field.name {
             HeaderName::Contact | HeaderName::Route => ListItems::new(value)
                 .all(|value| value.is_ok_and(|value| Address::parse(value).is_ok())),
@@ -84,7 +86,7 @@ fn leave_out_needless(head: &[u8], fields: &mut Vec<HeaderField>) {
     });
 }
 
-/// RFC 3261 section 7.5: line ends before the start line are ignored.
+/// Returns the offset of the start line. Preceding line endings are ignored (RFC 3261 section 7.5).
 fn skip_line_ends(datagram: &[u8]) -> Result<usize, ParseFault> {
     if datagram.is_empty() {
         return Err(ParseFault::new(Kind::Empty, "Empty datagram"));
@@ -99,7 +101,7 @@ fn skip_line_ends(datagram: &[u8]) -> Result<usize, ParseFault> {
     Ok(start)
 }
 
-/// The values of the headers that may stand once and that the parser reads.
+/// The single-valued headers that the parser reads.
 #[derive(Default)]
 struct SingleHeaders {
     from: Option<Span>,
@@ -117,7 +119,8 @@ impl SingleHeaders {
         for field in fields {
             let bit = 1u128 << (field.name as u32);
             if seen & bit != 0 && field.name.is_single() {
-                // Even two that agree: which of them another element drops is not ours to guess.
+                // Reject even identical duplicates, because other elements may handle them
+                // differently.
                 return Err(ParseFault::new(
                     Kind::RepeatedHeader,
                     format!("Repeated {} header", field.name),
@@ -144,7 +147,7 @@ fn missing(name: &str) -> ParseFault {
     ParseFault::new(Kind::MissingHeader, format!("Missing {name} header"))
 }
 
-/// Checks every Via and takes the top one apart.
+/// Validates every Via and returns the spans of the topmost.
 fn read_vias(head: &[u8], fields: &[HeaderField]) -> Result<ViaSpans, ParseFault> {
     let bad =
         |cause: &dyn std::fmt::Display| ParseFault::new(Kind::BadVia, format!("Via: {cause}"));
@@ -161,7 +164,7 @@ fn read_vias(head: &[u8], fields: &[HeaderField]) -> Result<ViaSpans, ParseFault
     top.ok_or_else(|| missing("Via"))
 }
 
-/// Checks every Contact, Route and Record-Route; returns the first Contact's URI.
+/// Validates every Contact, Route and Record-Route, and returns the URI of the first Contact.
 fn read_address_lists(head: &[u8], fields: &[HeaderField]) -> Result<Option<Span>, ParseFault> {
     let mut first_contact = None;
     let mut count = 0;
@@ -169,7 +172,7 @@ fn read_address_lists(head: &[u8], fields: &[HeaderField]) -> Result<Option<Span
         let is_contact = field.name == HeaderName::Contact;
         let value = field.value.bytes(head);
         if is_contact && value == b"*" {
-            // RFC 3261 section 10.2.2: in a REGISTER, all bindings.
+            // In a REGISTER, `*` means all bindings (RFC 3261 section 10.2.2).
             continue;
         }
         let kind = if is_contact { Kind::BadContact } else { Kind::BadRoute };
@@ -211,11 +214,11 @@ fn read_identity(
 fn read_call_id(head: &[u8], value: Option<Span>) -> Result<Span, ParseFault> {
     let span = value.ok_or_else(|| missing("Call-ID"))?;
     let value = span.bytes(head);
-    // Any visible character but the comma, which would make it a list to some.
+    // Allow any visible character except the comma, which some elements treat as a list separator.
     if value.is_empty() || !value.iter().all(|byte| byte.is_ascii_graphic() && *byte != b',') {
         return Err(ParseFault::new(
             Kind::BadCallId,
-            "Call-ID: empty, or with white space or a comma in it",
+            "Call-ID: empty or contains an invalid character",
         ));
     }
     Ok(span)
@@ -228,11 +231,11 @@ fn read_cseq(
 ) -> Result<(u32, Method), ParseFault> {
     let value = value.ok_or_else(|| missing("CSeq"))?;
     let (cseq, method) = parse_cseq(value.bytes(head)).ok_or_else(|| {
-        ParseFault::new(Kind::BadCSeq, "CSeq: not a number below 2^32 and a method")
+        ParseFault::new(Kind::BadCSeq, "CSeq: expected a 32-bit number and a method")
     })?;
     match start {
         StartLine::Request { method: of_request, .. } if *of_request != method => {
-            Err(ParseFault::new(Kind::MethodMismatch, "CSeq: another method than the request's"))
+            Err(ParseFault::new(Kind::MethodMismatch, "CSeq: method does not match the request"))
         }
         StartLine::Request { .. } | StartLine::Response { .. } => Ok((cseq, method)),
     }
@@ -246,7 +249,8 @@ fn read_max_forwards(head: &[u8], value: Option<Span>) -> Result<Option<u32>, Pa
     }
 }
 
-/// RFC 3261 section 18.3: over UDP, bytes after the body are ignored, too few are an error.
+/// Returns the length of the body. Over UDP, extra bytes are ignored and missing bytes are an error
+/// (RFC 3261 section 18.3).
 fn read_body_len(head: &[u8], value: Option<Span>, available: usize) -> Result<usize, ParseFault> {
     let Some(value) = value else { return Ok(available) };
     let len = number(value.bytes(head))

@@ -1,14 +1,15 @@
-//! The beginning of a request, as an ICMP error quotes it.
+//! Parses the truncated request that an ICMP error quotes.
 
 use super::Via;
 
-/// The branch of an INVITE of ours of which only the beginning is here; `None` if it is anything else, or too little.
+/// Returns the top Via branch from the start of an INVITE that we sent. Returns `None` for other
+/// messages, or if too little is quoted.
 #[must_use]
 pub fn quoted_invite(beginning: &[u8]) -> Option<&str> {
     let mut lines = beginning.split(|byte| *byte == b'\n');
     lines.next().filter(|line| line.starts_with(b"INVITE "))?;
     let via = lines.next()?.strip_prefix(b"Via:")?;
-    // Without a line after it, it may be cut off.
+    // The Via may be truncated unless another line follows it.
     lines.next()?;
     Via::parse(via.trim_ascii()).ok()?.branch
 }
@@ -18,10 +19,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_invite_is_known_by_its_beginning_and_nothing_else_is() {
+    fn extracts_the_branch_only_from_an_invite_with_a_complete_via() {
         let invite = b"INVITE sip:b@h SIP/2.0\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK7\r\nFrom: <si";
         assert_eq!(quoted_invite(invite), Some("z9hG4bK7"));
-        assert_eq!(quoted_invite(&invite[..55]), None, "the branch may be longer");
+        assert_eq!(quoted_invite(&invite[..55]), None, "the branch may be truncated");
         assert_eq!(quoted_invite(b""), None);
         let cancel = String::from_utf8_lossy(invite).replace("INVITE", "CANCEL");
         assert_eq!(quoted_invite(cancel.as_bytes()), None);

@@ -1,10 +1,11 @@
-//! Reason phrases. The vocabulary is rsip's: the name of its status, `BusyHere`, cut into words at
-//! the capitals, `Busy Here`. [`SPELLED`] has those for which that gives no good phrase.
+//! Default reason phrases. They are derived from rsip's status names by splitting at capital
+//! letters, so `BusyHere` becomes `Busy Here`. [`OVERRIDES`] lists the exceptions.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-/// The usual reason phrase of a status; of its class, if the status itself has none.
+/// Returns the default reason phrase for a status code, or that of its class if the code is
+/// unknown.
 #[must_use]
 pub fn reason_phrase(status: u16) -> &'static str {
     static PHRASES: LazyLock<BTreeMap<u16, String>> = LazyLock::new(all_phrases);
@@ -21,7 +22,7 @@ pub fn reason_phrase(status: u16) -> &'static str {
     }
 }
 
-/// Phrases that rsip's names do not give.
+/// Phrases that cannot be derived from rsip's names.
 const SPELLED: &[(u16, &str)] = &[
     (200, "OK"),
     (202, "Accepted"),
@@ -36,14 +37,14 @@ const SPELLED: &[(u16, &str)] = &[
 
 fn all_phrases() -> BTreeMap<u16, String> {
     let known = (100..700).map(rsip::StatusCode::from).filter(|status| {
-        // What rsip does not know has no name to cut.
+        // rsip has no name for these codes.
         !matches!(status, rsip::StatusCode::Other(..))
     });
     let named = known.map(|status| (status.code(), words(&format!("{status:?}"))));
     named.chain(SPELLED.iter().map(|(status, phrase)| (*status, (*phrase).to_owned()))).collect()
 }
 
-/// Cuts `BusyHere` into `Busy Here`; capitals in a row stay together.
+/// Splits `BusyHere` into `Busy Here`. Consecutive capitals stay together.
 fn words(name: &str) -> String {
     let mut phrase = String::with_capacity(name.len() + 8);
     let mut after_small = false;
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn phrases_are_those_of_the_rfcs() {
+    fn phrases_match_the_rfcs() {
         for (status, phrase) in [
             (100, "Trying"),
             (180, "Ringing"),

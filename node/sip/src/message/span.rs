@@ -1,6 +1,6 @@
-//! A range of bytes of a message. A message has at most 65,535 bytes, so 16 bits hold an offset.
+//! A byte range within a message. A message has at most 65,535 bytes, so offsets fit in 16 bits.
 
-/// Where something lies in the head of a message.
+/// A byte range within the start line and header fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Span {
     start: u16,
@@ -8,7 +8,8 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// The range `start..end`; empty if it does not fit, which the size limit rules out.
+    /// Returns the range `start..end`, or an empty one if it does not fit, which the size limit
+    /// rules out.
     pub(super) fn new(start: usize, end: usize) -> Self {
         match (u16::try_from(start), u16::try_from(end)) {
             (Ok(start), Ok(end)) if start <= end => Self { start, end },
@@ -16,7 +17,8 @@ impl Span {
         }
     }
 
-    /// Where `part` lies in `whole`; empty if it is no part of it.
+    /// Returns the position of the subslice `part` in `whole`, or an empty range if it lies
+    /// outside.
     pub(super) fn of(whole: &[u8], part: &[u8]) -> Self {
         let start = (part.as_ptr() as usize).wrapping_sub(whole.as_ptr() as usize);
         match start.checked_add(part.len()) {
@@ -25,13 +27,13 @@ impl Span {
         }
     }
 
-    /// The bytes; empty if the range is not within `whole`.
+    /// Returns the bytes, or an empty slice if the range is not within `whole`.
     pub(super) fn bytes(self, whole: &[u8]) -> &[u8] {
         whole.get(usize::from(self.start)..usize::from(self.end)).unwrap_or_default()
     }
 
-    /// The bytes as text; empty if they are none. The parser checks that spans of what is read as
-    /// text are UTF-8.
+    /// Returns the bytes as a string, or an empty one if they are not UTF-8. The parser validates
+    /// every span that is read this way.
     pub(super) fn text(self, whole: &[u8]) -> &str {
         std::str::from_utf8(self.bytes(whole)).unwrap_or_default()
     }
@@ -50,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn finds_a_part_in_the_whole() {
+    fn locates_a_subslice() {
         let whole = b"INVITE sip:a SIP/2.0";
         let span = Span::of(whole, &whole[7..12]);
         assert_eq!((span.start(), span.end()), (7, 12));
@@ -58,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn is_empty_for_what_is_no_part() {
+    fn is_empty_when_out_of_range() {
         let whole = b"abcdef";
         assert_eq!(Span::of(&whole[..2], &whole[4..]), Span::default());
         assert_eq!(Span::new(3, 70_000), Span::default());

@@ -1,10 +1,10 @@
-//! From and To values and the top Via as a message keeps them: as offsets.
+//! Offsets of the parts of From, To and the top Via, as stored in a message.
 
 use super::identity::Identity;
 use super::span::Span;
 use super::via::{Rport, Via};
 
-/// Where the parts of a From or To value are.
+/// The offsets of the parts of a From or To value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct IdentitySpans {
     raw: Span,
@@ -30,7 +30,7 @@ impl IdentitySpans {
     }
 }
 
-/// Where the parts of a Via value are.
+/// The offsets of the parts of a Via value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ViaSpans {
     raw: Span,

@@ -14,21 +14,20 @@ use super::uri::Uri;
 pub enum Start<'a> {
     /// A request.
     Request {
-        /// Its method.
         method: &'a Method,
-        /// Its Request-URI; [`Uri::parse`] takes it apart and never fails on it.
+        /// The Request-URI. [`Uri::parse`] always succeeds on it.
         uri: &'a str,
     },
     /// A response.
     Response {
-        /// Its status, from 100 to 699.
+        /// The status code, from 100 to 699.
         status: u16,
-        /// Its reason phrase; where that is not UTF-8, the usual one of its status.
+        /// The reason phrase, or the default phrase if the received one is not UTF-8.
         reason: &'a str,
     },
 }
 
-/// The start line as the message keeps it.
+/// The start line as stored in a message.
 #[derive(Clone, Debug)]
 pub(super) enum StartLine {
     Request { method: Method, uri: Span },
@@ -36,7 +35,7 @@ pub(super) enum StartLine {
 }
 
 impl StartLine {
-    /// Reads the start line that is the part `line` of `head`.
+    /// Parses the start line at the span `line` of `head`.
     pub(super) fn parse(head: &[u8], line: Span) -> Result<Self, ParseFault> {
         let line = line.bytes(head);
         match line.get(..4) {
@@ -56,7 +55,7 @@ impl StartLine {
         }
         let (method, rest) = split_when(line, |byte| byte == b' ');
         let (uri, rest) = split_when(rest.get(1..).unwrap_or_default(), |byte| byte == b' ');
-        // The version is the last word, so anything else here is a space too many or a third word.
+        // The version is the last word, so anything else here is an extra space or an extra word.
         if rest.get(1..) != Some(version) {
             return Err(ParseFault::new(Kind::BadStartLine, "Bad white space in the request line"));
         }
@@ -69,11 +68,11 @@ impl StartLine {
     fn check_uri(uri: &[u8]) -> Result<(), ParseFault> {
         let bad =
             |cause: String| ParseFault::new(Kind::BadRequestUri, format!("Request-URI: {cause}"));
-        let uri = std::str::from_utf8(uri).map_err(|_| bad("it is not UTF-8".to_owned()))?;
+        let uri = std::str::from_utf8(uri).map_err(|_| bad("not UTF-8".to_owned()))?;
         let uri = Uri::parse(uri).map_err(|error| bad(error.to_string()))?;
         if uri.headers.is_some() {
             // RFC 3261 section 19.1.1: not allowed in a Request-URI.
-            return Err(bad("it has header fields in it".to_owned()));
+            return Err(bad("header fields are not allowed".to_owned()));
         }
         Ok(())
     }
@@ -92,7 +91,7 @@ impl StartLine {
         Ok(Self::Response { status, reason: Span::of(head, reason.get(1..).unwrap_or_default()) })
     }
 
-    /// The view of it.
+    /// Returns the start line with its spans resolved.
     pub(super) fn view<'a>(&'a self, head: &'a [u8]) -> Start<'a> {
         match self {
             Self::Request { method, uri } => Start::Request { method, uri: uri.text(head) },
@@ -105,7 +104,7 @@ impl StartLine {
     }
 }
 
-/// Whether a message of ours says no more than that its peer gets nothing: an answer of 3xx to 6xx.
+/// Returns whether an outgoing message is a 3xx to 6xx response.
 #[must_use]
 pub fn is_rejection(message: &[u8]) -> bool {
     let status = message.strip_prefix(b"SIP/2.0 ").and_then(<[u8]>::first);
@@ -121,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_request_lines() {
+    fn parses_request_lines() {
         let line = b"NEWMETHOD tel:+1 sip/2.0";
         let method = Method::Other("NEWMETHOD".into());
         assert_eq!(
@@ -131,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_status_lines() {
+    fn parses_status_lines() {
         for (line, status, reason) in [
             (&b"SIP/2.0 200 OK"[..], 200, "OK"),
             (b"SIP/2.0 183 = 2**3 * 5", 183, "= 2**3 * 5"),
@@ -144,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_the_rest() {
+    fn rejects_malformed_start_lines() {
         for (line, kind) in [
             (&b""[..], Kind::NotSip),
             (b"GET / HTTP/1.1", Kind::NotSip),

@@ -1,9 +1,9 @@
-//! The characters of SIP's grammar (RFC 3261 section 25.1): tokens, white space, quoted strings,
-//! lists and parameters. Works on one unfolded value: there are no line ends in it.
+//! The lexical elements of SIP (RFC 3261 section 25.1): tokens, whitespace, quoted strings, lists
+//! and parameters. All functions take an unfolded value, which has no line endings.
 
 use memchr::memchr;
 
-/// What each byte may be part of: one look instead of a chain of comparisons.
+/// The character classes of each byte. One table lookup replaces a chain of comparisons.
 static CLASSES: [u8; 256] = classes();
 const TOKEN: u8 = 1;
 const NOT_IN_URI: u8 = 2;
@@ -17,7 +17,7 @@ const fn classes() -> [u8; 256] {
     loop {
         let alphanumeric = byte.is_ascii_alphanumeric();
         let mark = matches!(byte, b'!' | b'%' | b'*' | b'+' | b'`' | b'\'' | b'~');
-        // Underscores are not in the grammar of hosts, but in many a name in use.
+        // The grammar does not allow underscores in host names, but they are common in practice.
         let host = alphanumeric || matches!(byte, b'-' | b'.' | b'_');
         let not_in_uri = byte <= b' ' || matches!(byte, 0x7f | b'<' | b'>' | b'"');
         classes[byte as usize] = (if host || mark { TOKEN } else { 0 })
@@ -35,57 +35,57 @@ fn is_class(byte: u8, class: u8) -> bool {
     CLASSES.get(usize::from(byte)).is_some_and(|classes| classes & class != 0)
 }
 
-/// Whether a byte ends a part of a URI.
+/// Returns whether a byte delimits the parts of a URI.
 pub(super) fn is_uri_mark(byte: u8) -> bool {
     is_class(byte, URI_MARK)
 }
 
-/// Whether a byte may stand in a token.
+/// Returns whether a byte is allowed in a token.
 pub(super) fn is_token_byte(byte: u8) -> bool {
     is_class(byte, TOKEN)
 }
 
-/// Whether a byte may stand in the name or IPv4 address of a host.
+/// Returns whether a byte is allowed in a host name or IPv4 address.
 pub(super) fn is_host_byte(byte: u8) -> bool {
     is_class(byte, HOST)
 }
 
-/// Whether a byte must not stand in a URI: white space, controls, quotes and angle brackets.
+/// Returns whether a byte is forbidden in a URI: whitespace, control characters, quotes and angle
+/// brackets.
 pub(super) fn is_forbidden_in_uri(byte: u8) -> bool {
     is_class(byte, NOT_IN_URI)
 }
 
-/// Whether the bytes are a token.
 pub(super) fn is_token(text: &[u8]) -> bool {
     !text.is_empty() && text.iter().all(|byte| is_token_byte(*byte))
 }
 
-/// Whether a byte is white space within a line.
+/// Returns whether a byte is a space or a tab.
 pub(super) const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b'\t')
 }
 
-/// The bytes without white space at both ends.
+/// Removes leading and trailing spaces and tabs.
 pub(super) fn trim(text: &[u8]) -> &[u8] {
     let text = trim_start(text);
     let len = text.iter().rposition(|byte| !is_space(*byte)).map_or(0, |last| last + 1);
     text.get(..len).unwrap_or_default()
 }
 
-/// The bytes without white space before them.
+/// Removes leading spaces and tabs.
 pub(super) fn trim_start(text: &[u8]) -> &[u8] {
     let start = text.iter().position(|byte| !is_space(*byte)).unwrap_or(text.len());
     text.get(start..).unwrap_or_default()
 }
 
-/// Splits at the first byte for which `at` holds; that byte begins the second part.
+/// Splits before the first byte for which `at` returns true.
 pub(super) fn split_when(text: &[u8], at: impl Fn(u8) -> bool) -> (&[u8], &[u8]) {
     let middle = text.iter().position(|byte| at(*byte)).unwrap_or(text.len());
     text.split_at(middle)
 }
 
-/// Splits a text that begins with a double quote after the closing one, heeding backslashes;
-/// `None` if there is no closing quote.
+/// Splits a text that starts with a double quote just after the closing quote, honoring backslash
+/// escapes. Returns `None` if there is no closing quote.
 pub(super) fn split_quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut escaped = false;
     for (index, byte) in text.iter().enumerate().skip(1) {
@@ -99,7 +99,7 @@ pub(super) fn split_quoted(text: &[u8]) -> Option<(&[u8], &[u8])> {
     None
 }
 
-/// Reads a decimal number of digits only; `None` if it is anything else or too large.
+/// Parses an unsigned decimal number. Returns `None` for other characters or on overflow.
 pub(super) fn number(text: &[u8]) -> Option<u32> {
     if text.is_empty() {
         return None;
@@ -110,38 +110,36 @@ pub(super) fn number(text: &[u8]) -> Option<u32> {
     })
 }
 
-/// A list or a parameter that does not follow the grammar.
+/// A list or parameter is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SyntaxError {
-    /// A double quote has no partner.
-    #[error("a double quote has no partner")]
+    #[error("unbalanced double quote")]
     UnbalancedQuote,
-    /// An angle bracket has no partner.
-    #[error("an angle bracket has no partner")]
+    #[error("unbalanced angle bracket")]
     UnbalancedAngle,
-    /// A list has an empty element.
     #[error("a list has an empty element")]
     EmptyElement,
-    /// A parameter has no name, or something else stands where one should.
+    /// A parameter name is missing or is not a token.
     #[error("a parameter has no name")]
     NoParameterName,
-    /// A parameter's value holds what only a quoted string may.
-    #[error("a parameter's value holds what only a quoted string may hold")]
+    /// An unquoted parameter value contains a character that requires quoting, or a required value
+    /// is empty.
+    #[error("invalid parameter value")]
     BadParameterValue,
-    /// A parameter that may stand once stands twice.
-    #[error("a parameter that may stand once stands twice")]
+    /// A parameter that may appear only once is repeated.
+    #[error("duplicate parameter")]
     RepeatedParameter,
 }
 
-/// The elements of a comma-separated list, trimmed. Commas in quoted strings and in angle brackets
-/// do not separate. Ends after the first error.
+/// Iterates over the trimmed elements of a comma-separated list. Commas inside quoted strings and
+/// angle brackets are not separators.
 #[derive(Clone, Debug)]
 pub struct ListItems<'a> {
     rest: Option<&'a [u8]>,
 }
 
 impl<'a> ListItems<'a> {
-    /// Those of a header field's value.
+    /// Creates an iterator over the elements of a header value.
     #[must_use]
     pub fn new(text: &'a [u8]) -> Self {
         Self { rest: Some(text) }
@@ -149,7 +147,8 @@ impl<'a> ListItems<'a> {
 
     fn element_end(text: &[u8]) -> Result<usize, SyntaxError> {
         if memchr(b',', text).is_none() {
-            // One element, as nearly always. Who reads it checks its quotes and brackets.
+            // The common case of a single element. The element's own parser checks quotes and
+            // brackets.
             return Ok(text.len());
         }
         let (mut quoted, mut escaped, mut angle) = (false, false, false);
@@ -188,7 +187,7 @@ impl<'a> Iterator for ListItems<'a> {
     }
 }
 
-/// A parameter: its name, and its value as it stands, quotes included.
+/// A parameter's name and its value as received, including quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Param<'a> {
     pub(super) name: &'a [u8],
@@ -201,15 +200,15 @@ impl Param<'_> {
     }
 }
 
-/// The parameters of a header value: `;name=value;name`, with white space wherever the grammar
-/// allows it. Ends after the first error.
+/// Iterates over the parameters of a header value (`;name=value;name`), allowing whitespace
+/// wherever the grammar does. Stops after the first error.
 #[derive(Clone, Debug)]
 pub(super) struct HeaderParams<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> HeaderParams<'a> {
-    /// `text` begins with a semicolon, but for white space, or is empty.
+    /// `text` must be empty or start with a semicolon, ignoring leading whitespace.
     pub(super) fn new(text: &'a [u8]) -> Self {
         Self { rest: text }
     }
@@ -273,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_with_faults_are_refused() {
+    fn rejects_malformed_lists() {
         assert_eq!(list("a,,b"), Err(SyntaxError::EmptyElement));
         assert_eq!(list("a,"), Err(SyntaxError::EmptyElement));
         assert_eq!(list(""), Err(SyntaxError::EmptyElement));
@@ -298,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn params_with_faults_are_refused() {
+    fn rejects_malformed_params() {
         assert_eq!(params(";;a"), Err(SyntaxError::NoParameterName));
         assert_eq!(params(";a;"), Err(SyntaxError::NoParameterName));
         assert_eq!(params("a"), Err(SyntaxError::NoParameterName));
@@ -308,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_digits_that_fit() {
+    fn numbers_are_decimal_digits_that_fit_in_32_bits() {
         assert_eq!(number(b"0068"), Some(68));
         assert_eq!(number(b"4294967295"), Some(u32::MAX));
         for text in [&b""[..], b"4294967296", b"-1", b"+1", b"1 0", b"0x1", b"1.0"] {

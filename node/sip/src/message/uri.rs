@@ -1,5 +1,6 @@
-//! URIs (RFC 3261 section 19.1, RFC 3966, RFC 5031): `sip:` and `sips:` taken apart, other schemes
-//! kept whole. Nothing is unescaped, but to compare users ([`Uri::names_the_same`]).
+//! URIs (RFC 3261 section 19.1, RFC 3966, RFC 5031). `sip:` and `sips:` URIs are split into their
+//! components, and other schemes are opaque. Nothing is unescaped, except to compare users in
+//! [`Uri::is_equivalent`].
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -7,50 +8,50 @@ use percent_encoding::percent_decode_str;
 
 use super::text::{is_forbidden_in_uri, is_host_byte, is_token_byte, is_uri_mark, number};
 
-/// A URI, taken apart.
+/// A parsed URI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Uri<'a> {
-    /// The whole text.
+    /// The whole URI.
     pub raw: &'a str,
-    /// The scheme as it stands; compare it without regard to case, or ask [`Uri::is_sip`].
+    /// The scheme as received. Compare it case-insensitively, or use [`Uri::is_sip`].
     pub scheme: &'a str,
-    /// The user part without a password, not unescaped. With `tel:`, the number; with another
-    /// opaque scheme, what follows the colon.
+    /// The user part, still escaped and without the password. For `tel:` this is the number, and
+    /// for other opaque schemes the text after the colon.
     pub user: Option<&'a str>,
-    /// The password, which nobody should send.
+    /// The password, whose use is discouraged.
     pub password: Option<&'a str>,
-    /// The host; an IPv6 address has its brackets. Empty with an opaque scheme.
+    /// The host, with brackets if it is an IPv6 address. Empty for an opaque scheme.
     pub host: &'a str,
-    /// The port, if one is given.
+    /// The explicit port.
     pub port: Option<u16>,
-    /// The parameters, from the first semicolon on; see [`Uri::param`].
+    /// The parameters, starting at the first semicolon. See [`Uri::param`].
     pub params: &'a str,
     /// The embedded header fields after the question mark.
     pub headers: Option<&'a str>,
 }
 
-/// The text is no URI that the switch can act on.
+/// The URI is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UriError {
-    /// It has no scheme, or nothing after it.
+    /// The scheme is missing, or nothing follows it.
     #[error("the URI has no scheme, or nothing after it")]
     NoScheme,
-    /// It has white space, a control character, a quote or an angle bracket in it.
-    #[error("the URI holds a character that must be escaped")]
+    /// The URI contains whitespace, a control character, a quote or an angle bracket.
+    #[error("the URI contains a character that must be escaped")]
     BadCharacter,
-    /// It has no host, or one that is neither a name nor an address.
-    #[error("the URI has no host, or one that is neither a name nor an address")]
+    /// The host is missing, or is neither a name nor an IP address.
+    #[error("the URI has a missing or invalid host")]
     BadHost,
-    /// The port is no number from 1 to 65535.
-    #[error("the URI's port is no number from 1 to 65535")]
+    /// The port is not a number from 1 to 65535.
+    #[error("the port is not a number from 1 to 65535")]
     BadPort,
 }
 
 impl<'a> Uri<'a> {
-    /// Takes a URI apart.
+    /// Parses a URI.
     ///
     /// # Errors
-    /// [`UriError`], if the text is not a URI, or a SIP URI without a sound host and port.
+    /// Fails if the text is not a URI, or is a SIP URI with an invalid host or port.
     pub fn parse(raw: &'a str) -> Result<Self, UriError> {
         let marks = UriMarks::find(raw)?;
         let colon = marks.colon.ok_or(UriError::NoScheme)?;
@@ -65,8 +66,9 @@ impl<'a> Uri<'a> {
         }
     }
 
-    /// Whether two SIP URIs name the same user at the same host, whatever their parameters, their escapes and, where
-    /// one has no port, their ports are.
+    /// Returns whether two SIP URIs have the same user and host. Parameters and escaping are
+    /// ignored, and so is the port unless both URIs have one. This is looser than RFC 3261 section
+    /// 19.1.4.
     #[must_use]
     pub fn names_the_same(&self, other: &Self) -> bool {
         let user = |uri: &Self| percent_decode_str(uri.user.unwrap_or_default()).collect::<Vec<_>>();
@@ -116,14 +118,13 @@ impl<'a> Uri<'a> {
         }
     }
 
-    /// Whether the scheme is `sip` or `sips`.
+    /// Returns whether the scheme is `sip` or `sips`.
     #[must_use]
     pub fn is_sip(&self) -> bool {
         is_sip_scheme(self.scheme)
     }
 
-    /// The value of a parameter, not unescaped; an empty text for a parameter without a value such
-    /// as `lr`, `None` if it is absent.
+    /// Returns a parameter's value, still escaped. The value is empty for a flag such as `lr`.
     #[must_use]
     pub fn param(&self, name: &str) -> Option<&'a str> {
         self.params.split(';').skip(1).find_map(|param| {
@@ -132,20 +133,20 @@ impl<'a> Uri<'a> {
         })
     }
 
-    /// Whether it names a loose router (RFC 3261 section 16.12).
+    /// Returns whether the URI identifies a loose router (RFC 3261 section 16.12).
     #[must_use]
     pub fn is_loose_router(&self) -> bool {
         self.param("lr").is_some()
     }
 
-    /// The host as an address, if it is one rather than a name.
+    /// Returns the host as an IP address, if it is one.
     #[must_use]
     pub fn host_ip(&self) -> Option<IpAddr> {
         host_ip(self.host)
     }
 }
 
-/// Where the parts of a URI end.
+/// The positions of the delimiters in a URI.
 #[derive(Default)]
 struct UriMarks {
     /// The first colon, which ends the scheme.
@@ -155,7 +156,7 @@ struct UriMarks {
     second_at: bool,
     /// The first semicolon after the user part and before the question mark.
     semicolon: Option<usize>,
-    /// The first question mark after the user part, which may hold some itself.
+    /// The first question mark after the user part, which may itself contain question marks.
     question: Option<usize>,
 }
 
@@ -187,12 +188,12 @@ impl UriMarks {
     }
 }
 
-/// A part of a text between ASCII bytes.
+/// Returns `text[start..end]`, where both offsets are at ASCII delimiters.
 fn piece(text: &str, start: usize, end: usize) -> &str {
     text.get(start..end).unwrap_or_default()
 }
 
-/// A host as an address, brackets allowed; `None` if it is a name.
+/// Parses a host as an IP address, with or without brackets.
 pub(super) fn host_ip(host: &str) -> Option<IpAddr> {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     bare.parse().ok()
@@ -221,7 +222,7 @@ pub(super) fn split_host_port(text: &str) -> Result<(&str, Option<u16>), UriErro
     Ok((host, Some(parse_port(port).ok_or(UriError::BadPort)?)))
 }
 
-/// Reads a port from 1 to 65535.
+/// Parses a port from 1 to 65535.
 pub(super) fn parse_port(text: &str) -> Option<u16> {
     let port = u16::try_from(number(text.as_bytes())?).ok()?;
     (port > 0).then_some(port)
@@ -236,13 +237,14 @@ fn is_scheme(scheme: &str) -> bool {
         && scheme.starts_with(|first: char| first.is_ascii_alphabetic())
 }
 
-/// Splits before the first `at`, an ASCII byte. Texts here are short: a plain loop is the fastest.
+/// Splits before the first occurrence of the ASCII byte `at`. The inputs are short, so a plain loop
+/// is fastest.
 fn split_before(text: &str, at: u8) -> (&str, &str) {
     let middle = text.bytes().position(|byte| byte == at).unwrap_or(text.len());
     text.split_at_checked(middle).unwrap_or((text, ""))
 }
 
-/// Splits around the first `at`, an ASCII byte.
+/// Splits around the first occurrence of the ASCII byte `at`.
 fn cut(text: &str, at: u8) -> Option<(&str, &str)> {
     let middle = text.bytes().position(|byte| byte == at)?;
     Some((text.get(..middle)?, text.get(middle + 1..)?))
@@ -253,7 +255,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_a_sip_uri_apart() {
+    fn parses_all_parts_of_a_sip_uri() {
         let uri = Uri::parse("sip:+49;x=1?y:secret@[2001:db8::1]:5070;transport=udp;lr?Subject=hi")
             .unwrap();
         assert_eq!(uri.scheme, "sip");
@@ -266,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn takes_a_host_alone() {
+    fn parses_a_uri_with_only_a_host() {
         let uri = Uri::parse("SIPS:example.com").unwrap();
         assert!(uri.is_sip());
         assert_eq!(
@@ -286,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn keeps_other_schemes_whole() {
+    fn other_schemes_are_opaque() {
         let uri = Uri::parse("tel:+1-201-555-0123;phone-context=example.com").unwrap();
         assert_eq!((uri.user, uri.host), (Some("+1-201-555-0123"), ""));
         assert_eq!(uri.param("phone-context"), Some("example.com"));
@@ -295,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_uri() {
+    fn rejects_malformed_uris() {
         for (text, error) in [
             ("", UriError::NoScheme),
             ("sip:", UriError::NoScheme),

@@ -6,65 +6,61 @@ use super::span::Span;
 use super::text::{HeaderParams, SyntaxError, is_space, is_token, split_when, trim};
 use super::uri::{UriError, host_ip, parse_port, split_host_port};
 
-/// A Via value, taken apart.
+/// A parsed Via value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Via<'a> {
     /// The whole value, unfolded.
     pub raw: &'a str,
-    /// The transport as it stands, such as `UDP`.
+    /// The transport as received, such as `UDP`.
     pub transport: &'a str,
-    /// The host of sent-by; an IPv6 address has its brackets.
+    /// The sent-by host, with brackets if it is an IPv6 address.
     pub host: &'a str,
-    /// The port of sent-by, if one is given.
+    /// The explicit sent-by port.
     pub port: Option<u16>,
-    /// The branch, if there is one.
     pub branch: Option<&'a str>,
-    /// Where the next element saw the request come from, if it said so.
+    /// The `received` parameter: the source address that the next element observed.
     pub received: Option<&'a str>,
-    /// Whether the sender asks for its port, or the port it was told.
     pub rport: Rport,
 }
 
 /// The `rport` parameter (RFC 3581).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Rport {
-    /// There is none.
     #[default]
     Absent,
-    /// The sender asks for answers to the port it sent from.
+    /// The sender requests responses at its source port.
     Requested,
-    /// The port that the next element filled in.
+    /// The source port that the next element observed.
     Port(u16),
 }
 
-/// The branch of an element that follows RFC 3261 begins with this.
+/// The magic cookie that starts every RFC 3261 branch.
 pub const BRANCH_COOKIE: &str = "z9hG4bK";
 
-/// The value is no Via that the switch can act on.
+/// The Via is malformed or ambiguous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ViaError {
-    /// It does not begin with `SIP/2.0/` and a transport.
-    #[error("it does not begin with SIP/2.0/ and a transport")]
+    /// The value does not start with `SIP/2.0/` and a transport.
+    #[error("expected SIP/2.0/ followed by a transport")]
     BadProtocol,
-    /// The sent-by host or port is at fault.
-    #[error("sent-by is at fault: {0}")]
+    /// The sent-by host or port is invalid.
+    #[error("invalid sent-by: {0}")]
     BadSentBy(#[from] UriError),
-    /// A parameter is at fault.
+    /// A parameter is malformed.
     #[error(transparent)]
     Syntax(#[from] SyntaxError),
-    /// The rport parameter is no port.
-    #[error("rport is no number from 1 to 65535")]
+    /// The `rport` value is not a valid port.
+    #[error("rport is not a number from 1 to 65535")]
     BadRport,
-    /// It is not UTF-8.
-    #[error("it is not UTF-8")]
+    #[error("not UTF-8")]
     NotUtf8,
 }
 
 impl<'a> Via<'a> {
-    /// Takes one Via value apart.
+    /// Parses one Via value.
     ///
     /// # Errors
-    /// [`ViaError`], if the value can be read in more than one way or not at all.
+    /// Fails if the value is malformed or ambiguous.
     pub fn parse(raw: &'a [u8]) -> Result<Self, ViaError> {
         match Self::parse_any_version(raw)? {
             (via, "2.0") => Ok(via),
@@ -72,8 +68,8 @@ impl<'a> Via<'a> {
         }
     }
 
-    /// The same, whatever the version, and the version: a request of another version is answered
-    /// with 505.
+    /// Parses a Via of any SIP version and returns it with the version. This is needed to send a
+    /// 505 response.
     pub(super) fn parse_any_version(raw: &'a [u8]) -> Result<(Self, &'a str), ViaError> {
         let raw = text(trim(raw))?;
         let (version, transport, rest) =
@@ -111,12 +107,12 @@ impl<'a> Via<'a> {
         Ok(())
     }
 
-    /// Whether the branch is one of RFC 3261, which identifies its transaction: it begins with
-    /// [`BRANCH_COOKIE`] and has more to it.
+    /// Returns whether the branch identifies a transaction by RFC 3261: it consists of
+    /// [`BRANCH_COOKIE`] and at least one more character.
     #[must_use]
     pub fn has_rfc3261_branch(&self) -> bool {
         self.branch.is_some_and(|branch| {
-            // The cookie is compared without regard to case, as all tokens are.
+            // The cookie is case-insensitive, like all tokens.
             branch.len() > BRANCH_COOKIE.len()
                 && branch
                     .get(..BRANCH_COOKIE.len())
@@ -124,14 +120,14 @@ impl<'a> Via<'a> {
         })
     }
 
-    /// The sent-by host as an address, if it is one rather than a name.
+    /// Returns the sent-by host as an IP address, if it is one.
     #[must_use]
     pub fn host_ip(&self) -> Option<IpAddr> {
         host_ip(self.host)
     }
 }
 
-/// Splits `SIP / version / transport` off; what is left begins with the sent-by host.
+/// Splits `SIP / version / transport` into the version, the transport and the remainder.
 fn split_protocol(raw: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (name, rest) = split_when(raw, |byte| byte == b'/');
     let (version, rest) = split_when(rest.strip_prefix(b"/")?, |byte| byte == b'/');
@@ -142,12 +138,12 @@ fn split_protocol(raw: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     (is_token(transport) && !rest.is_empty()).then_some((trim(version), transport, trim(rest)))
 }
 
-/// Reads `host [: port]`, with white space around the colon as the grammar allows.
+/// Parses `host [: port]`, allowing whitespace around the colon.
 fn parse_sent_by(sent_by: &str) -> Result<(&str, Option<u16>), ViaError> {
     if !sent_by.bytes().any(is_space) {
         return Ok(split_host_port(sent_by)?);
     }
-    // White space inside: it can only stand around the colon before the port.
+    // Whitespace is allowed only around the colon before the port.
     let (host, port) = sent_by.rsplit_once(':').ok_or(UriError::BadHost)?;
     let (host, no_port) = split_host_port(host.trim_end_matches([' ', '\t']))?;
     if no_port.is_some() {
@@ -175,7 +171,7 @@ fn set_once<'a>(slot: &mut Option<&'a str>, value: &'a str) -> Result<(), ViaErr
     Ok(())
 }
 
-/// `bytes`, which are a part of `raw`, as text.
+/// Returns `bytes`, a subslice of `raw`, as a string.
 fn part<'a>(raw: &'a str, bytes: &[u8]) -> &'a str {
     let span = Span::of(raw.as_bytes(), bytes);
     raw.get(span.start()..span.end()).unwrap_or_default()
@@ -190,7 +186,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn takes_a_via_apart() {
+    fn parses_all_parts_of_a_via() {
         let raw = "SIP/2.0/UDP 192.0.2.1:5070;branch=z9hG4bKx;rport;received=198.51.100.1;q=1";
         let via = Via::parse(raw.as_bytes()).unwrap();
         assert_eq!((via.raw, via.transport), (raw, "UDP"));
@@ -212,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_ipv6_and_a_filled_in_rport() {
+    fn parses_ipv6_and_an_rport_value() {
         for raw in [
             "SIP/2.0/UDP [2001:db8::9:1];rport=40000",
             "SIP/2.0/UDP [2001:db8::9:1] : 5061;rport=40000",
@@ -224,14 +220,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cookie_alone_is_no_branch() {
+    fn the_cookie_alone_is_not_an_rfc_3261_branch() {
         let via = Via::parse(b"SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK").unwrap();
         assert!(!via.has_rfc3261_branch());
         assert!(Via::parse(b"SIP/2.0/UDP a;branch=Z9HG4BKx").unwrap().has_rfc3261_branch());
     }
 
     #[test]
-    fn refuses_what_can_be_read_in_two_ways() {
+    fn rejects_malformed_and_ambiguous_vias() {
         for (raw, error) in [
             ("", ViaError::BadProtocol),
             ("SIP/2.0/UDP", ViaError::BadProtocol),

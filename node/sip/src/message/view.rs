@@ -1,4 +1,4 @@
-//! What a message says: views of the start line, the headers that the switch acts on, and the body.
+//! Accessors for the start line, headers and body of a message.
 
 use std::fmt;
 
@@ -16,40 +16,38 @@ use super::via::Via;
 /// A header field as received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header<'a> {
-    /// Which header it is.
     pub name: HeaderName,
-    /// The name as it stands.
+    /// The name as received.
     pub raw_name: &'a str,
-    /// The value without white space at its ends; folds are spaces.
+    /// The trimmed value, with folds replaced by spaces.
     pub value: &'a [u8],
 }
 
 impl Message {
-    /// The message as received, from the start line to the end of the body.
+    /// Returns the message as received, from the start line to the end of the body.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The start line.
+    /// Returns the start line.
     #[must_use]
     pub fn start(&self) -> Start<'_> {
         self.start.view(self.head())
     }
 
-    /// Whether it is a request.
     #[must_use]
     pub fn is_request(&self) -> bool {
         matches!(self.start, StartLine::Request { .. })
     }
 
-    /// The method of the request; of a response, the method of the request that it answers.
+    /// Returns the method of a request, or the CSeq method of a response.
     #[must_use]
     pub fn method(&self) -> &Method {
         &self.method
     }
 
-    /// The status of a response; `None` for a request.
+    /// Returns the status code of a response, or `None` for a request.
     #[must_use]
     pub fn status(&self) -> Option<u16> {
         match self.start {
@@ -58,7 +56,7 @@ impl Message {
         }
     }
 
-    /// The Request-URI of a request; `None` for a response.
+    /// Returns the Request-URI of a request, or `None` for a response.
     #[must_use]
     pub fn request_uri(&self) -> Option<&str> {
         match self.start() {
@@ -67,7 +65,7 @@ impl Message {
         }
     }
 
-    /// All header fields, in order. A list on one line is one field.
+    /// Returns all header fields in order. A list on one line counts as one field.
     pub fn headers(&self) -> impl Iterator<Item = Header<'_>> {
         self.fields.iter().map(|field| Header {
             name: field.name,
@@ -76,20 +74,20 @@ impl Message {
         })
     }
 
-    /// The values of the fields with this name, in order, one per field.
+    /// Returns the values of all fields with this name, in order.
     pub fn header_values(&self, name: HeaderName) -> impl Iterator<Item = &[u8]> {
         let fields = self.fields.iter().filter(move |field| field.name == name);
         fields.map(|field| field.value.bytes(self.head()))
     }
 
-    /// The value of the first field with this name.
+    /// Returns the value of the first field with this name.
     #[must_use]
     pub fn header(&self, name: HeaderName) -> Option<&[u8]> {
         self.header_values(name).next()
     }
 
-    /// The value of the first field with this name as it stands, without regard to case: for names
-    /// that [`HeaderName`] does not have. Compact forms are not heeded.
+    /// Returns the value of the first field with this name, compared case-insensitively. Use it for
+    /// names that [`HeaderName`] lacks: compact forms are not recognized.
     #[must_use]
     pub fn header_named(&self, name: &str) -> Option<&[u8]> {
         self.headers()
@@ -97,62 +95,62 @@ impl Message {
             .map(|header| header.value)
     }
 
-    /// The Call-ID: visible ASCII characters.
+    /// Returns the Call-ID, which consists of visible ASCII characters.
     #[must_use]
     pub fn call_id(&self) -> &str {
         self.call_id.text(self.head())
     }
 
-    /// The CSeq. In a request its method is the request's.
+    /// Returns the CSeq. In a request, its method equals the request method.
     #[must_use]
     pub fn cseq(&self) -> CSeq<'_> {
         CSeq { number: self.cseq, method: &self.method }
     }
 
-    /// The From value.
+    /// Returns the From value.
     #[must_use]
     pub fn from(&self) -> Identity<'_> {
         self.from.view(self.head())
     }
 
-    /// The To value.
+    /// Returns the To value.
     #[must_use]
     pub fn to(&self) -> Identity<'_> {
         self.to.view(self.head())
     }
 
-    /// The top Via.
+    /// Returns the topmost Via.
     #[must_use]
     pub fn top_via(&self) -> Via<'_> {
         self.via.view(self.head())
     }
 
-    /// All Via values, the top one first, each as it stands.
+    /// Returns all Via values as received, topmost first.
     #[must_use]
     pub fn vias(&self) -> Vec<&str> {
         self.list(HeaderName::Via)
     }
 
-    /// The URI of the first Contact; `None` if there is none, or only `*`.
+    /// Returns the URI of the first Contact, or `None` if there is none or it is `*`.
     #[must_use]
     pub fn contact_uri(&self) -> Option<&str> {
         self.contact.map(|uri| uri.text(self.head()))
     }
 
-    /// All Route values in order, each a name-addr.
+    /// Returns all Route values in order.
     #[must_use]
     pub fn routes(&self) -> Vec<&str> {
         self.list(HeaderName::Route)
     }
 
-    /// All Record-Route values in order, each a name-addr.
+    /// Returns all Record-Route values in order.
     #[must_use]
     pub fn record_routes(&self) -> Vec<&str> {
         self.list(HeaderName::RecordRoute)
     }
 
-    /// The elements of a list header, those that are UTF-8, in order, over all its fields. Commas
-    /// in quoted strings and angle brackets do not separate.
+    /// Returns the elements of a list header across all of its fields, in order, skipping those
+    /// that are not UTF-8.
     #[must_use]
     pub fn list(&self, name: HeaderName) -> Vec<&str> {
         self.header_values(name)
@@ -162,51 +160,51 @@ impl Message {
             .collect()
     }
 
-    /// Option tags that the sender insists on.
+    /// Returns the option tags in Require.
     #[must_use]
     pub fn require(&self) -> Vec<&str> {
         self.list(HeaderName::Require)
     }
 
-    /// Option tags that the sender understands.
+    /// Returns the option tags in Supported.
     #[must_use]
     pub fn supported(&self) -> Vec<&str> {
         self.list(HeaderName::Supported)
     }
 
-    /// Max-Forwards, from 0 to 255.
+    /// Returns Max-Forwards, from 0 to 255.
     #[must_use]
     pub fn max_forwards(&self) -> Option<u32> {
         self.max_forwards
     }
 
-    /// Expires in seconds; `None` if it is absent or no number that fits (RFC 3261 section 20.19:
-    /// then the default of the method holds).
+    /// Returns Expires in seconds, or `None` if it is absent or invalid. The method's default then
+    /// applies (RFC 3261 section 20.19).
     #[must_use]
     pub fn expires(&self) -> Option<u32> {
         number(self.header(HeaderName::Expires)?)
     }
 
-    /// RSeq, which makes a provisional answer a reliable one (RFC 3262).
+    /// Returns RSeq, which marks a reliable provisional response (RFC 3262).
     #[must_use]
     pub fn rseq(&self) -> Option<u32> {
         number(self.header(HeaderName::RSeq)?)
     }
 
-    /// RAck of a PRACK (RFC 3262).
+    /// Returns the RAck of a PRACK (RFC 3262).
     #[must_use]
     pub fn rack(&self) -> Option<RAck> {
         parse_rack(self.header(HeaderName::RAck)?)
     }
 
-    /// Content-Length as it was given; it is never more than there was.
+    /// Returns Content-Length. If present, it equals the length of the body.
     #[must_use]
     pub fn content_length(&self) -> Option<u32> {
         number(self.header(HeaderName::ContentLength)?)
     }
 
-    /// The media type of the body without parameters, such as `application/sdp`. Compare it without
-    /// regard to case.
+    /// Returns the media type of the body without parameters, such as `application/sdp`. Compare it
+    /// case-insensitively.
     #[must_use]
     pub fn content_type(&self) -> Option<&str> {
         let value = self.header(HeaderName::ContentType)?;
@@ -214,13 +212,12 @@ impl Message {
         std::str::from_utf8(trim(media_type)).ok()
     }
 
-    /// The body.
     #[must_use]
     pub fn body(&self) -> &[u8] {
         self.bytes.get(self.body_start..).unwrap_or_default()
     }
 
-    /// Whether the body is a session description, or a multipart with one in it.
+    /// Returns whether the body is SDP, or a multipart body that contains SDP.
     #[must_use]
     pub fn has_sdp(&self) -> bool {
         const SDP: &[u8] = b"application/sdp";
@@ -246,7 +243,7 @@ impl PartialEq for Message {
 
 impl Eq for Message {}
 
-/// Shows what tells messages apart, not the personal data in them.
+/// Shows the fields that identify the message, and no personal data.
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Message")

@@ -1,11 +1,12 @@
 //! The INVITE client transaction (RFC 3261 section 17.1.1, RFC 6026 section 7.2).
 //!
-//! It resends the INVITE until something answers, tells what the answer was, and acknowledges a
-//! failure as often as the peer repeats it. The ACK of a 2xx is not its business: every 2xx, repeated
-//! or from another fork, is handed to the user, who sends its ACK (13.2.2.4).
+//! It retransmits the INVITE until a response arrives, reports responses to the transaction user
+//! (TU), and acknowledges each retransmission of a failure response. Every 2xx, including
+//! retransmissions and those from other forks, is passed to the TU, which sends the ACK (13.2.2.4).
 //!
-//! Unlike the RFC's machine it does not make the ACK of a failure: the ACK stops the peer's
-//! retransmission, so the user gives it when what follows from the failure is committed.
+//! Unlike in the RFC, the transaction does not generate the ACK for a failure response. The ACK
+//! stops the peer's retransmissions, so the TU supplies it only after the consequences of the
+//! failure are committed.
 
 use bytes::Bytes;
 use holdline_model::Millis;
@@ -14,79 +15,79 @@ use super::pending::{EventKind, PendingOutput};
 use super::resend::Resend;
 use super::{ResponseClass, TimerConfig};
 
-/// An INVITE that we sent.
+/// The transaction for an outgoing INVITE.
 #[derive(Clone, Debug)]
 pub struct InviteClient {
     state: InviteClientState,
     reliable: bool,
     pending: PendingOutput<InviteClientEvent>,
     timers: TimerConfig,
-    /// Calling: the INVITE. Completed: its ACK, once given. Else empty: never sent again.
+    /// The INVITE in Calling, the ACK in Completed once the TU supplies it, and otherwise empty.
     message: Bytes,
-    /// Timer A; after a recovery also the first ACK.
+    /// Timer A. After recovery it also schedules the first ACK.
     resend: Resend,
-    /// Timer B, D or M, or the end of waiting after a CANCEL.
+    /// Timer B, D or M, or the timeout for a final response after a CANCEL.
     deadline: Option<Millis>,
 }
 
-/// Where the transaction is.
+/// The state of an [`InviteClient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum InviteClientState {
-    /// Nothing has answered; the INVITE is resent.
+    /// No response has arrived, and the INVITE is being retransmitted.
     Calling,
-    /// A provisional answer came.
+    /// A provisional response has arrived.
     Proceeding,
-    /// A failure came; its repetitions are acknowledged.
+    /// A failure response has arrived. Its retransmissions are acknowledged.
     Completed,
-    /// A 2xx came; further ones are handed to the user.
+    /// A 2xx has arrived. Further 2xx responses are passed to the TU.
     Accepted,
-    /// Over.
     Terminated,
 }
 
-/// What can happen to it.
+/// An input to an [`InviteClient`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InviteClientInput {
-    /// Time has passed.
+    /// A timer may be due.
     Timer,
-    /// An answer came.
+    /// A response arrived.
     Response(ResponseClass),
-    /// The user's ACK for the failure that came.
+    /// The TU supplies the ACK for the failure response.
     Ack(Bytes),
-    /// The user sent a CANCEL for this INVITE: a final answer is now due within 64×T1 (9.1).
+    /// The TU sent a CANCEL, so a final response is due within 64×T1 (9.1).
     CancelSent,
     /// The last message could not be sent.
     TransportError,
 }
 
-/// What it wants.
+/// An output of an [`InviteClient`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InviteClientOutput {
     /// Send these bytes to the peer.
     Send(Bytes),
-    /// Take notice.
+    /// An event for the TU.
     Event(InviteClientEvent),
 }
 
-/// What it tells.
+/// An event that an [`InviteClient`] reports to the TU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum InviteClientEvent {
-    /// A provisional answer came.
+    /// A provisional response arrived.
     Provisional,
-    /// A 2xx came, the first or a further one: it is to be acknowledged by the user.
+    /// A 2xx arrived. The TU must acknowledge each one.
     Success,
-    /// The first failure came: the user is to give its ACK.
+    /// The first failure response arrived. The TU must supply the ACK.
     Failure,
-    /// No answer within 64×T1, or no final one within 64×T1 of the CANCEL: as if a 408 had come.
+    /// No response arrived within 64×T1, or no final response within 64×T1 of the CANCEL. Treat it
+    /// as a 408.
     Timeout,
-    /// The INVITE or the ACK could not be sent: as if a 503 had come (8.1.3.1).
+    /// The INVITE or the ACK could not be sent. Treat it as a 503 (8.1.3.1).
     TransportError,
-    /// It is over and can be dropped.
+    /// The transaction has ended and can be dropped.
     Terminated,
 }
 
 impl InviteClient {
-    /// Sends an INVITE.
+    /// Starts a transaction and sends the INVITE.
     #[must_use]
     pub fn new(now: Millis, timers: TimerConfig, reliable: bool, invite: Bytes) -> Self {
         let mut client = Self::in_state(InviteClientState::Calling, timers, reliable, invite);
@@ -98,9 +99,9 @@ impl InviteClient {
         client
     }
 
-    /// Goes on with an INVITE that a predecessor may or may not have sent, and that nothing is known
-    /// to have answered: it is sent at `resend_at`, at once if that is past, and resent from then on
-    /// as a new one would be.
+    /// Recovers a transaction in Calling, whose INVITE the previous owner may or may not have sent.
+    /// The INVITE is sent at `retransmit_at`, or immediately if that has passed, and is then
+    /// retransmitted as usual.
     #[must_use]
     pub fn recover_calling(
         now: Millis,
@@ -118,15 +119,16 @@ impl InviteClient {
         client
     }
 
-    /// Goes on with an INVITE that a provisional answer is known to have come for. Nothing is sent:
-    /// the peer has it, and repeats its final answer until it is acknowledged.
+    /// Recovers a transaction in Proceeding. Nothing is sent: the peer has the INVITE and
+    /// retransmits its final response until it is acknowledged.
     #[must_use]
     pub fn recover_proceeding(timers: TimerConfig, reliable: bool) -> Self {
         Self::in_state(InviteClientState::Proceeding, timers, reliable, Bytes::new())
     }
 
-    /// Goes on with an INVITE that failed: its ACK is sent at `resend_at`, at once if that is past,
-    /// and again whenever the failure is repeated, until timer D, set anew, ends it.
+    /// Recovers a transaction in Completed and restarts timer D. The ACK is sent at
+    /// `retransmit_at`, or immediately if that has passed, and again for each retransmission of the
+    /// failure response.
     #[must_use]
     pub fn recover_completed(
         now: Millis,
@@ -142,7 +144,7 @@ impl InviteClient {
         client
     }
 
-    /// Goes on with an INVITE that was answered with a 2xx; timer M is set anew.
+    /// Recovers a transaction in Accepted and restarts timer M.
     #[must_use]
     pub fn recover_accepted(now: Millis, timers: TimerConfig, reliable: bool) -> Self {
         let mut client =
@@ -151,19 +153,19 @@ impl InviteClient {
         client
     }
 
-    /// Handles what happened at `now`; then drain [`Self::poll`].
+    /// Handles an input. Call [`Self::poll`] afterwards until it returns `None`.
     pub fn handle(&mut self, now: Millis, input: InviteClientInput) {
         match self.state {
             InviteClientState::Calling => self.in_calling(now, input),
             InviteClientState::Proceeding => self.in_proceeding(now, input),
             InviteClientState::Completed => self.in_completed(now, input),
             InviteClientState::Accepted => self.in_accepted(now, input),
-            // 17.1.1.2: a terminated transaction is destroyed; whatever still comes is not for it.
+            // 17.1.1.2: a terminated transaction is destroyed and matches no further messages.
             InviteClientState::Terminated => {}
         }
     }
 
-    /// The next thing it wants, until there is none.
+    /// Returns the next pending output.
     pub fn poll(&mut self) -> Option<InviteClientOutput> {
         if self.pending.take_send() && !self.message.is_empty() {
             return Some(InviteClientOutput::Send(self.message.clone()));
@@ -171,13 +173,12 @@ impl InviteClient {
         self.pending.take_event().map(InviteClientOutput::Event)
     }
 
-    /// When [`InviteClientInput::Timer`] is to be given next.
+    /// Returns when [`InviteClientInput::Timer`] is next due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         self.resend.at().into_iter().chain(self.deadline).min()
     }
 
-    /// Where it is.
     #[must_use]
     pub const fn state(&self) -> InviteClientState {
         self.state
@@ -199,9 +200,9 @@ impl InviteClient {
                 self.pending.event(InviteClientEvent::TransportError);
                 self.terminate();
             }
-            // 17.1.1.3: there is no failure yet that an ACK could answer.
+            // 17.1.1.3: there is no failure response to acknowledge yet.
             InviteClientInput::Ack(_) => {}
-            // 9.1: a CANCEL waits for a provisional answer; timer B bounds this state anyway.
+            // 9.1: a CANCEL must wait for a provisional response. Timer B bounds this state anyway.
             InviteClientInput::CancelSent => {}
         }
     }
@@ -216,7 +217,7 @@ impl InviteClient {
             }
             InviteClientInput::Response(class) => self.on_first_answers(now, class),
             InviteClientInput::CancelSent => self.deadline = Some(self.timers.timeout(now)),
-            // 17.1.1.3: there is no failure yet that an ACK could answer.
+            // 17.1.1.3: there is no failure response to acknowledge yet.
             InviteClientInput::Ack(_) => {}
             // 17.1.1.2: nothing is sent in this state, and the peer has the INVITE.
             InviteClientInput::TransportError => {}
@@ -232,7 +233,8 @@ impl InviteClient {
                 }
             }
             InviteClientInput::Response(ResponseClass::Failure) => {
-                // Rule one: while what follows is not committed there is no ACK to repeat.
+                // Commit before you speak: there is no ACK to send until the TU has committed the
+                // failure.
                 if !self.message.is_empty() {
                     self.resend = Resend::OFF;
                     self.send_ack();
@@ -246,12 +248,12 @@ impl InviteClient {
                 self.pending.event(InviteClientEvent::TransportError);
                 self.terminate();
             }
-            // 17.1.1.2: late provisional answers say nothing new.
+            // 17.1.1.2: late provisional responses are ignored.
             InviteClientInput::Response(ResponseClass::Provisional) => {}
-            // RFC 6026 section 7.2: a 2xx can only come in Calling, Proceeding and Accepted; after
-            // a failure on the same branch it breaks the peer's own machine.
+            // RFC 6026 section 7.2: a 2xx is valid only in Calling, Proceeding and Accepted. After
+            // a failure on the same branch it is a protocol violation.
             InviteClientInput::Response(ResponseClass::Success) => {}
-            // 9.1: a CANCEL has no effect after a final answer.
+            // 9.1: a CANCEL has no effect after a final response.
             InviteClientInput::CancelSent => {}
         }
     }
@@ -266,18 +268,18 @@ impl InviteClient {
             InviteClientInput::Response(ResponseClass::Success) => {
                 self.pending.event(InviteClientEvent::Success);
             }
-            // RFC 6026 section 7.2: only 2xx answers are passed on in this state.
+            // RFC 6026 section 7.2: only 2xx responses are passed to the TU in this state.
             InviteClientInput::Response(ResponseClass::Provisional | ResponseClass::Failure) => {}
-            // 13.2.2.4: the ACK of a 2xx is the core's, outside of this transaction.
+            // 13.2.2.4: the UA core sends the ACK for a 2xx, outside this transaction.
             InviteClientInput::Ack(_) => {}
-            // 9.1: a CANCEL has no effect after a final answer.
+            // 9.1: a CANCEL has no effect after a final response.
             InviteClientInput::CancelSent => {}
             // RFC 6026 section 7.2: nothing is sent in this state.
             InviteClientInput::TransportError => {}
         }
     }
 
-    /// An answer in Calling or Proceeding.
+    /// Handles a response in Calling or Proceeding.
     fn on_first_answers(&mut self, now: Millis, class: ResponseClass) {
         match class {
             ResponseClass::Provisional => {
@@ -300,7 +302,7 @@ impl InviteClient {
     fn send_ack(&mut self) {
         self.pending.send();
         if self.reliable {
-            // 17.1.1.2: timer D is 0, for nothing is repeated on a reliable transport.
+            // 17.1.1.2: timer D is 0 on reliable transports, which have no retransmissions.
             self.finish();
         }
     }
@@ -317,7 +319,7 @@ impl InviteClient {
         self.finish();
     }
 
-    /// Ends the transaction, leaving the message for a send that is still to be polled.
+    /// Terminates the transaction, but keeps the message for a send that has not been polled yet.
     fn finish(&mut self) {
         self.state = InviteClientState::Terminated;
         self.resend = Resend::OFF;

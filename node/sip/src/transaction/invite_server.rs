@@ -1,10 +1,11 @@
-//! The INVITE server transaction (RFC 3261 section 17.2.1, RFC 6026 section 7.1), with the resending
-//! of a 2xx by the core (13.3.1.4) as an option of its Accepted state.
+//! The INVITE server transaction (RFC 3261 section 17.2.1, RFC 6026 section 7.1). In the Accepted
+//! state it can also retransmit the 2xx on behalf of the UA core (13.3.1.4).
 //!
-//! It answers a repeated INVITE with what was said last, resends a failure until its ACK comes, and a
-//! 2xx if asked to. It is silent until told: there is no automatic `100 Trying`, and an INVITE
-//! repeated before anything was said is absorbed, because the peer's repetitions are the only copy
-//! of the call until its admission is committed.
+//! It replies to a retransmitted INVITE with the last response, and retransmits a failure response
+//! until the ACK arrives. It sends only what the transaction user (TU) supplies: there is no
+//! automatic `100 Trying`, and retransmissions before the first response are absorbed. Until the
+//! call's admission is committed, the peer's retransmissions are the only record of it that would
+//! survive a crash.
 
 use bytes::Bytes;
 use holdline_model::Millis;
@@ -13,94 +14,98 @@ use super::TimerConfig;
 use super::pending::{EventKind, PendingOutput};
 use super::resend::Resend;
 
-/// An INVITE that we received.
+/// The transaction for an incoming INVITE.
 #[derive(Clone, Debug)]
 pub struct InviteServer {
     state: InviteServerState,
     reliable: bool,
-    /// Accepted: the core's resending is ours, and no ACK has come.
+    /// The 2xx is being retransmitted on behalf of the UA core, and no ACK has arrived.
     awaits_ack: bool,
     pending: PendingOutput<InviteServerEvent>,
     timers: TimerConfig,
-    /// What was said last; empty before, and when it is never said again.
+    /// The last response. Empty before the first one, and once it will not be sent again.
     message: Bytes,
-    /// Timer G, or the core's timer for a 2xx; after a recovery also the first sending.
+    /// Timer G, or the UA core's 2xx timer. After recovery it also schedules the first
+    /// transmission.
     resend: Resend,
     /// Timer H, I or L.
     deadline: Option<Millis>,
 }
 
-/// Where the transaction is.
+/// The state of an [`InviteServer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum InviteServerState {
-    /// No final answer was given.
+    /// No final response has been sent.
     Proceeding,
-    /// A failure was given; its ACK has not come.
+    /// A failure response was sent and its ACK has not arrived.
     Completed,
-    /// The failure's ACK has come; its repetitions are absorbed.
+    /// The ACK for the failure response has arrived. Retransmissions are absorbed.
     Confirmed,
-    /// A 2xx was given.
+    /// A 2xx was sent.
     Accepted,
-    /// Over.
     Terminated,
 }
 
-/// What can happen to it.
+/// An input to an [`InviteServer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InviteServerInput {
-    /// Time has passed.
+    /// A timer may be due.
     Timer,
-    /// The INVITE came again.
+    /// A retransmission of the INVITE arrived.
     Invite,
-    /// An ACK came: for a failure on the INVITE's branch, for a 2xx within the dialog.
+    /// An ACK arrived: on the INVITE's branch for a failure response, or within the dialog for a
+    /// 2xx.
     Ack,
-    /// The user's provisional answer.
+    /// The TU sends a provisional response.
     Provisional(Bytes),
-    /// The user's 2xx.
+    /// The TU sends a 2xx.
     Success {
-        /// The answer.
         response: Bytes,
-        /// Resend it with intervals from T1 doubling to T2 until an ACK comes, at most for 64×T1
-        /// (13.3.1.4), also on a reliable transport. A user agent's core wants this, a proxy not.
+        /// Whether to retransmit the 2xx until an ACK arrives, even on a reliable transport
+        /// (13.3.1.4). The interval doubles from T1 to T2, for at most 64×T1. A user agent needs
+        /// this, and a proxy does not.
         until_ack: bool,
     },
-    /// The user's failure, 300 to 699.
+    /// The TU sends a response from 300 to 699.
     Failure(Bytes),
     /// The last message could not be sent.
     TransportError,
 }
 
-/// What it wants.
+/// An output of an [`InviteServer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InviteServerOutput {
     /// Send these bytes to the peer.
     Send(Bytes),
-    /// Take notice.
+    /// An event for the TU.
     Event(InviteServerEvent),
 }
 
-/// What it tells.
+/// An event that an [`InviteServer`] reports to the TU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum InviteServerEvent {
-    /// An ACK of the 2xx came, the first or a repeated one.
+    /// An ACK for the 2xx arrived. Retransmitted ACKs are reported too.
     Ack,
-    /// No ACK within 64×T1. After a 2xx the dialog is to be ended with a BYE (13.3.1.4).
+    /// No ACK arrived within 64×T1. After a 2xx, the TU must end the dialog with a BYE (13.3.1.4).
     AckMissing,
-    /// An answer could not be sent. The transaction goes on: the peer may repeat its INVITE.
+    /// A response could not be sent. The transaction continues, because the peer may retransmit the
+    /// INVITE.
     TransportError,
-    /// It is over and can be dropped.
+    /// The transaction has ended and can be dropped.
     Terminated,
 }
 
 impl InviteServer {
-    /// An INVITE came. Nothing is said until the user says it.
+    /// Starts a transaction for a received INVITE. Nothing is sent until the TU supplies a
+    /// response.
     #[must_use]
     pub const fn new(timers: TimerConfig, reliable: bool) -> Self {
         Self::in_state(InviteServerState::Proceeding, timers, reliable, Bytes::new())
     }
 
-    /// Goes on with an INVITE that was answered provisionally last: the answer is sent at
-    /// `resend_at`, at once if that is past, and whenever the INVITE is repeated.
+    /// Recovers a transaction in Proceeding. The last provisional response is sent at
+    /// `retransmit_at`, or immediately if that has passed, and again for each retransmission of the
+    /// INVITE.
     #[must_use]
     pub fn recover_with_last(
         now: Millis,
@@ -116,8 +121,8 @@ impl InviteServer {
         server
     }
 
-    /// Goes on with an INVITE that failed and whose ACK is not known to have come: the failure is
-    /// sent at `resend_at`, at once if that is past, and resent from then on as a new one would be.
+    /// Recovers a transaction in Completed. The failure response is sent at `retransmit_at`, or
+    /// immediately if that has passed, and is then retransmitted as usual.
     #[must_use]
     pub fn recover_completed(
         now: Millis,
@@ -135,11 +140,12 @@ impl InviteServer {
         server
     }
 
-    /// Goes on with an INVITE that was answered with a 2xx and whose ACK is not known to have come:
-    /// the 2xx is sent at `resend_at`, at once if that is past, and resent until an ACK comes.
+    /// Recovers a transaction in Accepted that has not seen an ACK. The 2xx is sent at
+    /// `retransmit_at`, or immediately if that has passed, and is retransmitted until an ACK
+    /// arrives.
     ///
-    /// `answered_at` is when the 2xx was first given: a takeover does not lengthen the 64×T1 that the
-    /// peer has for its ACK, but leaves it at least T2 from the first resend on.
+    /// `answered_at` is when the 2xx was first sent. A takeover does not restart the 64×T1 ACK
+    /// timeout, but the peer always gets at least T2 after the first retransmission.
     #[must_use]
     pub fn recover_accepted(
         now: Millis,
@@ -159,19 +165,19 @@ impl InviteServer {
         server
     }
 
-    /// Handles what happened at `now`; then drain [`Self::poll`].
+    /// Handles an input. Call [`Self::poll`] afterwards until it returns `None`.
     pub fn handle(&mut self, now: Millis, input: InviteServerInput) {
         match self.state {
             InviteServerState::Proceeding => self.in_proceeding(now, input),
             InviteServerState::Completed => self.in_completed(now, input),
             InviteServerState::Confirmed => self.in_confirmed(now, input),
             InviteServerState::Accepted => self.in_accepted(now, input),
-            // 17.2.1: a terminated transaction is destroyed; whatever still comes is not for it.
+            // 17.2.1: a terminated transaction is destroyed and matches no further messages.
             InviteServerState::Terminated => {}
         }
     }
 
-    /// The next thing it wants, until there is none.
+    /// Returns the next pending output.
     pub fn poll(&mut self) -> Option<InviteServerOutput> {
         if self.pending.take_send() && !self.message.is_empty() {
             return Some(InviteServerOutput::Send(self.message.clone()));
@@ -179,19 +185,18 @@ impl InviteServer {
         self.pending.take_event().map(InviteServerOutput::Event)
     }
 
-    /// When [`InviteServerInput::Timer`] is to be given next.
+    /// Returns when [`InviteServerInput::Timer`] is next due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         self.resend.at().into_iter().chain(self.deadline).min()
     }
 
-    /// Where it is.
     #[must_use]
     pub const fn state(&self) -> InviteServerState {
         self.state
     }
 
-    /// Whether a 2xx is being resent, for want of an ACK.
+    /// Returns whether a 2xx is being retransmitted because no ACK has arrived.
     #[must_use]
     pub const fn awaits_ack(&self) -> bool {
         self.awaits_ack
@@ -205,7 +210,8 @@ impl InviteServer {
                 }
             }
             InviteServerInput::Invite => {
-                // Rule one: before the admission is committed, silence keeps the peer repeating.
+                // Commit before you speak: until the admission is committed, send nothing, so that
+                // the peer keeps retransmitting.
                 if !self.message.is_empty() {
                     self.resend = Resend::OFF;
                     self.pending.send();
@@ -239,11 +245,11 @@ impl InviteServer {
                 };
                 self.deadline = Some(self.timers.timeout(now));
             }
-            // RFC 6026 section 7.1: told to the user, who decides; the state stays.
+            // RFC 6026 section 7.1: report the error to the TU and stay in this state.
             InviteServerInput::TransportError => {
                 self.pending.event(InviteServerEvent::TransportError);
             }
-            // 17.2.1: there is no final answer yet that an ACK could be for.
+            // 17.2.1: there is no final response to acknowledge yet.
             InviteServerInput::Ack => {}
         }
     }
@@ -267,11 +273,11 @@ impl InviteServer {
                 self.resend = Resend::OFF;
                 self.deadline = Some(self.timers.linger(now));
             }
-            // RFC 6026 section 7.1: told to the user; timers G and H go on.
+            // RFC 6026 section 7.1: report the error to the TU. Timers G and H keep running.
             InviteServerInput::TransportError => {
                 self.pending.event(InviteServerEvent::TransportError);
             }
-            // 17.2.1: answers after the final one are discarded.
+            // 17.2.1: responses after the final one are discarded.
             InviteServerInput::Provisional(_)
             | InviteServerInput::Success { .. }
             | InviteServerInput::Failure(_) => {}
@@ -285,9 +291,9 @@ impl InviteServer {
                     self.terminate();
                 }
             }
-            // 17.2.1: this state absorbs what the ACK overtook, and its repetitions.
+            // 17.2.1: this state absorbs delayed INVITEs and retransmitted ACKs.
             InviteServerInput::Invite | InviteServerInput::Ack => {}
-            // 17.2.1: answers after the final one are discarded.
+            // 17.2.1: responses after the final one are discarded.
             InviteServerInput::Provisional(_)
             | InviteServerInput::Success { .. }
             | InviteServerInput::Failure(_) => {}
@@ -315,18 +321,20 @@ impl InviteServer {
                 self.message = Bytes::new();
                 self.pending.event(InviteServerEvent::Ack);
             }
-            // RFC 6026 section 7.1: further 2xx of the user are sent; the state and timer L stay.
+            // RFC 6026 section 7.1: further 2xx responses from the TU are sent. The state and timer
+            // L are unchanged.
             InviteServerInput::Success { response, until_ack: _ } => {
                 self.message = response;
                 self.pending.send();
             }
-            // RFC 6026 section 7.1: told to the user; timer L goes on.
+            // RFC 6026 section 7.1: report the error to the TU. Timer L keeps running.
             InviteServerInput::TransportError => {
                 self.pending.event(InviteServerEvent::TransportError);
             }
-            // RFC 6026 section 7.1: repeated INVITEs are absorbed; the core resends the 2xx.
+            // RFC 6026 section 7.1: retransmitted INVITEs are absorbed, because the 2xx has its own
+            // timer.
             InviteServerInput::Invite => {}
-            // RFC 6026 section 7.1: only 2xx answers can follow a 2xx.
+            // RFC 6026 section 7.1: only a 2xx can follow a 2xx.
             InviteServerInput::Provisional(_) | InviteServerInput::Failure(_) => {}
         }
     }

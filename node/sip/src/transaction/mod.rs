@@ -1,28 +1,32 @@
-//! SIP transactions (RFC 3261 section 17, with RFC 6026's Accepted state) as values: four machines,
-//! one per file, that know no socket, no clock and no SIP text.
+//! The four SIP transaction state machines (RFC 3261 section 17, with the Accepted state of RFC
+//! 6026). They use no sockets or clock, and do not parse messages.
 //!
-//! | machine | RFC 3261 | timers | states |
+//! | Transaction | RFC 3261 | Timers | States |
 //! |---|---|---|---|
 //! | [`InviteClient`] | 17.1.1 | A, B, D, M | Calling, Proceeding, Completed, Accepted, Terminated |
 //! | [`InviteServer`] | 17.2.1 | G, H, I, L | Proceeding, Completed, Confirmed, Accepted, Terminated |
 //! | [`NonInviteClient`] | 17.1.2 | E, F, K | Trying, Proceeding, Completed, Terminated |
 //! | [`NonInviteServer`] | 17.2.2 | J | Trying, Proceeding, Completed, Terminated |
 //!
-//! How to drive one: `handle(now, input)`, then `poll()` until it returns `None`, then arm a timer
-//! for `next_timer()` and give `Input::Timer` when it is due (too early or too late does no harm).
-//! What a machine sends is bytes that its user made; it stores them for as long as they may have to
-//! be sent again, and no longer. Matching messages to transactions (17.1.3, 17.2.3) is the user's.
+//! To drive a transaction, call `handle(now, input)`, then `poll()` until it returns `None`. Set a
+//! timer for `next_timer()` and pass `Input::Timer` when it fires; an early or late timer is
+//! harmless. The transaction user (TU) builds every message, and the transaction stores it only
+//! while it may need retransmitting. The TU also matches messages to transactions (17.1.3, 17.2.3).
 //!
-//! What differs from a machine made for an unreplicated server, because of rule one ("commit before
-//! you speak"): no machine says anything that its user did not hand to it. There is no automatic
-//! `100 Trying`, and no automatic ACK of a failure; both stop a peer's retransmission. Until the
-//! user speaks, what the peer repeats is absorbed in silence. And each machine can be *recovered*:
-//! made in the state that its predecessor on a dead node was in, resending at once or at a given
-//! time. RFC 3261 is followed otherwise; each ignored input is written out with its clause.
+//! Replication requires two deviations from RFC 3261:
+//! - A transaction sends only what the TU supplies ("commit before you speak"). There is no
+//!   automatic `100 Trying` and no automatic ACK for a failure response, because both would stop
+//!   the peer's retransmissions. Until the TU responds, retransmissions are absorbed.
+//! - A transaction can be *recovered*: created in the state it had on a failed node, and
+//!   retransmitting either immediately or at a given time.
 //!
-//! Invariants: after `Event::Terminated`, which is always the last event and comes exactly once, a
-//! machine is silent and `next_timer()` is `None`. After `handle(now, Input::Timer)`, `next_timer()`
-//! is later than `now`. Nothing panics, in whatever order inputs come.
+//! Every ignored input is listed explicitly with its RFC clause.
+//!
+//! Invariants:
+//! - `Event::Terminated` occurs exactly once and is the last output. Afterwards `next_timer()` is
+//!   `None`.
+//! - After `handle(now, Input::Timer)`, `next_timer()` is later than `now`.
+//! - No sequence of inputs causes a panic.
 
 mod invite_client;
 mod invite_server;

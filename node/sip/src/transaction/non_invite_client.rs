@@ -1,6 +1,8 @@
-//! The non-INVITE client transaction (RFC 3261 section 17.1.2): BYE, CANCEL, OPTIONS and the like.
+//! The non-INVITE client transaction (RFC 3261 section 17.1.2), used for BYE, CANCEL, OPTIONS and
+//! other methods.
 //!
-//! It resends the request until a final answer comes, tells what came, and absorbs repetitions.
+//! It retransmits the request until a final response arrives, reports responses to the transaction
+//! user (TU), and absorbs retransmitted final responses.
 
 use bytes::Bytes;
 use holdline_model::Millis;
@@ -9,73 +11,73 @@ use super::pending::{EventKind, PendingOutput};
 use super::resend::Resend;
 use super::{ResponseClass, TimerConfig};
 
-/// A request other than INVITE and ACK that we sent.
+/// The transaction for an outgoing request other than INVITE and ACK.
 #[derive(Clone, Debug)]
 pub struct NonInviteClient {
     state: NonInviteClientState,
     reliable: bool,
     pending: PendingOutput<NonInviteClientEvent>,
     timers: TimerConfig,
-    /// The request; empty once it is never sent again.
+    /// The request. Empty once it will not be sent again.
     message: Bytes,
-    /// Timer E; after a recovery also the first sending.
+    /// Timer E. After recovery it also schedules the first transmission.
     resend: Resend,
     /// Timer F or K.
     deadline: Option<Millis>,
 }
 
-/// Where the transaction is.
+/// The state of a [`NonInviteClient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NonInviteClientState {
-    /// Nothing has answered.
+    /// No response has arrived.
     Trying,
-    /// A provisional answer came; the request is still resent, more slowly.
+    /// A provisional response has arrived. The request is now retransmitted every T2.
     Proceeding,
-    /// A final answer came; its repetitions are absorbed.
+    /// A final response has arrived. Its retransmissions are absorbed.
     Completed,
-    /// Over.
     Terminated,
 }
 
-/// What can happen to it.
+/// An input to a [`NonInviteClient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NonInviteClientInput {
-    /// Time has passed.
+    /// A timer may be due.
     Timer,
-    /// An answer came.
+    /// A response arrived.
     Response(ResponseClass),
     /// The last message could not be sent.
     TransportError,
-    /// It could not be sent, but somebody has to hear it: it is sent again, as over UDP, until timer F.
+    /// The request could not be sent, but must still be delivered. Retransmit it as over UDP until
+    /// timer F fires.
     SendAgain,
 }
 
-/// What it wants.
+/// An output of a [`NonInviteClient`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NonInviteClientOutput {
     /// Send these bytes to the peer.
     Send(Bytes),
-    /// Take notice.
+    /// An event for the TU.
     Event(NonInviteClientEvent),
 }
 
-/// What it tells.
+/// An event that a [`NonInviteClient`] reports to the TU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NonInviteClientEvent {
-    /// A provisional answer came.
+    /// A provisional response arrived.
     Provisional,
-    /// The final answer came.
+    /// The final response arrived.
     Final,
-    /// No final answer within 64×T1: as if a 408 had come.
+    /// No final response arrived within 64×T1. Treat it as a 408.
     Timeout,
-    /// The request could not be sent: as if a 503 had come (8.1.3.1).
+    /// The request could not be sent. Treat it as a 503 (8.1.3.1).
     TransportError,
-    /// It is over and can be dropped.
+    /// The transaction has ended and can be dropped.
     Terminated,
 }
 
 impl NonInviteClient {
-    /// Sends a request.
+    /// Starts a transaction and sends the request.
     #[must_use]
     pub fn new(now: Millis, timers: TimerConfig, reliable: bool, request: Bytes) -> Self {
         let mut client = Self::trying(now, timers, reliable, request);
@@ -86,8 +88,9 @@ impl NonInviteClient {
         client
     }
 
-    /// Goes on with a request that a predecessor may or may not have sent: it is sent at
-    /// `resend_at`, at once if that is past, and resent from then on as a new one would be.
+    /// Recovers a transaction in Trying, whose request the previous owner may or may not have sent.
+    /// The request is sent at `retransmit_at`, or immediately if that has passed, and is then
+    /// retransmitted as usual.
     #[must_use]
     pub fn recover_trying(
         now: Millis,
@@ -104,19 +107,19 @@ impl NonInviteClient {
         client
     }
 
-    /// Handles what happened at `now`; then drain [`Self::poll`].
+    /// Handles an input. Call [`Self::poll`] afterwards until it returns `None`.
     pub fn handle(&mut self, now: Millis, input: NonInviteClientInput) {
         match self.state {
             NonInviteClientState::Trying | NonInviteClientState::Proceeding => {
                 self.unanswered(now, input);
             }
             NonInviteClientState::Completed => self.in_completed(now, input),
-            // 17.1.2.2: a terminated transaction is destroyed; whatever still comes is not for it.
+            // 17.1.2.2: a terminated transaction is destroyed and matches no further messages.
             NonInviteClientState::Terminated => {}
         }
     }
 
-    /// The next thing it wants, until there is none.
+    /// Returns the next pending output.
     pub fn poll(&mut self) -> Option<NonInviteClientOutput> {
         if self.pending.take_send() && !self.message.is_empty() {
             return Some(NonInviteClientOutput::Send(self.message.clone()));
@@ -124,19 +127,18 @@ impl NonInviteClient {
         self.pending.take_event().map(NonInviteClientOutput::Event)
     }
 
-    /// When [`NonInviteClientInput::Timer`] is to be given next.
+    /// Returns when [`NonInviteClientInput::Timer`] is next due.
     #[must_use]
     pub fn next_timer(&self) -> Option<Millis> {
         self.resend.at().into_iter().chain(self.deadline).min()
     }
 
-    /// Where it is.
     #[must_use]
     pub const fn state(&self) -> NonInviteClientState {
         self.state
     }
 
-    /// In Trying and Proceeding, which differ only in how fast timer E runs.
+    /// Handles an input in Trying or Proceeding, which differ only in the interval of timer E.
     fn unanswered(&mut self, now: Millis, input: NonInviteClientInput) {
         match input {
             NonInviteClientInput::Timer if self.is_past_deadline(now) => {
@@ -147,7 +149,7 @@ impl NonInviteClient {
                 if self.resend.fire(now, self.timers.t2_ms()) {
                     self.pending.send();
                     if self.state == NonInviteClientState::Proceeding && !self.reliable {
-                        // 17.1.2.2: from the first firing after a provisional answer on, E is T2.
+                        // 17.1.2.2: once timer E fires in Proceeding, it is reset to T2.
                         self.resend = Resend::after_sending(now, self.timers.t2_ms());
                     }
                 }
@@ -186,7 +188,7 @@ impl NonInviteClient {
                     self.terminate();
                 }
             }
-            // 17.1.2.2: this state absorbs repeated answers.
+            // 17.1.2.2: this state absorbs retransmitted responses.
             NonInviteClientInput::Response(
                 ResponseClass::Provisional | ResponseClass::Success | ResponseClass::Failure,
             ) => {}

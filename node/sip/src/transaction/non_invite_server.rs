@@ -1,8 +1,9 @@
-//! The non-INVITE server transaction (RFC 3261 section 17.2.2): BYE, CANCEL, OPTIONS and the like.
+//! The non-INVITE server transaction (RFC 3261 section 17.2.2), used for BYE, CANCEL, OPTIONS and
+//! other methods.
 //!
-//! It answers a repeated request with what was said last. It is silent until told: a request repeated
-//! before anything was said is absorbed, so that the peer goes on repeating it until what it asks
-//! for is committed.
+//! It replies to a retransmitted request with the last response. It sends only what the transaction
+//! user (TU) supplies. Retransmissions before the first response are absorbed, so the peer keeps
+//! retransmitting until the request's effect is committed.
 
 use bytes::Bytes;
 use holdline_model::Millis;
@@ -10,67 +11,67 @@ use holdline_model::Millis;
 use super::TimerConfig;
 use super::pending::{EventKind, PendingOutput};
 
-/// A request other than INVITE and ACK that we received.
+/// The transaction for an incoming request other than INVITE and ACK.
 #[derive(Clone, Debug)]
 pub struct NonInviteServer {
     state: NonInviteServerState,
     reliable: bool,
     pending: PendingOutput<NonInviteServerEvent>,
     timers: TimerConfig,
-    /// What was said last; empty before.
+    /// The last response. Empty before the first one.
     message: Bytes,
     /// Timer J.
     deadline: Option<Millis>,
 }
 
-/// Where the transaction is.
+/// The state of a [`NonInviteServer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NonInviteServerState {
-    /// Nothing was said.
+    /// No response has been sent.
     Trying,
-    /// A provisional answer was given.
+    /// A provisional response was sent.
     Proceeding,
-    /// The final answer was given.
+    /// The final response was sent.
     Completed,
-    /// Over.
     Terminated,
 }
 
-/// What can happen to it.
+/// An input to a [`NonInviteServer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NonInviteServerInput {
-    /// Time has passed.
+    /// A timer may be due.
     Timer,
-    /// The request came again.
+    /// A retransmission of the request arrived.
     Request,
-    /// The user's provisional answer.
+    /// The TU sends a provisional response.
     Provisional(Bytes),
-    /// The user's final answer.
+    /// The TU sends the final response.
     Final(Bytes),
     /// The last message could not be sent.
     TransportError,
 }
 
-/// What it wants.
+/// An output of a [`NonInviteServer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NonInviteServerOutput {
     /// Send these bytes to the peer.
     Send(Bytes),
-    /// Take notice.
+    /// An event for the TU.
     Event(NonInviteServerEvent),
 }
 
-/// What it tells.
+/// An event that a [`NonInviteServer`] reports to the TU.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NonInviteServerEvent {
-    /// An answer could not be sent: the transaction is over (17.2.4).
+    /// A response could not be sent, which terminates the transaction (17.2.4).
     TransportError,
-    /// It is over and can be dropped.
+    /// The transaction has ended and can be dropped.
     Terminated,
 }
 
 impl NonInviteServer {
-    /// A request came. Nothing is said until the user says it.
+    /// Starts a transaction for a received request. Nothing is sent until the TU supplies a
+    /// response.
     #[must_use]
     pub const fn new(timers: TimerConfig, reliable: bool) -> Self {
         Self {
@@ -83,8 +84,8 @@ impl NonInviteServer {
         }
     }
 
-    /// Goes on with a request that was answered finally: each repetition gets the answer again until
-    /// timer J, set anew, ends it. Nothing is sent unasked: a peer that missed the answer asks again.
+    /// Recovers a transaction in Completed and restarts timer J. The response is sent only when the
+    /// request is retransmitted, which a peer that missed the response will do.
     #[must_use]
     pub fn recover_completed(
         now: Millis,
@@ -99,19 +100,19 @@ impl NonInviteServer {
         server
     }
 
-    /// Handles what happened at `now`; then drain [`Self::poll`].
+    /// Handles an input. Call [`Self::poll`] afterwards until it returns `None`.
     pub fn handle(&mut self, now: Millis, input: NonInviteServerInput) {
         match self.state {
             NonInviteServerState::Trying | NonInviteServerState::Proceeding => {
                 self.unanswered(now, input);
             }
             NonInviteServerState::Completed => self.in_completed(now, input),
-            // 17.2.2: a terminated transaction is destroyed; whatever still comes is not for it.
+            // 17.2.2: a terminated transaction is destroyed and matches no further messages.
             NonInviteServerState::Terminated => {}
         }
     }
 
-    /// The next thing it wants, until there is none.
+    /// Returns the next pending output.
     pub fn poll(&mut self) -> Option<NonInviteServerOutput> {
         if self.pending.take_send() && !self.message.is_empty() {
             return Some(NonInviteServerOutput::Send(self.message.clone()));
@@ -119,23 +120,23 @@ impl NonInviteServer {
         self.pending.take_event().map(NonInviteServerOutput::Event)
     }
 
-    /// When [`NonInviteServerInput::Timer`] is to be given next.
+    /// Returns when [`NonInviteServerInput::Timer`] is next due.
     #[must_use]
     pub const fn next_timer(&self) -> Option<Millis> {
         self.deadline
     }
 
-    /// Where it is.
     #[must_use]
     pub const fn state(&self) -> NonInviteServerState {
         self.state
     }
 
-    /// In Trying and Proceeding, which differ only in whether a repetition has an answer.
+    /// Handles an input in Trying or Proceeding, which differ only in whether a retransmission gets
+    /// a response.
     fn unanswered(&mut self, now: Millis, input: NonInviteServerInput) {
         match input {
             NonInviteServerInput::Request => {
-                // 17.2.2: in Trying repetitions are discarded (the message is empty).
+                // 17.2.2: retransmissions are discarded in Trying, where the message is empty.
                 if !self.message.is_empty() {
                     self.pending.send();
                 }
@@ -149,7 +150,7 @@ impl NonInviteServer {
                 self.message = response;
                 self.pending.send();
                 if self.reliable {
-                    // 17.2.2: timer J is 0, for nothing is repeated on a reliable transport.
+                    // 17.2.2: timer J is 0 on reliable transports, which have no retransmissions.
                     self.finish();
                 } else {
                     self.state = NonInviteServerState::Completed;
@@ -157,7 +158,7 @@ impl NonInviteServer {
                 }
             }
             NonInviteServerInput::TransportError => self.fail(),
-            // 17.2.2: no timer runs before the final answer.
+            // 17.2.2: no timer runs before the final response.
             NonInviteServerInput::Timer => {}
         }
     }
@@ -171,7 +172,7 @@ impl NonInviteServer {
             }
             NonInviteServerInput::Request => self.pending.send(),
             NonInviteServerInput::TransportError => self.fail(),
-            // 17.2.2: answers after the final one are discarded.
+            // 17.2.2: responses after the final one are discarded.
             NonInviteServerInput::Provisional(_) | NonInviteServerInput::Final(_) => {}
         }
     }
@@ -186,7 +187,7 @@ impl NonInviteServer {
         self.finish();
     }
 
-    /// Ends the transaction, leaving the message for a send that is still to be polled.
+    /// Terminates the transaction, but keeps the message for a send that has not been polled yet.
     fn finish(&mut self) {
         self.state = NonInviteServerState::Terminated;
         self.deadline = None;

@@ -1,20 +1,20 @@
-//! What a machine has to say and was not asked for yet.
+//! The outputs of a transaction that have not been polled yet.
 //!
-//! One handled input makes at most one message and a few events, so this is a flag and a set
-//! instead of a queue: it needs two bytes, and cannot grow when its user forgets to drain it. The
-//! message comes first, then the events in the order of their enum, which is the order of time.
+//! One input produces at most one message and a few events, so a flag and a bit set replace a
+//! queue. They take two bytes and cannot grow if the caller fails to poll. The message is returned
+//! first, followed by the events in declaration order, which is also their chronological order.
 
 use std::marker::PhantomData;
 
-/// An event without fields, with a place in its enum.
+/// A fieldless event enum that can be stored in a bit set.
 pub(super) trait EventKind: Copy + 'static {
-    /// All events in the order in which they are handed out; at most 8.
+    /// All events, in the order in which they are returned. At most 8.
     const ALL: &'static [Self];
-    /// The bit that stands for this event, different for each.
+    /// Returns this event's unique bit.
     fn bit(self) -> u8;
 }
 
-/// The message (stored in the machine) and the events that `poll` is to return.
+/// The outputs that `poll` has yet to return. The message itself is stored in the transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PendingOutput<E> {
     send: bool,
@@ -23,27 +23,26 @@ pub(super) struct PendingOutput<E> {
 }
 
 impl<E: EventKind> PendingOutput<E> {
-    /// Nothing.
     pub(super) const fn new() -> Self {
         Self { send: false, events: 0, kind: PhantomData }
     }
 
-    /// The stored message is to be sent.
+    /// Marks the stored message for sending.
     pub(super) const fn send(&mut self) {
         self.send = true;
     }
 
-    /// An event is to be handed out.
+    /// Adds an event.
     pub(super) fn event(&mut self, event: E) {
         self.events |= event.bit();
     }
 
-    /// Whether the stored message is to be sent; asks once.
+    /// Returns and clears the send flag.
     pub(super) const fn take_send(&mut self) -> bool {
         std::mem::replace(&mut self.send, false)
     }
 
-    /// The next event.
+    /// Removes and returns the next event.
     pub(super) fn take_event(&mut self) -> Option<E> {
         let event = E::ALL.iter().copied().find(|event| self.events & event.bit() != 0)?;
         self.events &= !event.bit();

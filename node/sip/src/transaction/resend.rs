@@ -1,41 +1,44 @@
-//! When stored bytes are sent the next time: timers A, E, G and the core's timer for a 2xx.
+//! The retransmission timer: timers A, E and G, and the UA core's timer for a 2xx.
 
 use holdline_model::Millis;
 
-/// A timer that fires again and again, each wait twice the last, up to a cap given when it fires.
+/// A repeating timer whose interval doubles, up to a maximum that is supplied at each firing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Resend {
     at: Option<Millis>,
-    /// How long to wait after the next firing; 0: it is the last one.
+    /// The interval after the next firing, or 0 if that firing is the last.
     wait_ms: u32,
 }
 
 impl Resend {
-    /// Never fires.
+    /// A timer that never fires.
     pub(super) const OFF: Self = Self { at: None, wait_ms: 0 };
 
-    /// The bytes were sent now: fires after `first_ms`, then after twice that, and so on.
+    /// Starts the timer for a message that was just sent. It fires after `first_ms`, then after
+    /// twice that, and so on.
     pub(super) const fn after_sending(now: Millis, first_ms: u32) -> Self {
         Self { at: Some(now.plus_ms(first_ms as u64)), wait_ms: first_ms.saturating_mul(2) }
     }
 
-    /// The bytes are first sent at `at`: fires then, `first_ms` later, and so on.
+    /// Starts the timer for a message that is first sent at `at`. It fires then, again `first_ms`
+    /// later, and so on.
     pub(super) const fn sending_at(at: Millis, first_ms: u32) -> Self {
         Self { at: Some(at), wait_ms: first_ms }
     }
 
-    /// Fires at `at` and not again.
+    /// Starts a timer that fires only once, at `at`.
     pub(super) const fn once(at: Millis) -> Self {
         Self { at: Some(at), wait_ms: 0 }
     }
 
-    /// When it fires next.
+    /// Returns the time of the next firing.
     pub(super) const fn at(self) -> Option<Millis> {
         self.at
     }
 
-    /// If it is due: tells so, and arms the next firing. Waits count from `now`, not from when it
-    /// was due, so that a node that slept does not send a burst.
+    /// Returns whether the timer is due and, if so, schedules the next firing. The interval is
+    /// measured from `now` instead of the due time, so that a node that was paused does not send a
+    /// burst.
     pub(super) fn fire(&mut self, now: Millis, cap_ms: u32) -> bool {
         if self.at.is_none_or(|at| at > now) {
             return false;

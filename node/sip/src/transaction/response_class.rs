@@ -1,9 +1,9 @@
-//! What a status code means to a client transaction.
+//! Classifies status codes for client transactions.
 
-/// The three kinds of answers that client transactions tell apart.
+/// The three classes of response that client transactions distinguish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ResponseClass {
-    /// 1xx: the final answer is still to come.
+    /// 1xx.
     Provisional,
     /// 2xx.
     Success,
@@ -12,8 +12,8 @@ pub enum ResponseClass {
 }
 
 impl ResponseClass {
-    /// The class of a status code. Codes outside of 100 to 699 never get past the parser; should one
-    /// come, those below belong to the lowest class and those above to the highest.
+    /// Returns the class of a status code. The parser rejects codes outside 100 to 699, which would
+    /// map to the nearest class.
     #[must_use]
     pub const fn of(status: u16) -> Self {
         match status {

@@ -1,23 +1,23 @@
-//! The three base values from which all timers of RFC 3261 follow (table 4 in its appendix A).
+//! The three base values from which all RFC 3261 timers are derived (appendix A, table 4).
 
 use holdline_model::Millis;
 
-/// T1, T2 and T4, checked.
+/// Validated values of T1, T2 and T4.
 ///
-/// | timer | value | meaning |
+/// | Timer | Value | Purpose |
 /// |---|---|---|
-/// | A | T1, doubling | resends the INVITE, unreliable transports only |
-/// | B | 64×T1 | gives up an INVITE that nobody answers |
-/// | D | at least 32 s | absorbs repeated failures |
-/// | E | T1, doubling to T2 | resends a request, unreliable transports only |
-/// | F | 64×T1 | gives up a request that nobody answers |
-/// | G | T1, doubling to T2 | resends a failure until its ACK, unreliable transports only |
-/// | H | 64×T1 | stops waiting for that ACK |
-/// | I | T4 | absorbs repeated ACKs; 0 on reliable transports |
-/// | J | 64×T1 | absorbs repeated requests; 0 on reliable transports |
-/// | K | T4 | absorbs repeated answers; 0 on reliable transports |
-/// | L | 64×T1 | absorbs repeated INVITEs after a 2xx (RFC 6026) |
-/// | M | 64×T1 | lets repeated 2xx through to the user (RFC 6026) |
+/// | A | T1, doubling | retransmits the INVITE; unreliable transports only |
+/// | B | 64×T1 | INVITE transaction timeout |
+/// | D | at least 32 s | absorbs retransmitted failure responses |
+/// | E | T1, doubling to T2 | retransmits a non-INVITE request; unreliable transports only |
+/// | F | 64×T1 | non-INVITE transaction timeout |
+/// | G | T1, doubling to T2 | retransmits a failure response; unreliable transports only |
+/// | H | 64×T1 | timeout for the ACK of a failure response |
+/// | I | T4 | absorbs retransmitted ACKs; 0 on reliable transports |
+/// | J | 64×T1 | absorbs retransmitted requests; 0 on reliable transports |
+/// | K | T4 | absorbs retransmitted responses; 0 on reliable transports |
+/// | L | 64×T1 | absorbs retransmitted INVITEs after a 2xx (RFC 6026) |
+/// | M | 64×T1 | passes further 2xx responses to the TU (RFC 6026) |
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimerConfig {
     t1_ms: u32,
@@ -25,23 +25,20 @@ pub struct TimerConfig {
     t4_ms: u32,
 }
 
-/// The values contradict each other or cannot work.
+/// The timer values are invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimerConfigError {
-    /// A value is 0, which would resend without end, or above [`TimerConfig::MAX_MS`].
+    /// A value is 0 or exceeds [`TimerConfig::MAX_MS`].
     #[error("{name} is {value_ms} ms; it must be between 1 and {} ms", TimerConfig::MAX_MS)]
     OutOfRange {
         /// `T1`, `T2` or `T4`.
         name: &'static str,
-        /// What was asked for, in milliseconds.
         value_ms: u32,
     },
-    /// T2 is the longest wait between two resends; it cannot be shorter than the first one.
+    /// T2, the maximum retransmission interval, is less than T1, the initial one.
     #[error("T2 ({t2_ms} ms) is shorter than T1 ({t1_ms} ms)")]
     CapBelowFirst {
-        /// T1 in milliseconds.
         t1_ms: u32,
-        /// T2 in milliseconds.
         t2_ms: u32,
     },
 }
@@ -50,14 +47,14 @@ impl TimerConfig {
     /// The largest value that T1, T2 and T4 may have, in milliseconds.
     pub const MAX_MS: u32 = 60_000;
 
-    /// Timer D is at least this long on unreliable transports, whatever T1 is here: the peer's T1
-    /// is not known (RFC 3261 section 17.1.1.2).
+    /// The minimum of timer D on unreliable transports. It does not depend on the local T1, because
+    /// the peer's T1 is unknown (RFC 3261 section 17.1.1.2).
     const MIN_D_MS: u64 = 32_000;
 
-    /// Checks and makes a set of timers; all in milliseconds.
+    /// Validates the timer values, which are in milliseconds.
     ///
     /// # Errors
-    /// A value is out of range, or T2 is below T1.
+    /// Fails if a value is out of range or T2 is less than T1.
     pub const fn new(t1_ms: u32, t2_ms: u32, t4_ms: u32) -> Result<Self, TimerConfigError> {
         if t1_ms == 0 || t1_ms > Self::MAX_MS {
             return Err(TimerConfigError::OutOfRange { name: "T1", value_ms: t1_ms });
@@ -74,49 +71,50 @@ impl TimerConfig {
         Ok(Self { t1_ms, t2_ms, t4_ms })
     }
 
-    /// T1: the estimated round trip, in milliseconds.
+    /// Returns T1, the round-trip time estimate.
     #[must_use]
     pub const fn t1_ms(self) -> u32 {
         self.t1_ms
     }
 
-    /// T2: the longest wait between two resends of anything but an INVITE, in milliseconds.
+    /// Returns T2, the maximum retransmission interval for non-INVITE requests and INVITE
+    /// responses.
     #[must_use]
     pub const fn t2_ms(self) -> u32 {
         self.t2_ms
     }
 
-    /// T4: how long a message may stay in the network, in milliseconds.
+    /// Returns T4, the maximum time that a message remains in the network.
     #[must_use]
     pub const fn t4_ms(self) -> u32 {
         self.t4_ms
     }
 
-    /// 64×T1, the length of timers B, F, H, J, L and M, in milliseconds.
+    /// Returns 64×T1, the duration of timers B, F, H, J, L and M.
     #[must_use]
     pub const fn transaction_timeout_ms(self) -> u64 {
         64 * self.t1_ms as u64
     }
 
-    /// When timer B, F, H, J, L or M fires that is set now.
+    /// Returns the expiry of timer B, F, H, J, L or M if started at `now`.
     pub(super) const fn timeout(self, now: Millis) -> Millis {
         now.plus_ms(self.transaction_timeout_ms())
     }
 
-    /// When timer D fires that is set now.
+    /// Returns the expiry of timer D if started at `now`.
     pub(super) const fn timer_d(self, now: Millis) -> Millis {
         let timeout_ms = self.transaction_timeout_ms();
         now.plus_ms(if timeout_ms > Self::MIN_D_MS { timeout_ms } else { Self::MIN_D_MS })
     }
 
-    /// When timer I or K fires that is set now.
+    /// Returns the expiry of timer I or K if started at `now`.
     pub(super) const fn linger(self, now: Millis) -> Millis {
         now.plus_ms(self.t4_ms as u64)
     }
 }
 
 impl Default for TimerConfig {
-    /// The values of RFC 3261: 500 ms, 4 s, 5 s.
+    /// Returns the RFC 3261 defaults: 500 ms, 4 s and 5 s.
     fn default() -> Self {
         Self { t1_ms: 500, t2_ms: 4_000, t4_ms: 5_000 }
     }
@@ -127,13 +125,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn defaults_are_those_of_the_rfc_and_pass_the_check() {
+    fn defaults_match_the_rfc_and_are_valid() {
         assert_eq!(TimerConfig::new(500, 4_000, 5_000), Ok(TimerConfig::default()));
         assert_eq!(TimerConfig::default().transaction_timeout_ms(), 32_000);
     }
 
     #[test]
-    fn refuses_values_that_cannot_work() {
+    fn rejects_invalid_values() {
         for (t1_ms, t2_ms, t4_ms, error) in [
             (0, 4_000, 5_000, TimerConfigError::OutOfRange { name: "T1", value_ms: 0 }),
             (60_001, 4_000, 5_000, TimerConfigError::OutOfRange { name: "T1", value_ms: 60_001 }),

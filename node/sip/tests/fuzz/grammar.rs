@@ -1,15 +1,15 @@
-//! Messages made from the grammar of RFC 3261, with what they say: an oracle, so that a misreading is
-//! noticed, not only a panic.
+//! Generates messages from the RFC 3261 grammar, together with their expected field values. This
+//! detects incorrect parsing as well as panics.
 
 use std::fmt::Write as _;
 
 use super::rng::FuzzRng;
 
-/// A message and what it says.
+/// A generated message and its expected field values.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Made {
     pub(crate) text: String,
-    /// Written in the plain dress: long names, one value a line, no folds, CR LF.
+    /// Whether the message is in plain form: long names, one value per line, no folding, CRLF.
     pub(crate) is_plain: bool,
     pub(crate) method: String,
     /// `None` for a request.
@@ -29,11 +29,11 @@ pub(crate) struct Made {
     pub(crate) body: String,
 }
 
-/// Writes header fields in one dress or another.
+/// Writes header fields with randomly varied formatting.
 struct Dress<'a> {
     rng: &'a mut FuzzRng,
     is_plain: bool,
-    /// All lines of a message end in the same way.
+    /// The line ending, which is the same throughout a message.
     end: &'static str,
     lines: Vec<String>,
 }
@@ -64,7 +64,7 @@ impl Dress<'_> {
         self.lines.push(format!("{name}{before}:{after}{value}{behind}"));
     }
 
-    /// Values that may stand on one line or on several.
+    /// Writes a list, either on one line or as separate fields.
     fn list(&mut self, name: &str, compact: Option<&str>, values: &[String]) {
         if self.is_plain || values.len() < 2 || self.rng.once_in(2) {
             for value in values {
@@ -97,7 +97,7 @@ pub(crate) const METHODS: [&str; 14] = [
     "PUBLISH",
 ];
 
-/// A sound message.
+/// Generates a valid message.
 pub(crate) fn message(rng: &mut FuzzRng) -> Made {
     let is_plain = rng.once_in(3);
     let status = rng.once_in(3).then(|| u16::try_from(100 + rng.below(600)).unwrap());
@@ -147,13 +147,14 @@ fn write(rng: &mut FuzzRng, made: &mut Made) {
     }
     if !dress.is_plain && dress.rng.once_in(3) {
         let value = dress.rng.text("abc ;,=<>\"\\%", 0, 30);
-        // Never empty: a fold of nothing but white space is read in two ways, and refused.
+        // Never empty, because a continuation line with only whitespace is ambiguous and is
+        // rejected.
         dress.header("X-Anything", None, &format!("x{}", value.trim()));
     }
     if !made.body.is_empty() {
         dress.header("Content-Type", Some("c"), "application/sdp");
     }
-    // Over UDP it may be left out: the body goes on to the end of the datagram.
+    // Content-Length is optional over UDP, where the body extends to the end of the datagram.
     if dress.is_plain || !dress.rng.once_in(4) {
         dress.header("Content-Length", Some("l"), &made.body.len().to_string());
     }
@@ -202,13 +203,13 @@ fn quoted(rng: &mut FuzzRng) -> String {
     (0..rng.below(12)).map(|_| pieces[rng.below(pieces.len())]).collect()
 }
 
-/// A question mark may also stand in the user.
+/// Removes the header fields from a URI. The user part may also contain a question mark.
 fn without_headers(uri: &str) -> &str {
     let host = uri.rfind('@').unwrap_or(0);
     uri[host..].find('?').map_or(uri, |headers| &uri[..host + headers])
 }
 
-/// A URI of any scheme that the grammar knows.
+/// Generates a `sip`, `sips`, `tel` or `urn` URI.
 pub(crate) fn uri(rng: &mut FuzzRng, is_plain: bool) -> String {
     match rng.below(if is_plain { 6 } else { 9 }) {
         6 => format!("tel:+{}", rng.text("0123456789", 3, 15)),

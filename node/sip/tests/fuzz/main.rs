@@ -1,11 +1,11 @@
-//! Seeded fuzzing of the parser, its views and the builder: messages made from the grammar, with the
-//! generator as the oracle, and mutations of them and of a corpus.
+//! Seeded fuzzing of the parser, the accessors and the builder. The inputs are messages generated
+//! from the grammar, for which the generator is the oracle, and mutations of those and of a corpus.
 //!
-//! Deterministic: the same seeds on every run, so that a failure is one everywhere. `HOLDLINE_FUZZ=60` runs sixty times
-//! as long, `HOLDLINE_FUZZ_SECONDS=15` at least so long, `HOLDLINE_FUZZ_SEED` begins elsewhere. What failed once lies
-//! in `corpus/`.
+//! Every run uses the same seeds, so failures are reproducible. `HOLDLINE_FUZZ=60` runs 60 times as
+//! many cases, `HOLDLINE_FUZZ_SECONDS=15` sets a minimum duration, and `HOLDLINE_FUZZ_SEED` sets
+//! the first seed. Inputs that once failed are kept in `corpus/`.
 
-#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
 mod rng;
 mod grammar;
@@ -20,7 +20,7 @@ use holdline_sip::message::{Address, Builder, HeaderName, Message, Start, Uri, V
 use rsip::message::HeadersExt as _;
 use rsip::prelude::{ToTypedHeader as _, UntypedHeader as _};
 
-/// The torture messages, and what failed once.
+/// Returns the torture messages and the regression corpus.
 fn corpus() -> Vec<Vec<u8>> {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     let mut paths: Vec<_> = ["torture", "fuzz/corpus"]
@@ -33,12 +33,12 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn sound_messages_are_read_as_they_were_written() {
+fn generated_messages_parse_to_the_expected_values() {
     for seed in seeds(60_000) {
         let made = grammar::message(&mut FuzzRng::new(seed));
         let _case = Case { seed, bytes: made.text.as_bytes() };
         let message = Message::parse(Bytes::copy_from_slice(made.text.as_bytes()));
-        let message = message.unwrap_or_else(|error| panic!("refused: {error}"));
+        let message = message.unwrap_or_else(|error| panic!("rejected: {error}"));
         assert_says(&message, &made);
         assert_survives(&message);
         if made.is_plain {
@@ -63,12 +63,12 @@ fn assert_says(message: &Message, made: &Made) {
     assert_eq!((message.to().uri, message.to().tag), (&*made.to_uri, made.to_tag.as_deref()));
     assert_eq!(message.contact_uri(), made.contact.as_deref());
     assert_eq!(message.routes().len(), made.routes);
-    // It means nothing in an answer.
+    // Max-Forwards is ignored in responses.
     assert_eq!(message.max_forwards(), message.is_request().then_some(made.max_forwards));
     assert_eq!(message.body(), made.body.as_bytes());
 }
 
-/// What rsip makes of a message in the plain dress, which it can read.
+/// Compares the result with rsip's for a message in plain form.
 fn assert_second_opinion(message: &Message, text: &str) {
     let Ok(other) = rsip::SipMessage::try_from(text) else { return };
     assert_eq!(message.call_id(), other.call_id_header().unwrap().value());
@@ -84,10 +84,10 @@ fn assert_second_opinion(message: &Message, text: &str) {
     }
 }
 
-/// parse(serialise(parse(m))) = parse(m), by bytes and by building it again from its views.
+/// Asserts that a message round-trips, both as bytes and when rebuilt from its accessors.
 fn assert_survives(message: &Message) {
     let again = Message::parse(message.bytes().clone()).unwrap();
-    assert_eq!(again, *message, "reading again gives the same");
+    assert_eq!(again, *message, "parsing again gives the same message");
     let mut builder = match message.start() {
         Start::Request { method, uri } => Builder::request(method, uri),
         Start::Response { status, reason: "" } => Builder::response(status, " "),
@@ -111,7 +111,7 @@ fn assert_survives(message: &Message) {
 }
 
 #[test]
-fn whatever_arrives_is_read_or_refused_and_never_panics() {
+fn mutated_messages_never_cause_a_panic() {
     let corpus = corpus();
     for bytes in &corpus {
         poke(0, bytes);
@@ -152,14 +152,14 @@ fn poke(seed: u64, bytes: &[u8]) {
             if let Some(answer) = Builder::answer(&error) {
                 let answer = answer.with_source(source).to_tag("x").finish();
                 let ends = answer.windows(4).filter(|part| part == b"\r\n\r\n").count();
-                assert_eq!(ends, 1, "an answer is one message");
+                assert_eq!(ends, 1, "the response is exactly one message");
             }
         }
     }
 }
 
 #[test]
-fn pieces_of_messages_are_read_or_refused_and_never_panic() {
+fn mutated_uris_vias_and_addresses_never_cause_a_panic() {
     for seed in seeds(100_000) {
         let mut rng = FuzzRng::new(seed);
         let mut bytes = match rng.below(3) {

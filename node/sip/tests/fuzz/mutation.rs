@@ -1,8 +1,8 @@
-//! Changes of messages: what lines, noise and hostile peers do to them.
+//! Message mutations that imitate corruption and hostile peers.
 
 use super::rng::FuzzRng;
 
-/// Pieces of grammar, to put where they do not belong.
+/// Syntax fragments to insert at random positions.
 const PIECES: &[&[u8]] = &[
     b"\r\n",
     b"\n",
@@ -54,7 +54,7 @@ const PIECES: &[&[u8]] = &[
     b"\xe2\x82\xac",
 ];
 
-/// Changes bytes in one to six places.
+/// Applies one to six mutations.
 pub(crate) fn mutate(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     for _ in 0..=rng.below(6) {
         once(rng, bytes, others);
@@ -82,7 +82,7 @@ fn once(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
         }
         4 => line(rng, bytes),
         5 => {
-            // The head of one message, the tail of another.
+            // Splice the start of this message onto the end of another.
             if let Some(other) = others.get(rng.below(others.len())) {
                 let from = rng.below(other.len() + 1);
                 bytes.truncate(at);
@@ -102,7 +102,7 @@ fn once(rng: &mut FuzzRng, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     bytes.truncate(MAX_BYTES);
 }
 
-/// A line is repeated, moved or lost.
+/// Duplicates, swaps or removes a line.
 fn line(rng: &mut FuzzRng, bytes: &mut Vec<u8>) {
     let mut lines: Vec<Vec<u8>> =
         bytes.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
@@ -120,5 +120,5 @@ fn line(rng: &mut FuzzRng, bytes: &mut Vec<u8>) {
     *bytes = lines.concat();
 }
 
-/// As long as a datagram can be.
+/// The maximum size of a datagram.
 const MAX_BYTES: usize = 65_535;

@@ -17,12 +17,12 @@ impl FuzzRng {
         self.0.next_u64()
     }
 
-    /// 0 to `below` - 1; 0 if there is nothing to choose from.
+    /// Returns a number less than `below`, or 0 if `below` is 0.
     pub(crate) fn below(&mut self, below: usize) -> usize {
         usize::try_from(self.draw() % u64::try_from(below.max(1)).unwrap_or(1)).unwrap_or(0)
     }
 
-    /// One time in `of`.
+    /// Returns true with probability 1/`of`.
     pub(crate) fn once_in(&mut self, of: usize) -> bool {
         self.below(of) == 0
     }
@@ -31,7 +31,7 @@ impl FuzzRng {
         of[self.below(of.len())]
     }
 
-    /// So many characters of a set.
+    /// Returns a string of `from` to `to` characters drawn from `set`.
     pub(crate) fn text(&mut self, set: &str, from: usize, to: usize) -> String {
         let set: Vec<char> = set.chars().collect();
         let length = from + self.below(to - from + 1);
@@ -39,20 +39,20 @@ impl FuzzRng {
     }
 }
 
-/// The seeds of a run: `usual` of them, or as many times that as HOLDLINE_FUZZ says, the same each time;
-/// then, if HOLDLINE_FUZZ_SECONDS says so, those that follow until so much time has passed.
+/// Returns the seeds of a run: `usual` × `HOLDLINE_FUZZ` consecutive seeds, followed by more until
+/// `HOLDLINE_FUZZ_SECONDS` have passed.
 pub(crate) fn seeds(usual: u64) -> impl Iterator<Item = u64> {
     let first = first_seed();
     let sure = first.saturating_add(usual * number("HOLDLINE_FUZZ").unwrap_or(1));
     let length = number("HOLDLINE_FUZZ_SECONDS").map_or(Duration::ZERO, Duration::from_secs);
     let began = now();
-    // The clock is asked now and then only: it costs as much as a small case.
+    // Read the clock only every 16th seed, because that costs as much as a small case.
     (first..).take_while(move |seed| {
         *seed < sure || !seed.is_multiple_of(16) || now().duration_since(began) < length
     })
 }
 
-/// Where runs begin: the same place each time, or where HOLDLINE_FUZZ_SEED says.
+/// Returns `HOLDLINE_FUZZ_SEED`, or a fixed default.
 pub(crate) fn first_seed() -> u64 {
     number("HOLDLINE_FUZZ_SEED").unwrap_or(4475)
 }
@@ -61,12 +61,12 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-#[expect(clippy::disallowed_methods, reason = "bounds how long a test runs, and nothing else")]
+#[expect(clippy::disallowed_methods, reason = "only bounds the duration of a test")]
 fn now() -> Instant {
     Instant::now()
 }
 
-/// Prints what is being tried if a panic comes of it, and how to try it again.
+/// Prints the current input and its seed if the test panics.
 pub(crate) struct Case<'a> {
     pub(crate) seed: u64,
     pub(crate) bytes: &'a [u8],

@@ -1,4 +1,4 @@
-//! What is known, and for how long, on virtual time.
+//! Tests of the DNS cache, on virtual time.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn at(cache: &DnsCache, seconds: u64) -> KnownAnswer {
 }
 
 #[test]
-fn a_record_is_used_for_its_ttl_within_bounds() {
+fn a_record_is_cached_for_its_clamped_ttl() {
     for (ttl_s, used_s) in [(60, 60), (0, 2), (1_000_000, 3_600)] {
         let mut cache = DnsCache::new(CacheOptions::default());
         cache.insert(START, question("h"), answer(1, ttl_s));
@@ -41,7 +41,7 @@ fn a_record_is_used_for_its_ttl_within_bounds() {
 }
 
 #[test]
-fn what_does_not_exist_is_remembered_within_bounds() {
+fn a_negative_response_is_cached_for_its_clamped_ttl() {
     for (ttl, used_s) in [(Some(60), 60), (Some(0), 5), (Some(86_400), 300), (None, 5)] {
         let mut cache = DnsCache::new(CacheOptions::default());
         let reply = DnsReply::Nothing { ttl: ttl.map(Duration::from_secs) };
@@ -52,24 +52,24 @@ fn what_does_not_exist_is_remembered_within_bounds() {
 }
 
 #[test]
-fn an_expired_record_is_used_on_while_nobody_answers_but_not_for_ever() {
+fn an_expired_record_is_served_for_a_limited_time_while_queries_fail() {
     let mut cache = DnsCache::new(CacheOptions::default());
     cache.insert(START, question("h"), answer(1, 60));
-    assert_eq!(at(&cache, 60), KnownAnswer::Unknown, "it is asked first");
+    assert_eq!(at(&cache, 60), KnownAnswer::Unknown, "a refresh is attempted first");
     cache.insert(START.plus_ms(60_000), question("h"), failed());
     assert_eq!(at(&cache, 60), KnownAnswer::Answer(addresses(1)));
     assert_eq!(at(&cache, 64), KnownAnswer::Answer(addresses(1)));
-    assert_eq!(at(&cache, 65), KnownAnswer::Unknown, "then it is asked again");
+    assert_eq!(at(&cache, 65), KnownAnswer::Unknown, "the query is retried");
     cache.insert(START.plus_ms(3_658_000), question("h"), failed());
     assert_eq!(at(&cache, 3_659), KnownAnswer::Answer(addresses(1)));
     assert_eq!(at(&cache, 3_660), KnownAnswer::Failed("timed out".to_owned()), "an hour later");
-    // An answer makes it good.
+    // A successful response replaces the failure.
     cache.insert(START.plus_ms(3_700_000), question("h"), answer(2, 60));
     assert_eq!(at(&cache, 3_701), KnownAnswer::Answer(addresses(2)));
 }
 
 #[test]
-fn nobody_is_asked_again_before_a_pause() {
+fn a_failed_query_is_not_retried_before_the_delay() {
     let mut cache = DnsCache::new(CacheOptions::default());
     cache.insert(START, question("h"), failed());
     assert_eq!(at(&cache, 4), KnownAnswer::Failed("timed out".to_owned()));
@@ -77,7 +77,7 @@ fn nobody_is_asked_again_before_a_pause() {
 }
 
 #[test]
-fn what_ends_soon_can_be_asked_again_before_it_does() {
+fn a_record_can_be_refreshed_before_it_expires() {
     let mut cache = DnsCache::new(CacheOptions::default());
     cache.insert(START, question("h"), answer(1, 60));
     let ahead = Duration::from_secs(10);
@@ -89,7 +89,7 @@ fn what_ends_soon_can_be_asked_again_before_it_does() {
 }
 
 #[test]
-fn it_is_bounded_and_forgets_what_was_not_used_for_longest() {
+fn a_full_cache_evicts_the_least_recently_used_entry() {
     let mut cache = DnsCache::new(CacheOptions { capacity: 3, ..CacheOptions::default() });
     for (name, second) in [("h", 0), ("a", 1), ("b", 2)] {
         cache.insert(START.plus_ms(second * 1_000), question(name), answer(1, 600));

@@ -1,4 +1,4 @@
-//! What RFC 3263 and RFC 2782 say, on a zone written down here.
+//! Tests of RFC 3263 and RFC 2782 against an in-memory zone.
 
 mod cached;
 mod order;
@@ -13,11 +13,11 @@ use super::{
     LocateStep, Naptr, Srv, locate,
 };
 
-/// A zone in which everything that is not written down does not exist.
+/// An in-memory zone. Any record that is not listed does not exist.
 #[derive(Default)]
 struct Zone {
     records: BTreeMap<DnsQuestion, KnownAnswer>,
-    /// What has been asked for; the rest is not known yet.
+    /// The queries sent so far. Only their responses count as cached.
     queried: Vec<DnsQuestion>,
 }
 
@@ -67,19 +67,20 @@ impl Zone {
     }
 
     fn failing(mut self, kind: DnsRecordKind, name: &str) -> Self {
-        let failed = KnownAnswer::Failed("nobody answered".to_owned());
+        let failed = KnownAnswer::Failed("timed out".to_owned());
         self.records.insert(DnsQuestion::new(kind, name), failed);
         self
     }
 
-    /// Goes all the way; the places in the order in which they are written down, or why not.
+    /// Resolves `request` to completion. Returns the addresses in their stored order, or the error
+    /// message.
     fn walk(&mut self, request: &LocateRequest, means: &LocateMeans) -> Result<Vec<String>, String> {
         for _ in 0..8 {
             match locate(request, means, self) {
                 LocateStep::Ask(questions) => {
                     assert!(!questions.is_empty());
                     for question in questions {
-                        assert!(!self.queried.contains(&question), "{question} is asked twice");
+                        assert!(!self.queried.contains(&question), "{query} is queried twice");
                         self.queried.push(question);
                     }
                 }
@@ -92,7 +93,7 @@ impl Zone {
                 LocateStep::Done(Err(error)) => return Err(error.to_string()),
             }
         }
-        panic!("it goes round in circles: {:?}", self.queried);
+        panic!("resolution does not terminate: {:?}", self.queried);
     }
 
     fn find(&mut self, uri: &str) -> Result<Vec<String>, String> {

@@ -1,4 +1,4 @@
-//! The order of trying (RFC 2782).
+//! Tests of server ordering (RFC 2782).
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::SplitMix64;
@@ -39,12 +39,12 @@ fn the_same_seed_gives_the_same_order() {
     };
     assert_eq!(orders(7), orders(7));
     assert_ne!(orders(7), orders(8));
-    // A server of a later group is never tried before one of an earlier one.
+    // A server in a later group is never tried before one in an earlier group.
     assert!(orders(7).iter().all(|order| order.last() == Some(&4) && order.len() == 4));
 }
 
 #[test]
-fn the_first_is_chosen_in_proportion_to_the_weights() {
+fn the_first_server_is_selected_in_proportion_to_its_weight() {
     let group = vec![server("a", 1, 1), server("b", 3, 2), server("c", 6, 3)];
     let location = Location { groups: vec![group] };
     let mut rng = rng(1);
@@ -52,7 +52,8 @@ fn the_first_is_chosen_in_proportion_to_the_weights() {
     for _ in 0..10_000 {
         firsts[usize::from(lasts(&location, &mut rng)[0])] += 1;
     }
-    // RFC 2782 rolls from 0 to the sum inclusive: 11 faces, of which the first has two.
+    // RFC 2782 draws from 0 to the sum inclusive. That is 11 values, of which the first server gets
+    // two.
     let share = |last: usize, of_eleven: u32| {
         let expected = 10_000 * of_eleven / 11;
         assert!(firsts[last].abs_diff(expected) < 200, "{firsts:?}");
@@ -63,7 +64,7 @@ fn the_first_is_chosen_in_proportion_to_the_weights() {
 }
 
 #[test]
-fn one_without_weight_is_tried_first_only_by_a_roll_of_nothing() {
+fn a_server_with_weight_zero_is_tried_first_only_if_the_random_number_is_zero() {
     let group = vec![server("a", 10, 1), server("b", 0, 2)];
     let location = Location { groups: vec![group] };
     assert_eq!(lasts(&location, &mut |_| 0), [2, 1]);
@@ -72,7 +73,7 @@ fn one_without_weight_is_tried_first_only_by_a_roll_of_nothing() {
 }
 
 #[test]
-fn the_addresses_of_a_server_follow_each_other_from_any_of_them() {
+fn the_addresses_of_a_server_are_rotated_to_a_random_start() {
     let mut one = server("a", 0, 1);
     one.addresses = vec![[192, 0, 2, 1].into(), [192, 0, 2, 2].into(), [192, 0, 2, 3].into()];
     let location = Location { groups: vec![vec![one]] };

@@ -1,4 +1,4 @@
-//! The way from a URI to addresses.
+//! Tests of resolving a URI to addresses.
 
 use super::*;
 
@@ -23,7 +23,7 @@ fn example() -> Zone {
 }
 
 #[test]
-fn a_client_without_tls_takes_the_next_transport_that_the_domain_prefers() {
+fn without_tls_the_next_preferred_naptr_transport_is_used() {
     let mut zone = example();
     let means =
         LocateMeans { transports: vec![Transport::Udp, Transport::Tcp], v4: true, v6: true };
@@ -44,13 +44,13 @@ fn a_client_without_tls_takes_the_next_transport_that_the_domain_prefers() {
 }
 
 #[test]
-fn the_transport_that_the_domain_prefers_is_taken() {
+fn the_preferred_naptr_transport_is_used() {
     assert_eq!(example().find("sip:a@example.com").unwrap(), ["tls 192.0.2.1:5061"]);
     assert_eq!(example().find("sips:a@example.com").unwrap(), ["tls 192.0.2.1:5061"]);
 }
 
 #[test]
-fn those_of_one_order_follow_each_other_by_preference() {
+fn naptr_records_of_the_same_order_are_sorted_by_preference() {
     let mut zone = Zone::default()
         .naptr("e.com", &[(1, 20, "SIP+D2U", "u.e.com"), (1, 10, "SIP+D2T", "t.e.com")])
         .srv("u.e.com", &[(0, 0, 5070, "h.e.com")])
@@ -60,7 +60,7 @@ fn those_of_one_order_follow_each_other_by_preference() {
 }
 
 #[test]
-fn an_address_is_asked_for_nowhere() {
+fn an_ip_address_needs_no_query() {
     let mut zone = Zone::default();
     let mut found = |uri: &str| zone.find(uri).unwrap().remove(0);
     assert_eq!(found("sip:192.0.2.9"), "udp 192.0.2.9:5060");
@@ -71,7 +71,7 @@ fn an_address_is_asked_for_nowhere() {
 }
 
 #[test]
-fn a_port_leaves_only_the_address_to_ask_for() {
+fn an_explicit_port_skips_naptr_and_srv() {
     let mut zone = example().host("example.com", &["192.0.2.7"]);
     assert_eq!(zone.find("sip:example.com:5070").unwrap(), ["udp 192.0.2.7:5070"]);
     assert_eq!(zone.questions(), ["A/AAAA example.com"]);
@@ -80,7 +80,7 @@ fn a_port_leaves_only_the_address_to_ask_for() {
 }
 
 #[test]
-fn a_transport_leaves_the_naptr_out() {
+fn an_explicit_transport_skips_naptr() {
     let mut zone = example();
     let found = zone.find("sip:example.com;transport=tcp").unwrap();
     assert_eq!(found.first().unwrap(), "tcp 192.0.2.1:5060");
@@ -88,7 +88,7 @@ fn a_transport_leaves_the_naptr_out() {
 }
 
 #[test]
-fn without_naptr_each_transport_of_ours_is_asked_for_at_once() {
+fn without_naptr_srv_is_queried_for_every_supported_transport() {
     let mut zone = Zone::default()
         .srv("_sip._tcp.e.com", &[(5, 0, 5060, "h.e.com")])
         .host("h.e.com", &["192.0.2.1"]);
@@ -106,7 +106,7 @@ fn without_naptr_each_transport_of_ours_is_asked_for_at_once() {
 }
 
 #[test]
-fn without_any_srv_it_is_the_address_at_the_usual_port() {
+fn without_srv_the_host_address_and_the_default_port_are_used() {
     let zone = || Zone::default().host("e.com", &["192.0.2.1"]);
     assert_eq!(zone().find("sip:e.com").unwrap(), ["udp 192.0.2.1:5060"]);
     assert_eq!(zone().find("sips:e.com").unwrap(), ["tls 192.0.2.1:5061"]);
@@ -114,7 +114,7 @@ fn without_any_srv_it_is_the_address_at_the_usual_port() {
 }
 
 #[test]
-fn a_naptr_for_something_else_counts_as_none() {
+fn naptr_records_for_other_services_are_ignored() {
     let mut zone = Zone::default()
         .naptr("e.com", &[(1, 1, "SIP+D2S", "_sip._sctp.e.com"), (1, 1, "E2U+sip", "x.e.com")])
         .host("e.com", &["192.0.2.1"]);
@@ -122,7 +122,7 @@ fn a_naptr_for_something_else_counts_as_none() {
 }
 
 #[test]
-fn servers_come_by_priority_and_one_without_an_address_is_passed_over() {
+fn servers_are_ordered_by_priority_and_those_without_addresses_are_skipped() {
     let mut zone = Zone::default()
         .srv(
             "_sip._udp.e.com",
@@ -135,10 +135,10 @@ fn servers_come_by_priority_and_one_without_an_address_is_passed_over() {
 }
 
 #[test]
-fn a_lone_dot_says_that_the_service_is_not_offered() {
+fn an_srv_target_of_dot_means_that_the_service_is_not_offered() {
     let mut zone = Zone::default().srv("_sip._udp.e.com", &[(0, 0, 0, "")]);
     let why = zone.find("sip:e.com;transport=udp").unwrap_err();
-    assert!(why.contains("SRV _sip._udp.e.com says that the service is not offered"), "{why}");
+    assert!(why.contains("SRV _sip._udp.e.com indicates that the service is not offered"), "{why}");
     let mut zone = Zone::default()
         .srv("_sip._udp.e.com", &[(0, 0, 0, "")])
         .srv("_sip._tcp.e.com", &[(0, 0, 5060, "h.e.com")])
@@ -150,34 +150,34 @@ fn a_lone_dot_says_that_the_service_is_not_offered() {
 #[test]
 fn errors_name_the_records() {
     let why = Zone::default().find("sip:e.com;transport=udp").unwrap_err();
-    assert_eq!(why, "e.com: there is no SRV _sip._udp.e.com, no A/AAAA e.com");
+    assert_eq!(why, "e.com: no DNS records found (queried SRV _sip._udp.e.com, A/AAAA e.com)");
     let mut zone = Zone::default().failing(DnsRecordKind::Naptr, "e.com");
     let why = zone.find("sip:e.com").unwrap_err();
-    assert_eq!(why, "e.com: NAPTR e.com cannot be asked: nobody answered");
+    assert_eq!(why, "e.com: cannot resolve NAPTR e.com: timed out");
     let mut zone = Zone::default()
         .srv("_sip._udp.e.com", &[(0, 0, 5060, "h.e.com")])
         .failing(DnsRecordKind::Host, "h.e.com");
     let why = zone.find("sip:e.com;transport=udp").unwrap_err();
-    assert_eq!(why, "e.com: A/AAAA h.e.com cannot be asked: nobody answered");
+    assert_eq!(why, "e.com: cannot resolve A/AAAA h.e.com: timed out");
 }
 
 #[test]
-fn what_we_cannot_reach_is_an_error_that_says_so() {
+fn an_unusable_address_family_or_transport_is_an_error() {
     let means = LocateMeans { transports: vec![Transport::Udp], v4: true, v6: false };
     let mut zone = Zone::default().host("e.com", &["2001:db8::1"]);
     let request = LocateRequest::name("e.com:5060", None).unwrap();
     let why = zone.walk(&request, &means).unwrap_err();
-    assert!(why.contains("A/AAAA e.com has only addresses of a kind"), "{why}");
+    assert!(why.contains("A/AAAA e.com has no address in an IP family"), "{why}");
     let request = LocateRequest::name("e.com", Some(Transport::Tls)).unwrap();
     let why = zone.walk(&request, &means).unwrap_err();
-    assert!(why.contains("over TLS, for which this node has no listener"), "{why}");
+    assert!(why.contains("requires TLS, but this node has no listener for it"), "{why}");
     let uri = crate::message::Uri::parse("sips:e.com;transport=udp").unwrap();
     let why = zone.walk(&LocateRequest::of(&uri).unwrap(), &all()).unwrap_err();
-    assert!(why.contains("has to be reached securely, which UDP is not"), "{why}");
+    assert!(why.contains("requires a secure transport, but specifies UDP"), "{why}");
 }
 
 #[test]
-fn a_server_that_cannot_be_asked_for_does_not_keep_us_from_the_others() {
+fn a_failed_query_for_one_server_does_not_affect_the_others() {
     let mut zone = Zone::default()
         .srv("_sip._udp.e.com", &[(0, 0, 5060, "a.e.com"), (1, 0, 5060, "b.e.com")])
         .failing(DnsRecordKind::Host, "a.e.com")

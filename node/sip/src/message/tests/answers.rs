@@ -1,4 +1,4 @@
-//! Answers to requests that could not be read.
+//! Tests of error responses to malformed requests.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ fn answer(text: &str) -> Option<String> {
 }
 
 #[test]
-fn a_faulty_request_is_told_what_is_wrong() {
+fn the_reason_phrase_describes_the_error() {
     let text = SIPP_INVITE.replace("Call-ID: 1-4711@127.0.0.1\r\n", "");
     assert_eq!(
         answer(&text).unwrap(),
@@ -30,7 +30,7 @@ fn a_faulty_request_is_told_what_is_wrong() {
 }
 
 #[test]
-fn an_odd_header_field_costs_no_answer_unless_it_is_needed() {
+fn a_malformed_header_invalidates_a_response_only_if_it_is_essential() {
     let with = |more: &str| {
         let text = SIPP_OK.replacen("\r\n", &format!("\r\n{more}\r\n"), 1);
         Message::parse(Bytes::from(text))
@@ -54,7 +54,7 @@ fn an_odd_header_field_costs_no_answer_unless_it_is_needed() {
 }
 
 #[test]
-fn the_status_follows_from_the_fault() {
+fn the_status_code_depends_on_the_error() {
     for (text, start) in [
         (
             SIPP_INVITE.replace("SIP/2.0\r\nVia", "SIP/3.0\r\nVia"),
@@ -75,7 +75,7 @@ fn the_status_follows_from_the_fault() {
         ),
         (
             SIPP_INVITE.replace("To: service", "To: \"service"),
-            "SIP/2.0 400 To: a double quote has no partner\r\n",
+            "SIP/2.0 400 To: unbalanced double quote\r\n",
         ),
         (
             SIPP_INVITE.replace("Contact: ", "Contact: a, b <sip:x>, "),
@@ -83,7 +83,7 @@ fn the_status_follows_from_the_fault() {
         ),
         (
             SIPP_INVITE.replace("CSeq: 1 INVITE", "CSeq: 1 ACK"),
-            "SIP/2.0 400 CSeq: another method than the request's\r\n",
+            "SIP/2.0 400 CSeq: method does not match the request\r\n",
         ),
     ] {
         let answer = answer(&text).unwrap();
@@ -93,13 +93,13 @@ fn the_status_follows_from_the_fault() {
 }
 
 #[test]
-fn a_faulty_to_gets_no_tag() {
+fn a_malformed_to_gets_no_tag() {
     let answer = answer(&SIPP_INVITE.replace("To: service", "To: \"service")).unwrap();
     assert!(answer.contains("\r\nTo: \"service <sip:service@127.0.0.11:5060>\r\n"), "{answer}");
 }
 
 #[test]
-fn acks_responses_and_noise_are_never_answered() {
+fn acks_responses_and_non_sip_data_get_no_response() {
     let no_cseq = |text: &str| text.replace("CSeq: ", "X: ");
     assert!(answer(&no_cseq(SIPP_INVITE)).is_some());
     assert_eq!(answer(&no_cseq(&SIPP_INVITE.replace("INVITE", "ACK"))), None);
@@ -110,7 +110,7 @@ fn acks_responses_and_noise_are_never_answered() {
 }
 
 #[test]
-fn an_answer_repeats_no_line_end() {
+fn an_error_response_never_copies_a_line_ending() {
     let text = SIPP_INVITE.replace("CSeq: 1 INVITE", "CSeq: 1 INVITE\rX: y\r\n folded");
     let answer = answer(&text).unwrap();
     assert!(answer.contains("\r\nCSeq: 1 INVITE X: y folded\r\n"), "{answer}");

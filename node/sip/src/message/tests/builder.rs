@@ -1,4 +1,4 @@
-//! What the builder writes.
+//! Tests of the builder's output.
 
 use super::super::{Builder, HeaderName, Method};
 use super::samples::{SIPP_INVITE, TRUNK_INVITE};
@@ -50,7 +50,7 @@ fn writes_a_response_to_a_request() {
 }
 
 #[test]
-fn a_value_put_together_here_cannot_break_out_either() {
+fn a_formatted_value_cannot_inject_a_header() {
     let bytes = Builder::request(&Method::Ack, "sip:b@192.0.2.1")
         .header_display(HeaderName::CSeq, format_args!("{} {}", 7, Method::Ack))
         .header_display(HeaderName::Subject, format_args!("a{}X-Evil: 1", "\r\n"))
@@ -69,12 +69,12 @@ fn source_and_tag_may_come_in_any_order() {
     let one = Builder::response_to(&invite, 180, "").with_source(source).to_tag("hl1");
     let other = Builder::response_to(&invite, 180, "").to_tag("hl1").with_source(source);
     assert_eq!(one.clone().finish(), other.finish());
-    // A second time changes nothing.
+    // Repeating the calls changes nothing.
     assert_eq!(one.clone().with_source(source).to_tag("hl2").finish(), one.finish());
 }
 
 #[test]
-fn says_where_a_request_came_from() {
+fn with_source_sets_received_and_rport() {
     for (params, source, expected) in [
         (";branch=z", "127.0.0.1:9", ";branch=z"),
         (";branch=z", "127.0.0.2:9", ";branch=z;received=127.0.0.2"),
@@ -115,7 +115,7 @@ fn a_to_with_a_tag_keeps_it() {
 }
 
 #[test]
-fn no_value_breaks_out_of_its_line() {
+fn no_value_can_inject_a_header() {
     let bytes = Builder::request(&Method::Bye, "sip:a@b SIP/2.0\r\nX: 1")
         .header(HeaderName::Subject, "a\r\nX: 1\nY: 2\rZ: 3")
         .header_named("X\r\nY", "dropped")

@@ -1,4 +1,5 @@
-//! Properties: no input panics, what is built reads back, what is read can be built again.
+//! Property tests: no input causes a panic, built messages parse, and parsed messages can be
+//! rebuilt.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -9,7 +10,7 @@ use super::taken;
 
 const SAMPLES: &[&str] = &[SIPP_INVITE, SIPP_OK, SIPP_BYE, TRUNK_INVITE];
 
-/// Pieces of grammar, to put where they do not belong.
+/// Syntax fragments to insert at random positions.
 const PIECES: &[&[u8]] = &[
     b"\r\n",
     b"\n",
@@ -45,8 +46,7 @@ const PIECES: &[&[u8]] = &[
     b"*",
 ];
 
-/// Asks for everything that a message can say. None of it may panic, and what is checked when a
-/// message is read must hold.
+/// Calls every accessor, and checks the guarantees that the parser gives.
 fn ask_everything(message: &Message) {
     if let Start::Request { uri, .. } = message.start() {
         assert!(Uri::parse(uri).is_ok());
@@ -78,13 +78,13 @@ fn ask_everything(message: &Message) {
     let _ = format!("{message:?}");
 }
 
-/// Reads, and asks and answers everything that follows.
+/// Parses a datagram, calls every accessor and builds a response.
 fn poke(datagram: &[u8]) {
     let source = "192.0.2.1:5060".parse().unwrap();
     match Message::parse(Bytes::copy_from_slice(datagram)) {
         Ok(message) => {
             ask_everything(&message);
-            assert_eq!(taken(message.bytes()), message, "reading again gives the same");
+            assert_eq!(taken(message.bytes()), message, "parsing again gives the same message");
             let response = Builder::response_to(&message, 200, "").with_source(source).to_tag("x");
             let response = taken(response.finish());
             assert_eq!(response.call_id(), message.call_id());
@@ -98,13 +98,13 @@ fn poke(datagram: &[u8]) {
             if let Some(answer) = Builder::answer(&error) {
                 let answer = answer.with_source(source).to_tag("x").finish();
                 let heads = answer.windows(4).filter(|part| part == b"\r\n\r\n").count();
-                assert_eq!(heads, 1, "an answer is one message");
+                assert_eq!(heads, 1, "the response is exactly one message");
             }
         }
     }
 }
 
-/// Writes a message again from its views.
+/// Rebuilds a message from its accessors.
 fn rebuild(message: &Message) -> Message {
     let mut builder = match message.start() {
         Start::Request { method, uri } => Builder::request(method, uri),
@@ -141,7 +141,7 @@ fn assert_same_views(left: &Message, right: &Message) {
     assert_eq!(others(left), others(right));
 }
 
-/// One change of a datagram: at a place, so many bytes give way to a piece.
+/// Generates one mutation: a position, the number of bytes to remove and the bytes to insert.
 fn change() -> impl Strategy<Value = (prop::sample::Index, usize, Vec<u8>)> {
     let piece = prop_oneof![
         4 => prop::sample::select(PIECES).prop_map(<[u8]>::to_vec),
@@ -158,7 +158,7 @@ fn apply(datagram: &mut Vec<u8>, changes: &[(prop::sample::Index, usize, Vec<u8>
     }
 }
 
-/// At least 2,000 cases; `PROPTEST_CASES` can ask for more.
+/// Runs at least 2,000 cases. `PROPTEST_CASES` can raise the number.
 fn config() -> ProptestConfig {
     let default = ProptestConfig::default();
     ProptestConfig { cases: default.cases.max(2000), ..default }
@@ -173,12 +173,12 @@ proptest! {
     }
 
     #[test]
-    fn heaps_of_grammar_do_not_panic(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..60)) {
+    fn random_syntax_fragments_do_not_panic(pieces in prop::collection::vec(prop::sample::select(PIECES), 0..60)) {
         poke(&[&b"INVITE sip:a SIP/2.0\r\nv: SIP/2.0/UDP a"[..], &pieces.concat()].concat());
     }
 
     #[test]
-    fn changed_messages_do_not_panic(
+    fn mutated_messages_do_not_panic(
         sample in prop::sample::select(SAMPLES),
         changes in prop::collection::vec(change(), 1..6),
     ) {
@@ -188,7 +188,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_read_can_be_built_again(
+    fn parsed_messages_can_be_rebuilt(
         sample in prop::sample::select(SAMPLES),
         changes in prop::collection::vec(change(), 0..2),
     ) {
@@ -200,7 +200,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_built_reads_back(
+    fn built_messages_parse_to_the_same_values(
         user in "[a-z0-9+;?&=$,/_.!~*'()-]{1,12}",
         display in "[^\\x00-\\x1f\"\\\\]{0,12}",
         tag in "[a-zA-Z0-9.!%*_+`'~-]{1,20}",

@@ -1,6 +1,6 @@
-//! Messages as real elements send them.
+//! Sample messages from real SIP elements.
 
-/// SIPp's built-in `uac`.
+/// The INVITE of SIPp's built-in `uac` scenario.
 pub(super) const SIPP_INVITE: &str = concat!(
     "INVITE sip:service@127.0.0.11:5060 SIP/2.0\r\n",
     "Via: SIP/2.0/UDP 127.0.0.1:5061;branch=z9hG4bK-4711-1-0\r\n",
@@ -23,7 +23,7 @@ pub(super) const SIPP_INVITE: &str = concat!(
     "a=rtpmap:0 PCMU/8000\r\n",
 );
 
-/// SIPp's built-in `uas`, answering it.
+/// The 200 response of SIPp's built-in `uas` scenario.
 pub(super) const SIPP_OK: &str = concat!(
     "SIP/2.0 200 OK\r\n",
     "Via: SIP/2.0/UDP 127.0.0.11:5060;branch=z9hG4bKhl003f0123456789abcdef.i0\r\n",
@@ -59,7 +59,8 @@ pub(super) const SIPP_BYE: &str = concat!(
     "\r\n",
 );
 
-/// A trunk with everything on: several Vias and routes on one line, compact names, IPv6, folds.
+/// A trunk's INVITE that uses many features: several Vias and routes per line, compact names, IPv6
+/// and folding.
 pub(super) const TRUNK_INVITE: &str = concat!(
     "INVITE sip:+49301234567@[2001:db8::1]:5060;user=phone SIP/2.0\r\n",
     "v: SIP/2.0/UDP [2001:db8::2]:5080;branch=z9hG4bKa;rport , SIP/2.0/TCP gw.example.com;branch=z9hG4bKb\r\n",

@@ -1,4 +1,4 @@
-//! What rsip says about the messages that it can read. It must say the same as we do.
+//! Differential tests against rsip, on the messages that it can parse.
 
 use rsip::message::HeadersExt;
 use rsip::prelude::{HasHeaders, ToTypedHeader, UntypedHeader};
@@ -7,7 +7,7 @@ use super::super::{Message, Method, Start, reason_phrase};
 use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK};
 use super::taken;
 
-/// Messages in the plain dress that rsip reads: full names, one value a line, no folds.
+/// Messages in the plain form that rsip supports: long names, one value per line, no folding.
 const PLAIN: &[&str] = &[
     SIPP_INVITE,
     SIPP_OK,
@@ -52,7 +52,7 @@ fn start_lines_are_the_same() {
             (Start::Response { status, .. }, rsip::SipMessage::Response(other)) => {
                 assert_eq!(status, other.status_code.code());
             }
-            (start, _) => panic!("{start:?} is something else to rsip"),
+            (start, _) => panic!("rsip disagrees about {start:?}"),
         }
     }
 }
@@ -103,7 +103,7 @@ fn assert_views(ours: &Message, other: &rsip::SipMessage) {
 }
 
 #[test]
-fn methods_are_those_of_rsip() {
+fn known_methods_match_rsip() {
     for method in rsip::Method::all() {
         let text = method.to_string();
         let ours = Method::from_bytes(text.as_bytes()).unwrap();
@@ -127,9 +127,9 @@ fn reason_phrases_cover_rsip() {
     }
 }
 
-/// The design's reason for a parser of our own: what rsip rejects and we must read.
+/// Documents why the crate has its own parser: rsip cannot handle these valid messages.
 #[test]
-fn we_read_what_rsip_does_not() {
+fn parses_valid_messages_that_rsip_cannot() {
     let sound = SIPP_BYE;
     for (what, text) in [
         (
@@ -154,7 +154,7 @@ fn we_read_what_rsip_does_not() {
     }
 }
 
-/// Whether rsip finds in a message what the switch needs.
+/// Returns whether rsip extracts the fields that the switch needs.
 fn rsip_reads(text: &str) -> bool {
     let Ok(message) = rsip::SipMessage::try_from(text) else { return false };
     let Ok(call_id) = message.call_id_header() else { return false };

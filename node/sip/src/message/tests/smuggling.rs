@@ -1,10 +1,11 @@
-//! Messages that two elements could read differently. Each is refused, or read in the one way that
-//! the grammar has.
+//! Tests of messages that two SIP elements could interpret differently. Each must be rejected or
+//! parsed exactly as the grammar specifies.
 
 use super::super::{HeaderName, ParseErrorKind as Kind};
 use super::{refused, taken};
 
-/// A sound OPTIONS request with `extra` before its last header field, with `body` after it.
+/// Returns a valid OPTIONS request with `extra` inserted before the last header field, and with
+/// `body`.
 fn with(extra: &str, body: &str) -> String {
     format!(
         "OPTIONS sip:a@b SIP/2.0\r\nVia: SIP/2.0/UDP a;branch=z9hG4bKx\r\nFrom: <sip:a@a>;tag=1\r\n\
@@ -13,7 +14,7 @@ fn with(extra: &str, body: &str) -> String {
 }
 
 #[test]
-fn a_header_that_may_stand_once_may_not_stand_twice() {
+fn rejects_duplicates_of_single_valued_headers() {
     for extra in [
         "Content-Length: 4\r\nContent-Length: 0\r\n",
         "Content-Length: 4\r\nContent-Length: 4\r\n",
@@ -35,7 +36,7 @@ fn a_header_that_may_stand_once_may_not_stand_twice() {
 }
 
 #[test]
-fn a_body_has_the_length_that_is_said() {
+fn content_length_determines_the_body() {
     assert_eq!(taken(with("Content-Length: 2\r\n", "body")).body(), b"bo");
     assert_eq!(taken(with("Content-Length : 0\r\n", "body")).body(), b"");
     assert_eq!(taken(with("L:\r\n 4\r\n", "body")).body(), b"body");
@@ -49,12 +50,12 @@ fn a_body_has_the_length_that_is_said() {
 }
 
 #[test]
-fn lines_end_in_one_way() {
+fn line_endings_must_be_consistent() {
     let sound = with("Content-Length: 4\r\n", "body");
     let lf_head = sound.replace("\r\n", "\n");
     assert_eq!(taken(&lf_head).body(), b"body");
     assert_eq!(taken(&lf_head).call_id(), "c1");
-    // To an element that knows only CR LF, the second line would be part of the first's value.
+    // An element that recognizes only CRLF would treat the second line as part of the first value.
     assert_eq!(refused(with("Subject: x\nContent-Length: 0\r\n", "body")), Kind::MixedLineEnds);
     assert_eq!(refused(with("Subject: x\rContent-Length: 0\r\n", "body")), Kind::BareCr);
     assert_eq!(refused(with("Subject: x\r\r\n", "body")), Kind::BareCr);
@@ -71,7 +72,7 @@ fn a_fold_does_not_hide_a_header() {
 }
 
 #[test]
-fn names_are_tokens() {
+fn header_names_must_be_tokens() {
     for extra in
         ["Content Length: 4\r\n", ": 4\r\n", "Content-Length\r\n", "\"l: 4\r\n", "X\u{e9}: 4\r\n"]
     {
@@ -80,7 +81,7 @@ fn names_are_tokens() {
 }
 
 #[test]
-fn transactions_have_one_key() {
+fn rejects_ambiguous_vias() {
     for extra in [
         "Via: SIP/2.0/UDP a;branch=1;branch=2\r\n",
         "Via: SIP/2.0/UDP a;branch=\"1\r\n",
@@ -93,7 +94,7 @@ fn transactions_have_one_key() {
 }
 
 #[test]
-fn lists_have_sound_elements() {
+fn rejects_malformed_list_elements() {
     for extra in [
         "Route: <sip:a;lr\r\n",
         "Route: <sip:a;lr>,\r\n",
@@ -109,7 +110,7 @@ fn lists_have_sound_elements() {
 }
 
 #[test]
-fn every_message_has_the_mandatory_headers() {
+fn rejects_a_message_without_a_mandatory_header() {
     let sound = with("", "");
     for name in ["Via", "From", "To", "Call-ID", "CSeq"] {
         let text = sound.replace(&format!("\r\n{name}: "), "\r\nX: ");
@@ -118,7 +119,7 @@ fn every_message_has_the_mandatory_headers() {
 }
 
 #[test]
-fn numbers_fit() {
+fn rejects_invalid_cseq_max_forwards_and_call_id_values() {
     let sound = with("", "");
     for cseq in ["4294967296 OPTIONS", "-1 OPTIONS", "1", "OPTIONS", "1 OPTIONS x", ""] {
         let text = sound.replace("CSeq: 1 OPTIONS", &format!("CSeq: {cseq}"));
@@ -140,7 +141,7 @@ fn numbers_fit() {
 }
 
 #[test]
-fn datagrams_without_a_message_are_told_apart() {
+fn distinguishes_empty_keepalive_and_non_sip_datagrams() {
     assert_eq!(refused(""), Kind::Empty);
     for keepalive in ["\r\n\r\n", "\r\n", "\n", "\r\n\r\n\r\n\r\n"] {
         assert_eq!(refused(keepalive), Kind::KeepAlive);

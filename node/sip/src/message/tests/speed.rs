@@ -1,5 +1,5 @@
-//! How fast messages are read. Not asserted: run it with
-//! `cargo test -p holdline-sip speed -- --ignored --nocapture` and read the numbers.
+//! Measures parsing speed without asserting anything. Run it with `cargo test -p holdline-sip speed
+//! -- --ignored --nocapture`.
 
 use std::hint::black_box;
 
@@ -10,13 +10,13 @@ use rsip::prelude::ToTypedHeader;
 use super::super::{Builder, Message};
 use super::samples::{SIPP_INVITE, TRUNK_INVITE};
 
-/// The best of many short batches is the time on a processor that others use, too.
+/// Taking the fastest of many short batches filters out noise from other processes.
 const BATCHES: u32 = 200;
 const ROUNDS: u32 = 1_000;
 
 #[test]
-#[ignore = "prints a time, asserts nothing about it"]
-fn prints_the_time_to_read_a_message() {
+#[ignore = "a benchmark without assertions"]
+fn prints_the_time_to_parse_a_message() {
     for (name, text) in [("SIPp INVITE", SIPP_INVITE), ("trunk INVITE", TRUNK_INVITE)] {
         let datagram = Bytes::copy_from_slice(text.as_bytes());
         let best = (0..BATCHES).map(|_| batch(&datagram)).min().unwrap_or_default();
@@ -30,7 +30,7 @@ fn prints_the_time_to_read_a_message() {
     println!("SIPp INVITE: rsip takes {rsip:?} to parse it and to print it again");
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures the processor's time")]
+#[expect(clippy::disallowed_methods, reason = "measures elapsed time")]
 fn batch(datagram: &Bytes) -> std::time::Duration {
     let started = std::time::Instant::now();
     for _ in 0..ROUNDS {
@@ -45,7 +45,7 @@ fn batch(datagram: &Bytes) -> std::time::Duration {
     started.elapsed() / ROUNDS
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures the processor's time")]
+#[expect(clippy::disallowed_methods, reason = "measures elapsed time")]
 fn batch_of_rsip(text: &str) -> std::time::Duration {
     let started = std::time::Instant::now();
     for _ in 0..ROUNDS {
@@ -60,7 +60,7 @@ fn batch_of_rsip(text: &str) -> std::time::Duration {
     started.elapsed() / ROUNDS
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures the processor's time")]
+#[expect(clippy::disallowed_methods, reason = "measures elapsed time")]
 fn rewritten(text: &str) -> std::time::Duration {
     let datagram = Bytes::copy_from_slice(text.as_bytes());
     let started = std::time::Instant::now();
@@ -75,7 +75,7 @@ fn rewritten(text: &str) -> std::time::Duration {
     started.elapsed() / ROUNDS
 }
 
-#[expect(clippy::disallowed_methods, reason = "measures the processor's time")]
+#[expect(clippy::disallowed_methods, reason = "measures elapsed time")]
 fn rewritten_by_rsip(text: &str) -> std::time::Duration {
     let started = std::time::Instant::now();
     for _ in 0..ROUNDS {

@@ -1,9 +1,9 @@
-//! The torture messages of RFC 4475: for each, what we do with it.
+//! The expected result for each torture message of RFC 4475.
 //!
-//! Where the RFC leaves a choice between repairing and refusing, we refuse: a switch that repairs a
-//! request forwards something that its sender did not say. What is well formed but cannot be served
-//! (an unknown scheme, an unknown option tag, a hop count of zero) is taken here and refused by the
-//! switch.
+//! Where the RFC allows either repairing or rejecting a message, the parser rejects it, because a
+//! switch that repairs a request forwards something that the sender never sent. Well-formed
+//! requests that cannot be served (an unknown scheme, an unknown option tag, Max-Forwards of 0) are
+//! accepted here and rejected by the switch.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -13,17 +13,17 @@ use bytes::Bytes;
 use super::super::ParseErrorKind as Kind;
 use super::super::{Builder, HeaderName, Message, Method};
 
-/// What we do with a message.
+/// The expected result of parsing a message.
 enum Verdict {
-    /// It is a message, of which this holds.
+    /// The message parses and satisfies this predicate.
     Taken(fn(&Message) -> bool),
-    /// It is refused and, if it is a request that can be answered, answered with this status.
+    /// The message is rejected, with a response of this status if one can be sent.
     Refused(Kind, Option<u16>),
 }
 
 use Verdict::{Refused, Taken};
 
-/// File, section of the RFC, verdict.
+/// The file name, the RFC section and the expected result.
 const TABLE: &[(&str, &str, Verdict)] = &[
     ("wsinv", "3.1.1.1", Taken(is_wsinv)),
     ("intmeth", "3.1.1.2", Taken(is_intmeth)),
@@ -48,12 +48,12 @@ const TABLE: &[(&str, &str, Verdict)] = &[
     ("mpart01", "3.1.1.11", Taken(|m| m.body().len() == 553 && !m.has_sdp())),
     ("unreason", "3.1.1.12", Taken(|m| m.status() == Some(200))),
     ("noreason", "3.1.1.13", Taken(|m| m.status() == Some(100))),
-    // The Via cannot be read, so no answer would find its way.
+    // The Via is malformed, so a response cannot be routed.
     ("badinv01", "3.1.2.1", Refused(Kind::BadVia, None)),
     ("clerr", "3.1.2.2", Refused(Kind::BodyTruncated, Some(400))),
     ("ncl", "3.1.2.3", Refused(Kind::BadContentLength, Some(400))),
     ("scalar02", "3.1.2.4", Refused(Kind::BadCSeq, Some(400))),
-    // A response is never answered.
+    // A malformed response is dropped silently.
     ("scalarlg", "3.1.2.5", Refused(Kind::BadCSeq, None)),
     ("quotbal", "3.1.2.6", Refused(Kind::BadTo, Some(400))),
     ("ltgtruri", "3.1.2.7", Refused(Kind::BadRequestUri, Some(400))),
@@ -61,7 +61,7 @@ const TABLE: &[(&str, &str, Verdict)] = &[
     ("lwsstart", "3.1.2.9", Refused(Kind::BadStartLine, Some(400))),
     ("trws", "3.1.2.10", Refused(Kind::BadStartLine, Some(400))),
     ("escruri", "3.1.2.11", Refused(Kind::BadRequestUri, Some(400))),
-    // We do not act on Date and pass it on.
+    // The switch does not interpret Date and relays it unchanged.
     (
         "baddate",
         "3.1.2.12",
@@ -69,13 +69,14 @@ const TABLE: &[(&str, &str, Verdict)] = &[
     ),
     ("regbadct", "3.1.2.13", Refused(Kind::BadContact, Some(400))),
     ("badaspec", "3.1.2.14", Refused(Kind::BadTo, Some(400))),
-    // The archive's file lacks the empty line, which is noticed before its display names.
+    // The file in the RFC's archive lacks the final empty line, which is detected before the bad
+    // display names.
     ("baddn", "3.1.2.15", Refused(Kind::NoEndOfHead, Some(400))),
     ("badvers", "3.1.2.16", Refused(Kind::BadVersion, Some(505))),
     ("mismatch01", "3.1.2.17", Refused(Kind::MethodMismatch, Some(400))),
     ("mismatch02", "3.1.2.18", Refused(Kind::MethodMismatch, Some(400))),
     ("bigcode", "3.1.2.19", Refused(Kind::BadStatus, None)),
-    // The branch is the cookie alone: the transaction layer matches it as RFC 2543 has it.
+    // The branch is only the magic cookie, so transactions are matched by the rules of RFC 2543.
     ("badbranch", "3.2.1", Taken(|m| !m.top_via().has_rfc3261_branch())),
     ("insuf", "3.3.1", Refused(Kind::MissingHeader, Some(400))),
     (
@@ -98,7 +99,7 @@ const TABLE: &[(&str, &str, Verdict)] = &[
     ("regaut01", "3.3.7", Taken(|m| m.header(HeaderName::Authorization).is_some())),
     ("multi01", "3.3.8", Refused(Kind::RepeatedHeader, Some(400))),
     ("mcl01", "3.3.9", Refused(Kind::RepeatedHeader, Some(400))),
-    // Whose response it is, is the transport's to ask; the message is sound.
+    // The message is well formed. Whether the response is meant for this node is decided later.
     ("bcast", "3.3.10", Taken(|m| m.vias().len() == 2)),
     ("zeromf", "3.3.11", Taken(|m| m.max_forwards() == Some(0))),
     ("cparam01", "3.3.12", Taken(|m| m.contact_uri() == Some("sip:+19725552222@gw1.example.net"))),
@@ -151,13 +152,13 @@ fn folder() -> std::path::PathBuf {
 }
 
 #[test]
-fn each_torture_message_is_treated_as_the_table_says() {
+fn each_torture_message_has_the_expected_result() {
     for (name, section, verdict) in TABLE {
         let datagram = std::fs::read(folder().join(format!("{name}.dat"))).unwrap();
         let parsed = Message::parse(Bytes::from(datagram.clone()));
         match (verdict, parsed) {
             (Taken(holds), Ok(message)) => {
-                assert!(holds(&message), "{name} ({section}) was misread: {message:?}");
+                assert!(holds(&message), "{name} ({section}) was parsed incorrectly: {message:?}");
                 assert!(datagram.starts_with(message.bytes()), "{name}: bytes were changed");
             }
             (Refused(kind, status), Err(error)) => {
@@ -172,8 +173,8 @@ fn each_torture_message_is_treated_as_the_table_says() {
                     assert!(answer.starts_with(format!("SIP/2.0 {status} ").as_bytes()), "{name}");
                 }
             }
-            (Taken(_), Err(error)) => panic!("{name} ({section}) was refused: {error}"),
-            (Refused(..), Ok(_)) => panic!("{name} ({section}) was taken"),
+            (Taken(_), Err(error)) => panic!("{name} ({section}) was rejected: {error}"),
+            (Refused(..), Ok(_)) => panic!("{name} ({section}) was accepted"),
         }
     }
 }
@@ -192,7 +193,7 @@ fn the_table_has_every_torture_message() {
 }
 
 #[test]
-fn unquoted_commas_in_display_names_are_refused() {
+fn rejects_unquoted_commas_in_display_names() {
     let mut datagram = std::fs::read(folder().join("baddn.dat")).unwrap();
     datagram.extend_from_slice(b"\r\n");
     assert_eq!(Message::parse(datagram.into()).unwrap_err().kind, Kind::BadFrom);

@@ -1,11 +1,11 @@
-//! What sound messages say.
+//! Tests of the accessors on valid messages.
 
 use super::super::{HeaderName, Method, RAck, Rport, Start, Uri};
 use super::samples::{SIPP_BYE, SIPP_INVITE, SIPP_OK, TRUNK_INVITE};
 use super::taken;
 
 #[test]
-fn reads_the_invite_of_sipp() {
+fn parses_a_sipp_invite() {
     let message = taken(SIPP_INVITE);
     let start = Start::Request { method: &Method::Invite, uri: "sip:service@127.0.0.11:5060" };
     assert_eq!(message.start(), start);
@@ -29,7 +29,7 @@ fn reads_the_invite_of_sipp() {
 }
 
 #[test]
-fn reads_the_answer_and_the_bye_of_sipp() {
+fn parses_a_sipp_response_and_bye() {
     let ok = taken(SIPP_OK);
     assert_eq!(ok.start(), Start::Response { status: 200, reason: "OK" });
     assert_eq!((ok.status(), ok.request_uri()), (Some(200), None));
@@ -41,7 +41,7 @@ fn reads_the_answer_and_the_bye_of_sipp() {
 }
 
 #[test]
-fn reads_a_message_with_everything_on() {
+fn parses_a_message_with_compact_names_lists_and_folding() {
     let message = taken(TRUNK_INVITE);
     let uri = Uri::parse(message.request_uri().unwrap()).unwrap();
     assert_eq!(
@@ -78,7 +78,7 @@ fn reads_a_message_with_everything_on() {
 }
 
 #[test]
-fn headers_pass_as_they_are() {
+fn headers_are_preserved_as_received() {
     let text = "OPTIONS sip:a@b SIP/2.0\r\nX-One :  a  b \r\nv: SIP/2.0/UDP a\r\nf: <sip:a@a>;tag=1\r\n\
                 T: <sip:b@b>\r\ni: c\r\nx-one:second\r\nCSEQ: 1 OPTIONS\r\nX-Fold: a\r\n\tb\r\nX-Empty:\r\n\r\n";
     let message = taken(text);
@@ -106,7 +106,7 @@ fn headers_pass_as_they_are() {
 }
 
 #[test]
-fn bytes_that_are_not_utf_8_pass_where_we_do_not_act_on_them() {
+fn non_utf_8_bytes_are_preserved_in_uninterpreted_fields() {
     let text = "INVITE sip:a@b SIP/2.0\r\nVia: SIP/2.0/UDP a\r\nFrom: \"J\u{1}rg\" <sip:a@a>;tag=1\r\n\
                 To: <sip:b@b>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\nContact: \"\u{1}\" <sip:a@h>\r\nSubject: \u{1}\r\n\r\n\u{1}\0";
     let text: Vec<u8> = text.bytes().map(|byte| if byte == 1 { 0xf6 } else { byte }).collect();
@@ -119,7 +119,7 @@ fn bytes_that_are_not_utf_8_pass_where_we_do_not_act_on_them() {
 }
 
 #[test]
-fn reads_what_reliable_provisional_answers_need() {
+fn parses_rack_rseq_and_expires() {
     let base = "PRACK sip:a@b SIP/2.0\r\nVia: SIP/2.0/UDP a\r\nFrom: <sip:a@a>;tag=1\r\nTo: <sip:b@b>;tag=2\r\n\
                 Call-ID: c\r\nCSeq: 2 PRACK\r\n";
     let prack = taken(format!("{base}RAck: 17 1 INVITE\r\nExpires: 60\r\n\r\n"));
@@ -130,7 +130,7 @@ fn reads_what_reliable_provisional_answers_need() {
 }
 
 #[test]
-fn a_contact_for_all_bindings_has_no_uri() {
+fn a_wildcard_contact_has_no_uri() {
     let message = taken(
         "REGISTER sip:b SIP/2.0\r\nVia: SIP/2.0/UDP a\r\nFrom: <sip:a@a>;tag=1\r\nTo: <sip:a@a>\r\n\
          Call-ID: c\r\nCSeq: 2 REGISTER\r\nContact: *\r\n\r\n",
@@ -140,7 +140,7 @@ fn a_contact_for_all_bindings_has_no_uri() {
 }
 
 #[test]
-fn debug_output_holds_no_personal_data() {
+fn debug_output_contains_no_personal_data() {
     let shown = format!("{:?}", taken(SIPP_INVITE));
     assert!(shown.contains("1-4711@127.0.0.1") && !shown.contains("sipp"), "{shown}");
 }

@@ -22,7 +22,7 @@ fn calling(reliable: bool) -> InviteClient {
     client
 }
 
-/// A client in each state, reached over UDP at the start of the test.
+/// Returns a UDP client transaction that has reached `state` at time 0.
 fn in_state(state: State) -> InviteClient {
     let mut client = calling(UDP);
     let outputs = match state {
@@ -38,7 +38,7 @@ fn in_state(state: State) -> InviteClient {
 }
 
 #[test]
-fn timer_a_doubles_and_timer_b_gives_up_after_32_seconds() {
+fn timer_a_doubles_and_timer_b_fires_after_32_seconds() {
     let mut client = calling(UDP);
     assert_eq!(
         run(&mut client, 100_000),
@@ -66,7 +66,7 @@ fn a_reliable_transport_has_timer_b_only() {
 }
 
 #[test]
-fn a_provisional_answer_stops_timers_a_and_b() {
+fn a_provisional_response_stops_timers_a_and_b() {
     let mut client = calling(UDP);
     assert_eq!(at(&mut client, 700, Input::Response(Provisional)), [event(Event::Provisional)]);
     assert_eq!(client.state(), State::Proceeding);
@@ -75,7 +75,7 @@ fn a_provisional_answer_stops_timers_a_and_b() {
 }
 
 #[test]
-fn each_2xx_is_handed_to_the_user_until_timer_m() {
+fn each_2xx_is_reported_until_timer_m() {
     let mut client = in_state(State::Proceeding);
     assert_eq!(at(&mut client, 1_000, Input::Response(Success)), [event(Event::Success)]);
     assert_eq!(client.state(), State::Accepted);
@@ -85,14 +85,14 @@ fn each_2xx_is_handed_to_the_user_until_timer_m() {
 }
 
 #[test]
-fn a_2xx_without_a_provisional_answer_stops_resending() {
+fn a_2xx_without_a_provisional_response_stops_retransmission() {
     let mut client = calling(UDP);
     assert_eq!(at(&mut client, 100, Input::Response(Success)), [event(Event::Success)]);
     assert_eq!(run(&mut client, 100_000), [(32_100, event(Event::Terminated))]);
 }
 
 #[test]
-fn a_failure_is_not_acknowledged_before_the_user_says_so() {
+fn a_failure_is_not_acknowledged_until_the_tu_supplies_the_ack() {
     let mut client = calling(UDP);
     assert_eq!(at(&mut client, 100, Input::Response(Failure)), [event(Event::Failure)]);
     assert_eq!(client.state(), State::Completed);
@@ -101,7 +101,7 @@ fn a_failure_is_not_acknowledged_before_the_user_says_so() {
 }
 
 #[test]
-fn each_repeated_failure_is_acknowledged_until_timer_d() {
+fn each_retransmitted_failure_is_acknowledged_until_timer_d() {
     let mut client = in_state(State::Completed);
     assert_eq!(at(&mut client, 1, Input::Ack(msg("ACK"))), [send("ACK")]);
     for ms in [500, 1_500, 3_500, 31_500] {
@@ -112,13 +112,13 @@ fn each_repeated_failure_is_acknowledged_until_timer_d() {
 }
 
 #[test]
-fn a_failure_that_nobody_decides_about_ends_with_timer_d() {
+fn timer_d_terminates_even_if_the_tu_never_supplies_the_ack() {
     let mut client = in_state(State::Completed);
     assert_eq!(run(&mut client, 100_000), [(32_000, event(Event::Terminated))]);
 }
 
 #[test]
-fn on_a_reliable_transport_the_ack_ends_it() {
+fn on_a_reliable_transport_the_ack_terminates_the_transaction() {
     let mut client = calling(TCP);
     assert_eq!(at(&mut client, 100, Input::Response(Failure)), [event(Event::Failure)]);
     let outputs = at(&mut client, 150, Input::Ack(msg("ACK")));
@@ -127,7 +127,7 @@ fn on_a_reliable_transport_the_ack_ends_it() {
 }
 
 #[test]
-fn a_cancelled_invite_is_given_up_after_64_t1() {
+fn a_cancelled_invite_times_out_after_64_t1() {
     let mut client = in_state(State::Proceeding);
     assert_eq!(at(&mut client, 5_000, Input::CancelSent), []);
     assert_eq!(at(&mut client, 6_000, Input::Response(Provisional)), [event(Event::Provisional)]);
@@ -138,7 +138,7 @@ fn a_cancelled_invite_is_given_up_after_64_t1() {
 }
 
 #[test]
-fn a_cancelled_invite_may_still_end_in_either_way() {
+fn a_cancelled_invite_may_still_succeed_or_fail() {
     for (answer, told) in [(Failure, Event::Failure), (Success, Event::Success)] {
         let mut client = in_state(State::Proceeding);
         assert_eq!(at(&mut client, 5_000, Input::CancelSent), []);
@@ -148,7 +148,7 @@ fn a_cancelled_invite_may_still_end_in_either_way() {
 }
 
 #[test]
-fn a_transport_error_ends_it_where_something_is_sent() {
+fn a_transport_error_terminates_calling_and_completed() {
     for state in [State::Calling, State::Completed] {
         let mut client = in_state(state);
         assert_eq!(
@@ -160,7 +160,7 @@ fn a_transport_error_ends_it_where_something_is_sent() {
 }
 
 #[test]
-fn ignores_what_has_no_meaning_in_a_state() {
+fn ignores_inputs_that_do_not_apply_to_the_state() {
     for (state, inputs) in [
         (State::Calling, vec![Input::Ack(msg("ACK")), Input::CancelSent, Input::Timer]),
         (State::Proceeding, vec![Input::Ack(msg("ACK")), Input::TransportError, Input::Timer]),
@@ -208,7 +208,7 @@ fn ignores_what_has_no_meaning_in_a_state() {
 }
 
 #[test]
-fn a_late_timer_resends_once_and_not_in_a_burst() {
+fn a_late_timer_retransmits_once_instead_of_in_a_burst() {
     let mut client = calling(UDP);
     assert_eq!(at(&mut client, 10_000, Input::Timer), [send("INVITE")]);
     assert_eq!(client.next_timer(), Some(t(11_000)));
@@ -219,7 +219,7 @@ fn a_late_timer_resends_once_and_not_in_a_burst() {
 }
 
 #[test]
-fn recovered_calling_resends_at_once_or_when_told() {
+fn recovered_calling_retransmits_immediately_or_at_the_given_time() {
     let mut client = InviteClient::recover_calling(T0, rfc(), UDP, msg("INVITE"), T0);
     assert_eq!(drain(&mut client), [send("INVITE")]);
     assert_eq!(run(&mut client, 3_499), [(500, send("INVITE")), (1_500, send("INVITE"))]);
@@ -253,14 +253,14 @@ fn recovered_calling_on_a_reliable_transport_sends_once() {
 }
 
 #[test]
-fn recovered_calling_takes_an_answer_before_its_first_resend() {
+fn recovered_calling_accepts_a_response_before_its_first_retransmission() {
     let mut client = InviteClient::recover_calling(T0, rfc(), UDP, msg("INVITE"), t(70));
     assert_eq!(at(&mut client, 20, Input::Response(Provisional)), [event(Event::Provisional)]);
     assert_eq!(run(&mut client, 100_000), []);
 }
 
 #[test]
-fn recovered_proceeding_is_silent_and_waits() {
+fn recovered_proceeding_sends_nothing_and_waits() {
     let mut client = InviteClient::recover_proceeding(rfc(), UDP);
     assert_eq!(drain(&mut client), []);
     assert_eq!(client.next_timer(), None);
@@ -268,7 +268,7 @@ fn recovered_proceeding_is_silent_and_waits() {
 }
 
 #[test]
-fn recovered_completed_sends_its_ack_and_repeats_it() {
+fn recovered_completed_sends_the_ack_and_retransmits_it_on_demand() {
     let mut client = InviteClient::recover_completed(T0, rfc(), UDP, msg("ACK"), t(30));
     assert_eq!(drain(&mut client), []);
     assert_eq!(run(&mut client, 1_000), [(30, send("ACK"))]);
@@ -277,14 +277,14 @@ fn recovered_completed_sends_its_ack_and_repeats_it() {
 }
 
 #[test]
-fn recovered_completed_does_not_send_twice_when_the_failure_comes_first() {
+fn recovered_completed_does_not_send_twice_if_the_failure_arrives_first() {
     let mut client = InviteClient::recover_completed(T0, rfc(), UDP, msg("ACK"), t(30));
     assert_eq!(at(&mut client, 10, Input::Response(Failure)), [send("ACK")]);
     assert_eq!(run(&mut client, 31_999), []);
 }
 
 #[test]
-fn recovered_accepted_hands_on_each_2xx() {
+fn recovered_accepted_reports_each_2xx() {
     let mut client = InviteClient::recover_accepted(T0, rfc(), UDP);
     assert_eq!(at(&mut client, 900, Input::Response(Success)), [event(Event::Success)]);
     assert_eq!(run(&mut client, 100_000), [(32_000, event(Event::Terminated))]);

@@ -19,7 +19,7 @@ fn success(until_ack: bool) -> Input {
     Input::Success { response: msg("200"), until_ack }
 }
 
-/// A server in each state, reached at the start of the test.
+/// Returns a server transaction that has reached `state`, starting at time 0.
 fn in_state(state: State, reliable: bool) -> InviteServer {
     let mut server = InviteServer::new(rfc(), reliable);
     match state {
@@ -41,12 +41,12 @@ fn in_state(state: State, reliable: bool) -> InviteServer {
     server
 }
 
-/// When timer G, or the core's timer, resends.
+/// The firing times of timer G and of the UA core's 2xx timer.
 const RESENDS_MS: [u64; 10] =
     [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
 
 #[test]
-fn is_silent_until_told() {
+fn sends_nothing_until_the_tu_responds() {
     let mut server = InviteServer::new(rfc(), UDP);
     assert_eq!(drain(&mut server), []);
     assert_eq!(server.next_timer(), None);
@@ -57,7 +57,7 @@ fn is_silent_until_told() {
 }
 
 #[test]
-fn a_repeated_invite_gets_the_last_provisional_answer() {
+fn a_retransmitted_invite_gets_the_last_provisional_response() {
     let mut server = InviteServer::new(rfc(), UDP);
     assert_eq!(at(&mut server, 1, Input::Provisional(msg("100"))), [send("100")]);
     assert_eq!(at(&mut server, 500, Input::Invite), [send("100")]);
@@ -67,7 +67,7 @@ fn a_repeated_invite_gets_the_last_provisional_answer() {
 }
 
 #[test]
-fn timer_g_doubles_to_t2_and_timer_h_gives_up_after_32_seconds() {
+fn timer_g_doubles_to_t2_and_timer_h_fires_after_32_seconds() {
     let mut server = in_state(State::Completed, UDP);
     let mut expected: Vec<_> = RESENDS_MS.map(|ms| (ms, send("486"))).to_vec();
     expected.push((32_000, event(Event::AckMissing)));
@@ -85,14 +85,14 @@ fn a_reliable_transport_has_timer_h_only() {
 }
 
 #[test]
-fn a_repeated_invite_gets_the_failure_without_moving_timer_g() {
+fn a_retransmitted_invite_gets_the_failure_without_resetting_timer_g() {
     let mut server = in_state(State::Completed, UDP);
     assert_eq!(at(&mut server, 400, Input::Invite), [send("486")]);
     assert_eq!(server.next_timer(), Some(t(500)));
 }
 
 #[test]
-fn the_ack_of_a_failure_stops_it_and_timer_i_ends_it() {
+fn the_ack_stops_retransmission_of_a_failure_and_timer_i_terminates() {
     let mut server = in_state(State::Completed, UDP);
     assert_eq!(at(&mut server, 700, Input::Ack), []);
     assert_eq!(server.state(), State::Confirmed);
@@ -108,7 +108,7 @@ fn on_a_reliable_transport_timer_i_is_zero() {
 }
 
 #[test]
-fn resends_200_until_ack() {
+fn retransmits_200_until_ack() {
     for reliable in [UDP, TCP] {
         let mut server = in_state(State::Accepted, reliable);
         assert!(server.awaits_ack());
@@ -130,21 +130,21 @@ fn reports_a_missing_ack_after_32_seconds() {
 }
 
 #[test]
-fn without_the_cores_resending_only_timer_l_runs() {
+fn without_2xx_retransmission_only_timer_l_runs() {
     let mut server = InviteServer::new(rfc(), UDP);
     assert_eq!(at(&mut server, 0, success(false)), [send("200")]);
     assert_eq!(run(&mut server, 100_000), [(32_000, event(Event::Terminated))]);
 }
 
 #[test]
-fn a_repeated_invite_is_absorbed_after_a_2xx() {
+fn a_retransmitted_invite_is_absorbed_after_a_2xx() {
     let mut server = in_state(State::Accepted, UDP);
     assert_eq!(at(&mut server, 400, Input::Invite), []);
     assert_eq!(server.next_timer(), Some(t(500)));
 }
 
 #[test]
-fn a_further_2xx_of_the_user_is_sent() {
+fn a_further_2xx_from_the_tu_is_sent() {
     let mut server = in_state(State::Accepted, UDP);
     let again = Input::Success { response: msg("200b"), until_ack: true };
     assert_eq!(at(&mut server, 100, again), [send("200b")]);
@@ -152,7 +152,7 @@ fn a_further_2xx_of_the_user_is_sent() {
 }
 
 #[test]
-fn a_transport_error_is_told_and_changes_nothing() {
+fn a_transport_error_is_reported_and_does_not_change_the_state() {
     for state in [State::Proceeding, State::Completed, State::Accepted] {
         let mut server = in_state(state, UDP);
         let due = server.next_timer();
@@ -163,7 +163,7 @@ fn a_transport_error_is_told_and_changes_nothing() {
 }
 
 #[test]
-fn ignores_what_has_no_meaning_in_a_state() {
+fn ignores_inputs_that_do_not_apply_to_the_state() {
     let answers = || vec![Input::Provisional(msg("180")), Input::Failure(msg("503")), Input::Timer];
     let with = |mut inputs: Vec<Input>, more: Vec<Input>| {
         inputs.extend(more);
@@ -192,7 +192,7 @@ fn ignores_what_has_no_meaning_in_a_state() {
 }
 
 #[test]
-fn recovered_with_a_provisional_answer_says_it_once_and_to_repetitions() {
+fn recovered_proceeding_sends_the_provisional_response_once_and_for_each_retransmission() {
     let mut server = InviteServer::recover_with_last(T0, rfc(), UDP, msg("183"), T0);
     assert_eq!(drain(&mut server), [send("183")]);
     assert_eq!(server.next_timer(), None);
@@ -208,7 +208,7 @@ fn recovered_with_a_provisional_answer_says_it_once_and_to_repetitions() {
 }
 
 #[test]
-fn recovered_completed_resends_the_failure_until_ack() {
+fn recovered_completed_retransmits_the_failure_until_ack() {
     let mut server = InviteServer::recover_completed(T0, rfc(), UDP, msg("486"), t(40));
     assert_eq!(drain(&mut server), []);
     let mut expected = vec![(40, send("486"))];
@@ -223,13 +223,13 @@ fn recovered_completed_resends_the_failure_until_ack() {
 }
 
 #[test]
-fn recovered_completed_on_a_reliable_transport_says_it_once() {
+fn recovered_completed_on_a_reliable_transport_sends_once() {
     let mut server = InviteServer::recover_completed(T0, rfc(), TCP, msg("486"), t(40));
     assert_eq!(run(&mut server, 31_000), [(40, send("486"))]);
 }
 
 #[test]
-fn recovered_accepted_resends_200_until_ack() {
+fn recovered_accepted_retransmits_200_until_ack() {
     let mut server = InviteServer::recover_accepted(T0, rfc(), UDP, msg("200"), T0, t(40));
     assert_eq!(drain(&mut server), []);
     let mut expected = vec![(40, send("200"))];
@@ -244,7 +244,7 @@ fn recovered_accepted_resends_200_until_ack() {
 }
 
 #[test]
-fn a_takeover_does_not_lengthen_the_wait_for_the_ack() {
+fn a_takeover_does_not_extend_the_ack_timeout() {
     let late = T0.plus_ms(25_000);
     let mut server = InviteServer::recover_accepted(late, rfc(), UDP, msg("200"), T0, late);
     assert_eq!(drain(&mut server), [send("200")]);
@@ -254,7 +254,7 @@ fn a_takeover_does_not_lengthen_the_wait_for_the_ack() {
 }
 
 #[test]
-fn a_takeover_after_the_wait_for_the_ack_still_asks_for_it() {
+fn a_takeover_after_the_ack_timeout_still_retransmits_the_200_for_t2() {
     let late = T0.plus_ms(50_000);
     let mut server = InviteServer::recover_accepted(late, rfc(), UDP, msg("200"), T0, late);
     assert_eq!(drain(&mut server), [send("200")]);
@@ -264,7 +264,7 @@ fn a_takeover_after_the_wait_for_the_ack_still_asks_for_it() {
 }
 
 #[test]
-fn an_ack_that_outruns_the_recovered_2xx_is_enough() {
+fn an_ack_before_the_first_recovered_retransmission_cancels_it() {
     let mut server = InviteServer::recover_accepted(T0, rfc(), UDP, msg("200"), T0, t(40));
     assert_eq!(at(&mut server, 10, Input::Ack), [event(Event::Ack)]);
     assert_eq!(run(&mut server, 31_999), []);

@@ -1,5 +1,4 @@
-//! Exact outputs on virtual time: each test states inputs with their times, and everything that came
-//! of them.
+//! Transaction tests on virtual time. Each gives timed inputs and asserts the exact outputs.
 
 mod invite_client;
 mod invite_server;
@@ -14,7 +13,7 @@ use holdline_model::Millis;
 
 use super::*;
 
-/// What the four machines have in common, for the tests that are about all of them.
+/// The interface that the four state machines share, for generic tests.
 trait TransactionMachine: Clone + Debug {
     type Input: Clone + Debug;
     type Output: Clone + Debug + PartialEq;
@@ -58,17 +57,17 @@ const T0: Millis = Millis(1_000_000);
 const UDP: bool = false;
 const TCP: bool = true;
 
-/// The default timers.
+/// Returns the default timers of RFC 3261.
 fn rfc() -> TimerConfig {
     TimerConfig::default()
 }
 
-/// `ms` milliseconds into the test.
+/// Returns the time `ms` milliseconds after the start of the test.
 fn t(ms: u64) -> Millis {
     T0.plus_ms(ms)
 }
 
-/// A message, for the machines do not read it.
+/// Returns a placeholder message. Transactions never parse it.
 fn msg(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
@@ -77,13 +76,13 @@ fn drain<M: TransactionMachine>(machine: &mut M) -> Vec<M::Output> {
     std::iter::from_fn(|| machine.take()).collect()
 }
 
-/// Gives an input and returns all that came of it.
+/// Handles an input at time `ms` and returns all outputs.
 fn at<M: TransactionMachine>(machine: &mut M, ms: u64, input: M::Input) -> Vec<M::Output> {
     machine.give(t(ms), input);
     drain(machine)
 }
 
-/// Fires each timer when it is due, up to `until_ms`, and returns what came of it and when.
+/// Fires each timer when it is due, up to `until_ms`, and returns the outputs with their times.
 fn run<M: TransactionMachine>(machine: &mut M, until_ms: u64) -> Vec<(u64, M::Output)> {
     let mut seen = Vec::new();
     while let Some(due) = machine.timer().filter(|due| *due <= t(until_ms)) {
@@ -92,7 +91,7 @@ fn run<M: TransactionMachine>(machine: &mut M, until_ms: u64) -> Vec<(u64, M::Ou
         seen.extend(drain(machine).into_iter().map(|output| (ms, output)));
         assert!(
             machine.timer().is_none_or(|next| next > due),
-            "a timer lies in the past: {machine:?}"
+            "the next timer is in the past: {machine:?}"
         );
     }
     seen

@@ -27,7 +27,7 @@ fn timeout(ms: u64) -> [(u64, Output); 2] {
 }
 
 #[test]
-fn timer_e_doubles_to_t2_and_timer_f_gives_up_after_32_seconds() {
+fn timer_e_doubles_to_t2_and_timer_f_fires_after_32_seconds() {
     let mut client = trying(UDP);
     let resends = [500, 1_500, 3_500, 7_500, 11_500, 15_500, 19_500, 23_500, 27_500, 31_500];
     let mut expected: Vec<_> = resends.map(|ms| (ms, send())).to_vec();
@@ -42,7 +42,7 @@ fn a_reliable_transport_has_timer_f_only() {
 }
 
 #[test]
-fn after_a_provisional_answer_it_resends_each_t2() {
+fn after_a_provisional_response_the_request_is_retransmitted_every_t2() {
     let mut client = trying(UDP);
     assert_eq!(at(&mut client, 100, Input::Response(Provisional)), [event(Event::Provisional)]);
     assert_eq!(client.state(), State::Proceeding);
@@ -53,7 +53,7 @@ fn after_a_provisional_answer_it_resends_each_t2() {
 }
 
 #[test]
-fn a_final_answer_stops_it_and_timer_k_absorbs_repetitions() {
+fn a_final_response_stops_timer_e_and_timer_k_absorbs_retransmissions() {
     for class in [Success, Failure] {
         let mut client = trying(UDP);
         assert_eq!(at(&mut client, 600, Input::Response(class)), [event(Event::Final)]);
@@ -77,7 +77,7 @@ fn on_a_reliable_transport_timer_k_is_zero() {
 }
 
 #[test]
-fn a_transport_error_ends_it() {
+fn a_transport_error_terminates_the_transaction() {
     for provisional in [false, true] {
         let mut client = trying(UDP);
         if provisional {
@@ -114,7 +114,7 @@ fn an_early_timer_does_nothing() {
 }
 
 #[test]
-fn recovered_trying_resends_at_once_or_when_told() {
+fn recovered_trying_retransmits_immediately_or_at_the_given_time() {
     let mut client = NonInviteClient::recover_trying(T0, rfc(), UDP, msg("BYE"), T0);
     assert_eq!(drain(&mut client), [send()]);
     assert_eq!(run(&mut client, 1_500), [(500, send()), (1_500, send())]);

@@ -23,7 +23,7 @@ fn completed() -> NonInviteServer {
 }
 
 #[test]
-fn is_silent_until_told() {
+fn sends_nothing_until_the_tu_responds() {
     let mut server = NonInviteServer::new(rfc(), UDP);
     assert_eq!(drain(&mut server), []);
     assert_eq!(server.next_timer(), None);
@@ -36,7 +36,7 @@ fn is_silent_until_told() {
 }
 
 #[test]
-fn a_repeated_request_gets_what_was_said_last() {
+fn a_retransmitted_request_gets_the_last_response() {
     let mut server = NonInviteServer::new(rfc(), UDP);
     assert_eq!(at(&mut server, 10, Input::Provisional(msg("100"))), [send("100")]);
     assert_eq!(server.state(), State::Proceeding);
@@ -46,7 +46,7 @@ fn a_repeated_request_gets_what_was_said_last() {
 }
 
 #[test]
-fn timer_j_ends_it_after_32_seconds() {
+fn timer_j_terminates_the_transaction_after_32_seconds() {
     let mut server = completed();
     assert_eq!(at(&mut server, 31_999, Input::Request), [send("200")]);
     assert_eq!(run(&mut server, 100_000), [(32_000, event(Event::Terminated))]);
@@ -64,7 +64,7 @@ fn on_a_reliable_transport_timer_j_is_zero() {
 }
 
 #[test]
-fn answers_after_the_final_one_are_discarded() {
+fn responses_after_the_final_one_are_discarded() {
     let mut server = completed();
     for input in [Input::Provisional(msg("100")), Input::Final(msg("500")), Input::Timer] {
         assert_eq!(at(&mut server, 10, input), []);
@@ -73,7 +73,7 @@ fn answers_after_the_final_one_are_discarded() {
 }
 
 #[test]
-fn a_transport_error_ends_it() {
+fn a_transport_error_terminates_the_transaction() {
     for mut server in [NonInviteServer::new(rfc(), UDP), completed()] {
         assert_eq!(
             at(&mut server, 10, Input::TransportError),
@@ -93,7 +93,7 @@ fn a_transport_error_ends_it() {
 }
 
 #[test]
-fn recovered_completed_answers_only_repetitions() {
+fn recovered_completed_responds_only_to_retransmissions() {
     let mut server = NonInviteServer::recover_completed(T0, rfc(), UDP, msg("200"));
     assert_eq!(drain(&mut server), []);
     assert_eq!(at(&mut server, 400, Input::Request), [send("200")]);

@@ -1,15 +1,15 @@
-//! What holds for every sequence of inputs, of every machine.
+//! Properties that hold for every state machine and every sequence of inputs.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
 
-/// Longer than any run of inputs makes a machine live: it has ended by itself if it can.
+/// Long enough for all timers of a transaction to expire.
 const LONG_MS: u64 = 200_000;
 
-/// Gives the inputs with the waits between them, then lets the timers run out. `drained`: whether the
-/// user polls in between.
+/// Applies the inputs with their delays, then runs all timers. `drained` selects whether outputs
+/// are polled after each input.
 fn check<M: TransactionMachine>(mut machine: M, inputs: &[(u64, M::Input)], drained: bool) {
     let mut ms = 0;
     let mut over = false;
@@ -23,20 +23,21 @@ fn check<M: TransactionMachine>(mut machine: M, inputs: &[(u64, M::Input)], drai
         if drained {
             let outputs = drain(&mut machine);
             assert!(outputs.len() <= 4, "{outputs:?}");
-            assert!(!over || outputs.is_empty(), "speaks from the grave: {outputs:?}");
+            assert!(!over || outputs.is_empty(), "output after termination: {outputs:?}");
             over |= ended_last(&outputs, M::TERMINATED);
             assert!(!over || machine.timer().is_none(), "{machine:?}");
         }
     }
-    // Without the polls, events of many inputs are left over; no more than there are kinds of them.
+    // Without polling, events accumulate, but at most one of each kind.
     assert!(drain(&mut machine).len() <= 8);
     let firings = run(&mut machine, ms + LONG_MS);
-    // With T2 = T1, the fastest, a message is resent 63 times in 64×T1; and the end makes two events.
+    // In the worst case, T2 = T1, there are 64 transmissions in 64×T1, and termination adds two
+    // events.
     assert!(firings.len() <= 66, "{firings:?}");
     assert_eq!(machine.timer(), None, "{machine:?}");
 }
 
-/// Whether the end was told; it must be the last thing.
+/// Returns whether termination was reported, and asserts that it is the last output.
 fn ended_last<O: PartialEq + Debug>(outputs: &[O], terminated: O) -> bool {
     let told = outputs.iter().filter(|output| **output == terminated).count();
     assert!(told <= 1, "{outputs:?}");
@@ -44,7 +45,7 @@ fn ended_last<O: PartialEq + Debug>(outputs: &[O], terminated: O) -> bool {
     told == 1
 }
 
-/// Waits around the timers' lengths, so that inputs come just before, at and after them.
+/// Generates delays near the timer values, so that inputs arrive just before, at and after a timer.
 fn wait_ms() -> impl Strategy<Value = u64> {
     prop_oneof![Just(0), 0..600_u64, 0..5_001_u64, 0..40_000_u64, Just(500), Just(32_000)]
 }
@@ -111,7 +112,7 @@ fn non_invite_server_input() -> impl Strategy<Value = NonInviteServerInput> {
     ]
 }
 
-/// The ways in which an INVITE client comes to life, by number.
+/// Creates an INVITE client transaction with the constructor selected by `way`.
 fn invite_client(way: u8, timers: TimerConfig, reliable: bool, at: Millis) -> InviteClient {
     match way {
         0 => InviteClient::new(T0, timers, reliable, msg("INVITE")),
@@ -122,7 +123,7 @@ fn invite_client(way: u8, timers: TimerConfig, reliable: bool, at: Millis) -> In
     }
 }
 
-/// The ways in which an INVITE server comes to life, by number.
+/// Creates an INVITE server transaction with the constructor selected by `way`.
 fn invite_server(way: u8, timers: TimerConfig, reliable: bool, at: Millis) -> InviteServer {
     match way {
         0 => InviteServer::new(timers, reliable),
@@ -134,7 +135,7 @@ fn invite_server(way: u8, timers: TimerConfig, reliable: bool, at: Millis) -> In
 
 proptest! {
     #[test]
-    fn invite_client_stands_any_inputs(
+    fn invite_client_keeps_its_invariants_for_any_inputs(
         (way, timers, reliable, drained) in (0..5_u8, timers(), any::<bool>(), any::<bool>()),
         at_ms in 0..400_u64,
         inputs in vec((wait_ms(), invite_client_input()), 0..30),
@@ -143,7 +144,7 @@ proptest! {
     }
 
     #[test]
-    fn invite_server_stands_any_inputs(
+    fn invite_server_keeps_its_invariants_for_any_inputs(
         (way, timers, reliable, drained) in (0..4_u8, timers(), any::<bool>(), any::<bool>()),
         at_ms in 0..400_u64,
         inputs in vec((wait_ms(), invite_server_input()), 0..30),
@@ -152,7 +153,7 @@ proptest! {
     }
 
     #[test]
-    fn non_invite_client_stands_any_inputs(
+    fn non_invite_client_keeps_its_invariants_for_any_inputs(
         (recovered, timers, reliable, drained) in
             (any::<bool>(), timers(), any::<bool>(), any::<bool>()),
         at_ms in 0..400_u64,
@@ -167,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn non_invite_server_stands_any_inputs(
+    fn non_invite_server_keeps_its_invariants_for_any_inputs(
         (recovered, timers, reliable, drained) in
             (any::<bool>(), timers(), any::<bool>(), any::<bool>()),
         inputs in vec((wait_ms(), non_invite_server_input()), 0..30),
@@ -180,10 +181,9 @@ proptest! {
         check(server, &inputs, drained);
     }
 
-    /// The number of sendings follows from T1 alone: with timer A doubling, the seventh would be
-    /// the last before 64×T1, however long T1 is.
+    /// Timer A doubles, so the seventh transmission is the last before 64×T1 for any T1.
     #[test]
-    fn an_unanswered_invite_is_sent_seven_times(timers in timers()) {
+    fn an_invite_without_a_response_is_sent_seven_times(timers in timers()) {
         let mut client = InviteClient::new(T0, timers, UDP, msg("INVITE"));
         prop_assert_eq!(drain(&mut client).len(), 1);
         let resent = run(&mut client, 64 * u64::from(timers.t1_ms()) - 1);
